@@ -1,4 +1,4 @@
-"""etcd and NATS behind the interface `gateway.cluster.storage.engine.Engine`.
+"""Implementations of `gateway.cluster.storage.engine.Engine` for etcd and NATS.
 
 Start with `choice`.
 """

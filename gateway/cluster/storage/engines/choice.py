@@ -1,4 +1,4 @@
-"""Which store keeps the keys, by the configuration. Only the chosen one is loaded."""
+"""Select the storage engine from the configuration. Only the selected engine is imported."""
 
 from __future__ import annotations
 
@@ -12,19 +12,22 @@ from gateway.core.clock import Clock
 
 
 class OpenEngine(Engine, Protocol):
-    """With what only the process needs."""
+    """An `Engine` with the additional methods that only the storage process needs."""
 
     async def read_file(self, reference: FileReference, offset: int, count: int, /) -> bytes:
-        """Up to `count` bytes of what `gateway cluster put --file` wrote. Raises `NoAnswer`."""
+        """Return up to `count` bytes of a file uploaded with `gateway cluster put --file`.
+
+        Raises `NoAnswer`.
+        """
         ...
 
     async def close(self) -> None:
-        """Its connections."""
+        """Close the engine's connections."""
         ...
 
 
 def open_engine(settings: StorageSettings, clock: Clock) -> OpenEngine:
-    """`close` it at the end."""
+    """Create the configured engine. The caller must `close` it."""
     if settings.etcd is not None:
         from gateway.cluster.storage.engines.etcd_engine import EtcdEngine
 

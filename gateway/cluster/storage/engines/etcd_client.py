@@ -1,4 +1,7 @@
-"""Calls to etcd: any of its addresses, with TLS and a user, repeated elsewhere where one does not answer."""
+"""A gRPC client for etcd with TLS and authentication.
+
+It retries on the next address if one does not respond.
+"""
 
 from __future__ import annotations
 
@@ -19,15 +22,15 @@ from gateway.core.errors import GatewayError
 
 Q = TypeVar("Q", bound=Message)
 A = TypeVar("A", bound=Message)
-Stream: TypeAlias = Any  # a StreamStreamCall: grpc-stubs do not know that it reads one by one
+Stream: TypeAlias = Any  # a StreamStreamCall; grpc-stubs lacks its method for reading a single message
 
-PATIENCE_S: Final = 10.0  # for a change of leader, and some
-ATTEMPT_S: Final = 3.0  # then another address is asked
+PATIENCE_S: Final = 10.0  # long enough for a leader election, plus a margin
+ATTEMPT_S: Final = 3.0  # per attempt; then the next address is tried
 PAUSE_S: Final = 0.05
-MESSAGE_BYTES_MAX: Final = 64 << 20  # of an answer
+MESSAGE_BYTES_MAX: Final = 64 << 20  # maximum size of a response
 _OPTIONS: Final = (
     ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
-    ("grpc.max_send_message_length", -1),  # etcd has a limit of its own, and names it
+    ("grpc.max_send_message_length", -1),  # etcd enforces its own limit and reports it in the error
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5_000),
     ("grpc.initial_reconnect_backoff_ms", 100),
@@ -45,33 +48,33 @@ _ELSEWHERE: Final = frozenset(
         grpc.StatusCode.INTERNAL,
     }
 )
-_FULL: Final = "database space exceeded"  # these and the next as etcd says them
+_FULL: Final = "database space exceeded"  # this and the following constants match etcd's error messages
 _BUSY: Final = "too many requests"
 _MANY: Final = "too many operations"
 _OLD_TOKENS: Final = (
     "invalid auth token",
     "user name is empty",
-    "revision of auth store is old",  # a JWT from before any change of a user or role
-    "revision in header is old",  # the same in older releases
+    "revision of auth store is old",  # the JWT was issued before a user or role was changed
+    "revision in header is old",  # the same error in older etcd releases
 )
-_NOT_SENT: Final = "failed to connect"  # as gRPC says it
+_NOT_SENT: Final = "failed to connect"  # matches gRPC's error message
 
 
 class AnswerTooLarge(GatewayError):
-    """An answer would be larger than `MESSAGE_BYTES_MAX`."""
+    """A response from etcd would exceed `MESSAGE_BYTES_MAX`."""
 
 
 class Refused(GatewayError):
-    """By etcd, with its reason."""
+    """The etcd server rejected a request. Carries the gRPC status code and the reason."""
 
     def __init__(self, code: grpc.StatusCode, reason: str) -> None:
-        super().__init__(f"etcd refuses it: {reason}")
+        super().__init__(f"etcd rejected the request: {reason}")
         self.code: Final = code
         self.reason: Final = reason
 
 
 class Method(msgspec.Struct, Generic[Q, A], frozen=True):
-    """One of etcd's API."""
+    """A method of etcd's gRPC API: its path and its response type."""
 
     path: str
     answer: type[A]
@@ -91,13 +94,13 @@ LOG_IN: Final = Method[m.LogInRequest, m.LogInResponse]("/etcdserverpb.Auth/Auth
 
 
 class EtcdClient:
-    """`close` it at the end."""
+    """A client for one etcd cluster. The caller must `close` it."""
 
     def __init__(self, settings: EtcdSettings, *, patience_s: float = PATIENCE_S) -> None:
         self._settings: Final = settings
         self._patience_s: Final = patience_s
         self._channels: Final = [self._open(address) for address in settings.addresses]
-        self._at = 0  # which of them is asked
+        self._at = 0  # index of the channel in use
         self._token = ""
 
     def _open(self, address: str) -> grpc.aio.Channel:
@@ -110,40 +113,41 @@ class EtcdClient:
         return grpc.aio.secure_channel(address, credentials, options=_OPTIONS)
 
     async def close(self) -> None:
-        """All connections."""
+        """Close all connections."""
         await asyncio.gather(*[channel.close(None) for channel in self._channels])
 
     async def ask(self, method: Method[Q, A], request: Q) -> A:
-        """The answer to a request that may be repeated.
+        """Send an idempotent request, retrying if necessary, and return the response.
 
-        Raises `Refused`, `AnswerTooLarge`, `NoAnswer`, and a `Failure` where etcd is full or takes less.
+        Raises `Refused`, `AnswerTooLarge` or `NoAnswer`. Raises `Failure` if etcd is full or the request has
+        more operations than etcd allows.
         """
 
-        async def once(channel: grpc.aio.Channel) -> A:
+        async def attempt(channel: grpc.aio.Channel) -> A:
             call = channel.unary_unary(
                 method.path, request_serializer=_to_bytes, response_deserializer=method.answer.FromString
             )
-            answer: A = await call(request, timeout=ATTEMPT_S, metadata=self._metadata())
-            return answer
+            response: A = await call(request, timeout=ATTEMPT_S, metadata=self._metadata())
+            return response
 
-        return await self._persist(once)
+        return await self._persist(attempt)
 
     async def ask_stream(self, method: Method[Q, A], request: Q) -> A:
-        """As `ask`, for a method that answers one by one in a stream."""
+        """Like `ask`, but for a streaming method: send one request and return the first response."""
 
-        async def once(channel: grpc.aio.Channel) -> A:
+        async def attempt(channel: grpc.aio.Channel) -> A:
             call = self._stream(channel, method, timeout_s=ATTEMPT_S)
             try:
                 await call.write(request)
-                answer: A = await read_one(call)
-                return answer
+                response: A = await read_one(call)
+                return response
             finally:
                 call.cancel()
 
-        return await self._persist(once)
+        return await self._persist(attempt)
 
     async def open_stream(self, method: Method[Q, A]) -> Stream:
-        """To the member that is asked now; ends where that one has no leader."""
+        """Open a stream to the current etcd member. The stream ends if that member has no leader."""
         await self._log_in(self._channels[self._at])
         return self._stream(self._channels[self._at], method, timeout_s=None)
 
@@ -154,7 +158,7 @@ class EtcdClient:
         return call(None, timeout=timeout_s, metadata=(*self._metadata(), ("hasleader", "true")))
 
     def leave(self) -> None:
-        """Ask another address from now on, and log in anew."""
+        """Switch to the next address and discard the token, so that the next call logs in again."""
         self._at = (self._at + 1) % len(self._channels)
         self._token = ""
 
@@ -170,7 +174,7 @@ class EtcdClient:
             request = m.LogInRequest(name=settings.username, password=settings.password)
             self._token = (await call(request, timeout=ATTEMPT_S)).token
 
-    async def _persist(self, once: Callable[[grpc.aio.Channel], Awaitable[A]]) -> A:
+    async def _persist(self, attempt: Callable[[grpc.aio.Channel], Awaitable[A]]) -> A:
         now_s = asyncio.get_running_loop().time
         until_s = now_s() + self._patience_s
         was_sent = False
@@ -179,13 +183,14 @@ class EtcdClient:
             try:
                 await self._log_in(self._channels[at])
                 token = self._token
-                return await once(self._channels[at])
+                return await attempt(self._channels[at])
             except grpc.aio.AioRpcError as error:
                 reason = error.details() or error.code().name
                 if any(text in reason for text in _OLD_TOKENS) and self._settings.username:
-                    if self._token == token:  # otherwise another call has replaced it already
+                    if self._token == token:  # otherwise another call has already replaced the token
                         self._token = ""
-                    if now_s() > until_s:  # a script may change many users, each outdating the new token
+                    # a script may change many users, and each change invalidates the new token
+                    if now_s() > until_s:
                         raise Refused(error.code(), reason) from None
                     await asyncio.sleep(PAUSE_S)
                     continue
@@ -194,19 +199,19 @@ class EtcdClient:
                 if self._at == at:
                     self._at = (at + 1) % len(self._channels)
             if now_s() > until_s:
-                raise NoAnswer(f"etcd does not answer: {reason}", may_have_happened=was_sent)
+                raise NoAnswer(f"no response from etcd: {reason}", may_have_happened=was_sent)
             await asyncio.sleep(PAUSE_S)
 
 
 def _check(code: grpc.StatusCode, reason: str) -> None:
-    """Raise where another address would say the same."""
+    """Raise an exception if the error is permanent, so that retrying on another address would not help."""
     if _FULL in reason:
         raise Failure(REASON_FULL, f"etcd is full: {reason}")
     if _MANY in reason:
         raise Failure(
             REASON_INVALID,
-            "found more keys and conditions in one call than this etcd takes, expected fewer, or an etcd that"
-            " was started with --max-txn-ops=1024",
+            "found more keys and conditions in one call than this etcd allows, expected fewer, or an etcd "
+            "started with --max-txn-ops=1024",
             field="request",
         )
     if code is grpc.StatusCode.RESOURCE_EXHAUSTED and "Received message larger" in reason:
@@ -221,9 +226,11 @@ def _to_bytes(message: Message) -> bytes:
 
 
 async def read_one(stream: Stream) -> Any:
-    """The next answer. Raises `AioRpcError` at the end too."""
-    answer = await stream.read()
-    if answer is grpc.aio.EOF:  # type: ignore[attr-defined]  # grpc-stubs lack it
-        nothing = grpc.aio.Metadata()
-        raise grpc.aio.AioRpcError(await stream.code(), nothing, nothing, await stream.details(), "")
-    return answer
+    """Return the next response on the stream. Raises `AioRpcError` on errors and at the end of the stream."""
+    response = await stream.read()
+    if response is grpc.aio.EOF:  # type: ignore[attr-defined]  # missing from grpc-stubs
+        empty_metadata = grpc.aio.Metadata()
+        raise grpc.aio.AioRpcError(
+            await stream.code(), empty_metadata, empty_metadata, await stream.details(), ""
+        )
+    return response

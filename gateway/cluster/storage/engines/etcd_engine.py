@@ -1,4 +1,4 @@
-"""The site's etcd as the store."""
+"""A storage engine that keeps the keys in the site's etcd."""
 
 from __future__ import annotations
 
@@ -62,22 +62,22 @@ from gateway.cluster.wire.files import FileReference
 from gateway.cluster.wire.frames import Held
 from gateway.core.errors import GatewayError
 
-SESSION_S: Final = 24 * 3600  # without a change, until it is forgotten
+SESSION_S: Final = 24 * 3600  # a session expires after this long without a write
 RENEW_S: Final = 3600.0
-SESSIONS_MAX: Final = 10_000  # of which is known when they were renewed
-_LEASE_EXISTS: Final = "lease already exists"  # as etcd says it
+SESSIONS_MAX: Final = 10_000  # maximum number of sessions whose last renewal time is tracked
+_LEASE_EXISTS: Final = "lease already exists"  # matches etcd's error message
 _LEASE_BITS: Final = 62
 
 
 class EtcdEngine:
-    """An `Engine`. `close` it at the end."""
+    """An `Engine` backed by etcd. The caller must `close` it."""
 
     def __init__(self, settings: EtcdSettings, *, cluster: str) -> None:
-        """`cluster`: its keys lie under this name."""
+        """Create the engine. `cluster` is the name under which the keys are stored in etcd."""
         self._client: Final = EtcdClient(settings)
         self._layout: Final = Layout(cluster)
         self._own: Final = OwnSession(self.open_session, self._execute)
-        self._renewed_s: Final[dict[int, float]] = {}  # sessions
+        self._renewed_s: Final[dict[int, float]] = {}  # time of the last renewal, by session
         self._guards: KnownGuards | None = None
         self._history: Final = History(self._client, self._layout, on_restore=self._forget_guards)
 
@@ -85,56 +85,59 @@ class EtcdEngine:
         self._guards = None
 
     async def close(self) -> None:
-        """Its connections."""
+        """Close the connections to etcd."""
         await self._client.close()
 
     # Reading
 
     async def look(self, first: bytes, end: bytes = b"", *, limit: int = FOUND_MAX) -> Found:
-        """As `Engine.look`."""
-        found = await self._look(first, end, limit)
-        if end and found.changed < found.revision:  # etcd may soon forget what came after `changed`
+        """Read a key or a range of keys. See `Engine.look`."""
+        result = await self._look(first, end, limit)
+        if end and result.changed < result.revision:  # etcd may soon compact the history after `changed`
             await self._mark()
-            found = await self._look(first, end, limit)
-        return found
+            result = await self._look(first, end, limit)
+        return result
 
     async def _look(self, first: bytes, end: bytes, limit: int) -> Found:
         layout, limit = self._layout, max(1, min(limit, FOUND_MAX))
         while True:
-            wanted = m.RangeRequest(
+            request = m.RangeRequest(
                 first=layout.of(first), end=layout.of(end) if end else b"", limit=limit if end else 0
             )
-            steps = [m.Step(range=m.RangeRequest(first=layout.changed)), m.Step(range=wanted)]
+            steps = [m.Step(range=m.RangeRequest(first=layout.changed)), m.Step(range=request)]
             try:
-                answer = await self._client.ask(TRANSACTION, m.TransactionRequest(then=steps))
+                response = await self._client.ask(TRANSACTION, m.TransactionRequest(then=steps))
             except AnswerTooLarge:
                 if limit == 1:
                     raise
                 limit = max(1, limit // 4)
                 continue
-            changed, page = (step.range for step in answer.steps)
-            held = [
-                Held(one.key[len(layout.of(b"")) :], one.value, one.changed, one.created, one.lease)
-                for one in page.found
+            changed, page = (step.range for step in response.steps)
+            items = [
+                Held(item.key[len(layout.of(b"")) :], item.value, item.changed, item.created, item.lease)
+                for item in page.found
             ]
             return Found(
-                answer.header.revision,
-                tuple(held),
+                response.header.revision,
+                tuple(items),
                 is_all=not page.has_more,
                 changed=changed.found[0].changed if changed.found else 0,
             )
 
     async def confirm(self) -> int:
-        """As `Engine.confirm`.
+        """Return the current revision. See `Engine.confirm`.
 
-        Where something else changed in etcd last, such as by the end of a lease, a write of ours follows.
+        If the last change in etcd was not a write by this cluster (a lease expired, for example), write the
+        marker key first.
         """
         checkpoint = self._history.checkpoint()
-        answer = await self._client.ask(RANGE, m.RangeRequest(first=self._layout.changed))
-        revision = answer.header.revision
-        if not await checkpoint.check(revision, marker_of(answer)):
-            raise NoAnswer("etcd was restored, and its keys are not read again yet", may_have_happened=False)
-        return revision if answer.found and answer.found[0].changed == revision else await self._mark()
+        response = await self._client.ask(RANGE, m.RangeRequest(first=self._layout.changed))
+        revision = response.header.revision
+        if not await checkpoint.check(revision, marker_of(response)):
+            raise NoAnswer(
+                "etcd was restored and its keys have not been reloaded yet", may_have_happened=False
+            )
+        return revision if response.found and response.found[0].changed == revision else await self._mark()
 
     async def _mark(self) -> int:
         steps = [m.Step(put=m.PutRequest(key=self._layout.changed, value=os.urandom(8)))]
@@ -146,20 +149,25 @@ class EtcdEngine:
         end: bytes,
         *,
         from_revision: int,
-        gather: Gather | None = None,  # noqa: ARG002 - changes come unasked
+        gather: Gather | None = None,  # noqa: ARG002 - etcd pushes changes without being polled
     ) -> AsyncGenerator[Update, None]:
-        """As `Engine.watch`."""
+        """Yield the changes to a range of keys. See `Engine.watch`."""
         return follow(self._client, self._layout, self._history, first, end, from_revision=from_revision)
 
     async def read_file(self, reference: FileReference, _offset: int, _count: int) -> bytes:
-        """`gateway cluster put --file` writes into the cluster's own store: there are none in etcd."""
-        text = f"the content {reference.digest} is in no store of this process, whose keys are in etcd"
+        """Raise `NoAnswer`: `gateway cluster put --file` uploads to the embedded store, so etcd holds no
+        files.
+        """
+        text = f"file content {reference.digest} is not available: this process stores its keys in etcd"
         raise NoAnswer(text, may_have_happened=False)
 
     # Writing
 
     async def probe(self) -> None:
-        """As `Engine.probe`: a write whose condition never holds needs the same members, rights and room."""
+        """Check that etcd accepts writes. See `Engine.probe`.
+
+        A write whose condition is never true needs the same quorum, permissions and free space as a real one.
+        """
         never = m.Compare(
             result=m.Compare.LESS, target=m.Compare.VERSION, key=self._layout.changed, version=0
         )
@@ -167,7 +175,7 @@ class EtcdEngine:
         await self._client.ask(TRANSACTION, m.TransactionRequest(compares=[never], then=[step]))
 
     async def open_session(self) -> int:
-        """As `Engine.open_session`."""
+        """Open a write session and return its ID. See `Engine.open_session`."""
         session = (await self._client.ask(GRANT, m.GrantRequest(ttl_s=SESSION_S))).lease
         put = m.PutRequest(key=self._layout.session(session), value=encode_serial(0), lease=session)
         await self._client.ask(TRANSACTION, m.TransactionRequest(then=[m.Step(put=put)]))
@@ -175,7 +183,10 @@ class EtcdEngine:
         return session
 
     async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
-        """As `Engine.change`. What a lease took with it when it was revoked is not counted."""
+        """Execute a write operation. See `Engine.change`.
+
+        Keys that are deleted by revoking a lease are not counted in the outcome.
+        """
         if problem := problem_of(operation):
             raise GatewayError(problem)
         if identity is None:
@@ -195,56 +206,67 @@ class EtcdEngine:
     async def _write(self, operation: Put | Delete | Transaction, identity: WriteIdentity) -> Outcome:
         await self._keep(identity.session)
         while True:
-            known = self._guards
-            guards = known or await self._look_for_guards()
+            cached_guards = self._guards
+            guards = cached_guards or await self._look_for_guards()
             change = IdentifiedChange(self._layout, operation, identity, guards)
             checkpoint = self._history.checkpoint()
             try:
-                answer = await self._client.ask(TRANSACTION, change.request)
-                # After a restore, the old copy must not pass for one that contains this write.
-                await checkpoint.check(answer.header.revision)
-                outcome = change.outcome(answer)
+                response = await self._client.ask(TRANSACTION, change.request)
+                # After a restore, the stale local copy must not appear to contain this write.
+                await checkpoint.check(response.header.revision)
+                outcome = change.outcome(response)
             except (GuardsChanged, Locked, NeedsChanged) as error:
-                if known is None and not isinstance(error, GuardsChanged):
+                if cached_guards is None and not isinstance(error, GuardsChanged):
                     raise
-                self._guards = None  # what was locked may be free, or the other way round
+                self._guards = None  # keys may have been locked or unlocked in the meantime
                 continue
             except Refused as error:
-                if error.code is grpc.StatusCode.NOT_FOUND:  # nothing else of a change can be missing
-                    raise NoLease(f"there is no such lease: {error.reason}") from None
+                # a lease is the only thing that a write can fail to find
+                if error.code is grpc.StatusCode.NOT_FOUND:
+                    raise NoLease(f"lease not found: {error.reason}") from None
                 raise
             return await self._count(change, outcome) if isinstance(outcome, Repeated) else outcome
 
     async def _look_for_guards(self) -> KnownGuards:
         first, end = self._layout.of(GUARDS), self._layout.of(GUARDS_END)
-        answer = await self._client.ask(RANGE, m.RangeRequest(first=first, end=end))
-        found = [(one.key[len(self._layout.of(b"")) :], one.value) for one in answer.found]
-        self._guards = KnownGuards(found, answer.header.revision)
+        response = await self._client.ask(RANGE, m.RangeRequest(first=first, end=end))
+        guards = [(item.key[len(self._layout.of(b"")) :], item.value) for item in response.found]
+        self._guards = KnownGuards(guards, response.header.revision)
         return self._guards
 
-    async def _count(self, change: IdentifiedChange, found: Repeated) -> Outcome:
-        """How many keys it set and removed, by what was there before; all of them where that is forgotten."""
-        operations = change.operations(is_done=found.is_done)
+    async def _count(self, change: IdentifiedChange, repeated: Repeated) -> Outcome:
+        """Return the outcome of a repeated change, counting the keys that it set and deleted.
+
+        The count is based on the revision before the change. If that has been compacted, each operation
+        counts as one key.
+        """
+        operations = change.operations(is_done=repeated.is_done)
         steps = [
             m.Step(
                 range=m.RangeRequest(
-                    first=at.first, end=at.end, revision=found.revision - 1, is_only_count=True
+                    first=at.first, end=at.end, revision=repeated.revision - 1, is_only_count=True
                 )
             )
-            for at in (delete_request(self._layout, one) for one in operations if isinstance(one, Delete))
+            for at in (
+                delete_request(self._layout, operation)
+                for operation in operations
+                if isinstance(operation, Delete)
+            )
         ]
         count = len(operations)
         if steps:
             try:
-                answer = await self._client.ask(TRANSACTION, m.TransactionRequest(then=steps))
-                count += sum(step.range.count for step in answer.steps) - len(steps)
+                response = await self._client.ask(TRANSACTION, m.TransactionRequest(then=steps))
+                count += sum(step.range.count for step in response.steps) - len(steps)
             except Refused as error:
                 if error.code is not grpc.StatusCode.OUT_OF_RANGE:
                     raise
-        return Outcome(found.revision, is_done=found.is_done, count=count)
+        return Outcome(repeated.revision, is_done=repeated.is_done, count=count)
 
     async def _keep(self, session: int) -> None:
-        """It lasts while somebody writes with it."""
+        """Renew the session's lease when it is due, so that the session lasts as long as it is used for
+        writes.
+        """
         now_s = asyncio.get_running_loop().time()
         if now_s - self._renewed_s.get(session, -RENEW_S) >= RENEW_S:
             if len(self._renewed_s) >= SESSIONS_MAX:
@@ -255,7 +277,7 @@ class EtcdEngine:
     # Leases
 
     async def _grant(self, grant: Grant, identity: WriteIdentity) -> int:
-        """The same one for the same identity."""
+        """Grant a lease and return its ID. The same write identity always yields the same lease."""
         name = b"%d/%d" % (identity.session, identity.serial)
         number = int.from_bytes(hashlib.sha256(self._layout.of(name)).digest()[:8], "big") >> 64 - _LEASE_BITS
         try:
@@ -266,15 +288,15 @@ class EtcdEngine:
         return number
 
     async def _renew(self, lease: int) -> int:
-        answer = await self._client.ask_stream(KEEP_ALIVE, m.LeaseRequest(lease=lease))
-        if answer.ttl_s <= 0:
-            raise NoLease(f"there is no lease {lease}")
-        return answer.header.revision
+        response = await self._client.ask_stream(KEEP_ALIVE, m.LeaseRequest(lease=lease))
+        if response.ttl_s <= 0:
+            raise NoLease(f"lease {lease} not found")
+        return response.header.revision
 
     async def _revoke(self, lease: int) -> int:
         try:
             return (await self._client.ask(REVOKE, m.LeaseRequest(lease=lease))).header.revision
         except Refused as error:
             if error.code is grpc.StatusCode.NOT_FOUND:
-                raise NoLease(f"there is no lease {lease}") from None
+                raise NoLease(f"lease {lease} not found") from None
             raise

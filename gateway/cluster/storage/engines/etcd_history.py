@@ -29,9 +29,9 @@ NO_MARKER: Final[Marker] = (0, b"")
 _FUTURE: Final = "future revision"  # in etcd's error text; the other OUT_OF_RANGE error is compaction
 
 
-def marker_of(answer: m.RangeResponse) -> Marker:
+def marker_of(response: m.RangeResponse) -> Marker:
     """Return the marker in the response to a read of `Layout.changed`."""
-    return (answer.found[0].changed, answer.found[0].value) if answer.found else NO_MARKER
+    return (response.found[0].changed, response.found[0].value) if response.found else NO_MARKER
 
 
 class History:
@@ -43,7 +43,7 @@ class History:
         self._on_restore: Final = on_restore
         self._restored = asyncio.Event()
         self._revision = 0  # 0 while no position is known
-        self._marker = NO_MARKER  # at that revision
+        self._marker = NO_MARKER  # the marker at `_revision`
 
     def advance(self, revision: int, marker: Marker | None) -> None:
         """Record a revision that the watch has reported. `marker` is None if it did not write one."""
@@ -74,7 +74,7 @@ class History:
             return None
 
     def _note_restore(self, after: int) -> Compacted:
-        _log.warning("etcd was restored or replaced: all keys are read again", extra={"revision": after})
+        _log.warning("etcd was restored or replaced: reloading all keys", extra={"revision": after})
         self._revision, self._marker = 0, NO_MARKER
         self._on_restore()
         self._restored.set()

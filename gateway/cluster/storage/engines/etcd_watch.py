@@ -1,4 +1,4 @@
-"""What changes in etcd, from whichever member tells it: each revision once and whole."""
+"""Watch etcd for changes, failing over between its members. Each revision is delivered once and in full."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ from gateway.cluster.storage.generated import etcd_pb2 as m
 from gateway.cluster.wire.changes import Change, Item
 from gateway.core.errors import GatewayError
 
-WORD_S: Final = 1.0  # of silence, then the member is asked whether it is there
-SILENCE_S: Final = 4.0  # after that question, until another one is asked
+WORD_S: Final = 1.0  # idle time before a progress request is sent to the member
+SILENCE_S: Final = 4.0  # time to wait for the progress response before switching to another member
 
 
 class _Cancelled(GatewayError):
@@ -36,29 +36,32 @@ class _Cancelled(GatewayError):
 async def follow(
     client: EtcdClient, layout: Layout, history: History, first: bytes, end: bytes, *, from_revision: int
 ) -> AsyncGenerator[Update, None]:
-    """As `Engine.watch`. Also raises `Compacted` if etcd was restored from a snapshot."""
+    """Yield the changes to a range of keys, like `Engine.watch`.
+
+    Also raises `Compacted` if etcd was restored from a snapshot.
+    """
     now_s = asyncio.get_running_loop().time
-    after, heard_s = from_revision - 1, now_s()
+    after, last_received_s = from_revision - 1, now_s()
     while True:
         try:
             stream = await client.open_stream(WATCH)
             try:
                 async with aclosing(_hear(stream, layout, history, after)) as updates:
                     async for update in updates:
-                        after, heard_s = max(after, update.revision), now_s()
-                        changes = [one for one in update.changes if _is_in(one.key, first, end)]
+                        after, last_received_s = max(after, update.revision), now_s()
+                        changes = [change for change in update.changes if _is_in(change.key, first, end)]
                         yield Update(after, tuple(changes))
             finally:
                 stream.cancel()
         except grpc.aio.AioRpcError as error:
             reason = error.details() or error.code().name
-        except _Cancelled as error:  # etcd rejects an outdated token in this way, too
+        except _Cancelled as error:  # etcd also rejects an expired token by cancelling the watch
             reason = str(error)
         except TimeoutError:
-            reason = f"a member said nothing for {SILENCE_S:g} s"
+            reason = f"no response from the etcd member for {SILENCE_S:g} s"
         client.leave()
-        if now_s() - heard_s > PATIENCE_S:
-            raise NoAnswer(f"etcd tells no changes: {reason}", may_have_happened=False)
+        if now_s() - last_received_s > PATIENCE_S:
+            raise NoAnswer(f"etcd watch failed: {reason}", may_have_happened=False)
         await asyncio.sleep(PAUSE_S)
 
 
@@ -67,22 +70,23 @@ def _is_in(key: bytes, first: bytes, end: bytes) -> bool:
 
 
 async def _hear(stream: Stream, layout: Layout, history: History, after: int) -> AsyncGenerator[Update, None]:
-    """Until the stream fails. Raises `TimeoutError` where the member stands still."""
-    begin, end = layout.watched
-    create = m.WatchRequest.Create(first=begin, end=end, from_revision=after + 1, may_split=True)
+    """Yield updates until the stream fails. Raises `TimeoutError` if the member stops responding."""
+    first, end = layout.watched
+    create = m.WatchRequest.Create(first=first, end=end, from_revision=after + 1, may_split=True)
     await stream.write(m.WatchRequest(create=create))
     await history.resume(after)  # after connecting: a later restore breaks this stream
     events: list[m.Event] = []
     while True:
-        answer = await _read(stream)
-        if answer.oldest_revision:
-            raise Compacted(after + 1, answer.oldest_revision)
-        if answer.is_over:
-            raise _Cancelled(f"etcd ends the watch: {answer.reason}")
-        events += answer.events
-        begun = _revision(events[-1]) if answer.is_split and events else 0  # not whole yet
-        updates = list(_updates(layout, (one for one in events if _revision(one) != begun)))
-        events = [one for one in events if _revision(one) == begun]
+        response = await _read(stream)
+        if response.oldest_revision:
+            raise Compacted(after + 1, response.oldest_revision)
+        if response.is_over:
+            raise _Cancelled(f"etcd cancelled the watch: {response.reason}")
+        events += response.events
+        # more events of this revision will follow
+        partial_revision = _revision(events[-1]) if response.is_split and events else 0
+        updates = list(_updates(layout, (event for event in events if _revision(event) != partial_revision)))
+        events = [event for event in events if _revision(event) == partial_revision]
         for update, marker in updates:
             after = update.revision
             history.advance(after, marker)
@@ -98,8 +102,8 @@ async def _read(stream: Stream) -> m.WatchResponse:
             await stream.write(m.WatchRequest(progress=m.WatchRequest.Progress()))
             if not (await asyncio.wait([reading], timeout=SILENCE_S))[0]:
                 raise TimeoutError
-        answer: m.WatchResponse = reading.result()
-        return answer
+        response: m.WatchResponse = reading.result()
+        return response
     finally:
         reading.cancel()
 
@@ -114,10 +118,10 @@ def _updates(layout: Layout, events: Iterable[m.Event]) -> Iterable[tuple[Update
         changes: list[Change] = []
         marker = None
         for event in same:
-            key, one = layout.key_at(event.item.key), event.item
+            key, stored = layout.key_at(event.item.key), event.item
             if key is not None:
-                item = Item(one.value, one.created, one.changed, one.lease)
+                item = Item(stored.value, stored.created, stored.changed, stored.lease)
                 changes.append(Change(revision, key, item if event.kind == m.Event.PUT else None))
-            elif one.key == layout.changed:
-                marker = (one.changed, one.value) if event.kind == m.Event.PUT else NO_MARKER
+            elif stored.key == layout.changed:
+                marker = (stored.changed, stored.value) if event.kind == m.Event.PUT else NO_MARKER
         yield Update(revision, tuple(changes)), marker

@@ -1,8 +1,8 @@
-"""Where keys lie in etcd, and how a change is carried out there once, however often it comes.
+"""The key layout in etcd, and idempotent writes: a change is applied once, however often it is sent.
 
-Each change leaves a record in the same transaction, under its session and serial. The record goes with the
-session's lease, or earlier: once the client has said that the answer arrived. The session's own key says up
-to which serial that is so, and a change at or below it is refused.
+Each change stores a record under its session and serial number in the same transaction. The record is deleted
+when the session's lease ends, or earlier, once the client has acknowledged the response. The session's own
+key holds the highest acknowledged serial number, and a change at or below it is rejected.
 """
 
 from __future__ import annotations
@@ -18,76 +18,85 @@ from gateway.cluster.storage.generated import etcd_pb2 as m
 from gateway.cluster.wire.commands import Check, Delete, Outcome, Put, Transaction
 from gateway.core.errors import GatewayError
 
-STEPS_MAX: Final = 25  # side by side: etcd takes 128 steps or conditions, those of all levels together
-SETTLE_EVERY: Final = 16  # serials: until then records that nobody needs any more stay
-_HELD: Final = b"1"  # in a record: the conditions held
+STEPS_MAX: Final = 25  # per nesting level; etcd allows 128 steps or conditions over all levels together
+SETTLE_EVERY: Final = 16  # acknowledged records are deleted once every this many serial numbers
+_HELD: Final = b"1"  # record value: the conditions were true
 _NOT_HELD: Final = b"0"
 
 
 class Layout:
-    """Keys of one cluster, with a name in front that people find: several can use the same etcd."""
+    """The etcd keys of one cluster. They have a readable prefix, so several clusters can share one etcd."""
 
     def __init__(self, cluster: str) -> None:
         root = f"edge-gateway/{cluster}/".encode()
         self._answers: Final = root + b"answers/"
         self._keys: Final = root + b"keys/"
-        self.changed: Final = root + b"changed"  # written with every change: its revision is the newest
-        self.watched: Final = self.changed, root + b"keys0"  # first and end: that one, and all keys
+        self.changed: Final = root + b"changed"  # written with every change, so its revision is the latest
+        self.watched: Final = self.changed, root + b"keys0"  # range that covers `changed` and all data keys
 
     def of(self, key: bytes) -> bytes:
-        """Where a key lies."""
+        """Return the etcd key under which `key` is stored."""
         return self._keys + key
 
-    def key_at(self, place: bytes) -> bytes | None:
-        """The other way; None where no key lies there."""
-        return place[len(self._keys) :] if place.startswith(self._keys) else None
+    def key_at(self, etcd_key: bytes) -> bytes | None:
+        """Return the key that is stored under an etcd key, or None if it is not a data key.
+
+        The inverse of `of`.
+        """
+        return etcd_key[len(self._keys) :] if etcd_key.startswith(self._keys) else None
 
     def session(self, number: int) -> bytes:
-        """Holds the serial up to which answers have arrived."""
+        """Return the etcd key that holds the session's highest acknowledged serial number."""
         return self._answers + encode_serial(number)
 
     def record(self, session: int, serial: int) -> bytes:
-        """Holds whether the conditions of a change held."""
+        """Return the etcd key that records whether the conditions of a change were true."""
         return self.session(session) + encode_serial(serial)
 
 
 class Repeated(msgspec.Struct, frozen=True):
-    """The change was carried out before, at a revision."""
+    """The result of a duplicate request: the change was already applied at `revision`."""
 
     revision: int
     is_done: bool
 
 
 class Locked(GatewayError):
-    """By the guards that are known. Nothing was done."""
+    """A key is locked according to the cached guards. Nothing was written."""
 
 
 class GuardsChanged(GatewayError):
-    """Nothing was done: read the guards anew, and try again."""
+    """The guards changed since they were read. Nothing was written: reload the guards and retry."""
 
 
 class KnownGuards:
-    """What was locked at a revision. A change is only made while nothing else is."""
+    """The guards (key locks) as of one revision.
 
-    def __init__(self, found: Iterable[tuple[bytes, bytes]] = (), revision: int = 0) -> None:
-        """`found`: guards and what they say."""
-        self._texts: Final = dict(found)
+    A change is applied only if no guard has been added or modified since.
+    """
+
+    def __init__(self, guards: Iterable[tuple[bytes, bytes]] = (), revision: int = 0) -> None:
+        """Create the cache from `guards`, which holds pairs of a guard's key and its text."""
+        self._texts: Final = dict(guards)
         self._guards: Final = Guards(self._texts)
         self.revision: Final = revision
 
     def refusal(self, operations: Sequence[Put | Delete], checks: Iterable[Check] = ()) -> str:
-        """Why it cannot be; empty where it can."""
-        refused = self._guards.refused_by(operations, checks) if self._guards else None
-        return "" if refused is None else refusal(refused[0], self._texts[refused[1]])
+        """Return the reason why the guards reject the operations, or an empty string if they allow them."""
+        conflict = self._guards.refused_by(operations, checks) if self._guards else None
+        return "" if conflict is None else refusal(conflict[0], self._texts[conflict[1]])
 
 
 def encode_serial(serial: int) -> bytes:
-    """In the order of the numbers."""
+    """Encode a serial number so that byte order matches numeric order."""
     return serial.to_bytes(8, "big")
 
 
 class IdentifiedChange:
-    """Ask etcd for `request`; `outcome` says what its answer means."""
+    """An idempotent write as an etcd transaction.
+
+    Send `request` to etcd and pass the response to `outcome`.
+    """
 
     def __init__(
         self,
@@ -125,17 +134,19 @@ class IdentifiedChange:
                 changed=guards.revision + 1,
             ),
         ]
-        held, not_held = self._refusals
+        then_rejection, otherwise_rejection = self._refusals
         otherwise = m.TransactionRequest(
             compares=[*is_new, *self._compares(operation.otherwise_needs)],
-            then=[] if not_held else [*self._records(_NOT_HELD), *self._steps(operation.otherwise)],
+            then=[]
+            if otherwise_rejection
+            else [*self._records(_NOT_HELD), *self._steps(operation.otherwise)],
         )
         checks = [*self._compares(operation.checks)]
-        if operation.then_needs:  # else the first way would do for the second one
+        if operation.then_needs:  # without this, unmet `then_needs` would run the `otherwise` branch
             otherwise = m.TransactionRequest(compares=checks, otherwise=[m.Step(transaction=otherwise)])
         self.request: Final = m.TransactionRequest(
             compares=[*is_new, *checks, *self._compares(operation.then_needs)],
-            then=[] if held else [*self._records(_HELD), *self._steps(operation.then)],
+            then=[] if then_rejection else [*self._records(_HELD), *self._steps(operation.then)],
             otherwise=[
                 m.Step(range=m.RangeRequest(first=session)),
                 m.Step(range=m.RangeRequest(first=record)),
@@ -144,33 +155,33 @@ class IdentifiedChange:
         )
 
     def operations(self, *, is_done: bool) -> list[Put | Delete]:
-        """What was to happen."""
+        """Return the operations of the branch that was taken."""
         return _last_of_each(self._operation.then if is_done else self._operation.otherwise)
 
     def _records(self, value: bytes) -> list[m.Step]:
-        """What is written beside the keys; always the same number of steps."""
+        """Return the bookkeeping steps that accompany the write. Their number is always the same."""
         layout, identity = self._layout, self._identity
-        session, settled = identity.session, min(identity.settled, identity.serial - 1)
+        session, acknowledged = identity.session, min(identity.settled, identity.serial - 1)
         marker = encode_serial(session) + encode_serial(identity.serial)  # unique, see `etcd_history`
         steps = [
             m.Step(put=m.PutRequest(key=layout.record(session, identity.serial), value=value, lease=session)),
             m.Step(put=m.PutRequest(key=layout.changed, value=marker)),
         ]
-        settle = m.TransactionRequest()
-        if settled and identity.serial % SETTLE_EVERY == 0:
-            key, upto = layout.session(session), encode_serial(settled)
-            settle = m.TransactionRequest(
+        cleanup = m.TransactionRequest()
+        if acknowledged and identity.serial % SETTLE_EVERY == 0:
+            key, upto = layout.session(session), encode_serial(acknowledged)
+            cleanup = m.TransactionRequest(
                 compares=[m.Compare(result=m.Compare.LESS, target=m.Compare.VALUE, key=key, value=upto)],
                 then=[
                     m.Step(put=m.PutRequest(key=key, value=upto, lease=session)),
                     m.Step(
                         delete=m.DeleteRequest(
-                            first=layout.record(session, 0), end=layout.record(session, settled + 1)
+                            first=layout.record(session, 0), end=layout.record(session, acknowledged + 1)
                         )
                     ),
                 ],
             )
-        return [*steps, m.Step(transaction=settle)]
+        return [*steps, m.Step(transaction=cleanup)]
 
     def _compares(self, checks: Iterable[Check]) -> Iterable[m.Compare]:
         for check in checks:
@@ -181,7 +192,7 @@ class IdentifiedChange:
                 yield m.Compare(target=m.Compare.VALUE, key=key, value=check.value)
 
     def _steps(self, operations: Sequence[Put | Delete]) -> list[m.Step]:
-        steps = [self._step(one) for one in _last_of_each(operations)]
+        steps = [self._step(operation) for operation in _last_of_each(operations)]
         if len(steps) <= STEPS_MAX:
             return steps
         return [
@@ -195,55 +206,61 @@ class IdentifiedChange:
             return m.Step(put=m.PutRequest(key=key, value=operation.value, lease=operation.lease))
         return m.Step(delete=delete_request(self._layout, operation))
 
-    def outcome(self, answer: m.TransactionResponse) -> Outcome | Repeated:
-        """What became of it.
+    def outcome(self, response: m.TransactionResponse) -> Outcome | Repeated:
+        """Return the outcome of the change from etcd's response.
 
-        Raises `SessionEnded`, `Locked`, `GuardsChanged`, `NeedsChanged`; `GatewayError` for what was settled
-        long ago.
+        Raises `SessionEnded`, `Locked`, `GuardsChanged` or `NeedsChanged`. Raises `GatewayError` if the
+        client acknowledged the response long ago.
         """
-        revision, own = answer.header.revision, len(self._records(b""))
-        held, not_held = self._refusals
-        if answer.is_done:
-            if held:
-                raise Locked(held)
-            return Outcome(revision, count=_count(answer.steps[own:]))
-        session, record, alternative = answer.steps
+        revision, bookkeeping_count = response.header.revision, len(self._records(b""))
+        then_rejection, otherwise_rejection = self._refusals
+        if response.is_done:
+            if then_rejection:
+                raise Locked(then_rejection)
+            return Outcome(revision, count=_count(response.steps[bookkeeping_count:]))
+        session, record, alternative = response.steps
         otherwise = alternative.transaction
-        if self._operation.then_needs:  # then it is one level deeper, and not there if the conditions held
+        # the branch is nested one level deeper, and absent if the conditions were true
+        if self._operation.then_needs:
             otherwise = m.TransactionResponse() if otherwise.is_done else otherwise.steps[0].transaction
         if otherwise.is_done:
-            if not_held:
-                raise Locked(not_held)
-            return Outcome(revision, is_done=False, count=_count(otherwise.steps[own:]))
+            if otherwise_rejection:
+                raise Locked(otherwise_rejection)
+            return Outcome(revision, is_done=False, count=_count(otherwise.steps[bookkeeping_count:]))
         if record.range.found:
-            found = record.range.found[0]
-            return Repeated(found.changed, found.value == _HELD)
+            stored = record.range.found[0]
+            return Repeated(stored.changed, stored.value == _HELD)
         if session.range.found:
             if session.range.found[0].value < encode_serial(self._identity.serial):
                 if self._operation.then_needs or self._operation.otherwise_needs:
-                    raise NeedsChanged("a key that this needs has changed")
-                raise GuardsChanged("something was locked or freed meanwhile")
-            raise GatewayError("answered before, and the answer was settled")
-        raise SessionEnded("the session is not known: open a new one")
+                    raise NeedsChanged("a key that this write depends on has changed")
+                raise GuardsChanged("a key was locked or unlocked in the meantime")
+            raise GatewayError("duplicate request: its response was already acknowledged")
+        raise SessionEnded("unknown session: open a new one")
 
 
 def delete_request(layout: Layout, delete: Delete) -> m.DeleteRequest:
-    """For etcd."""
+    """Convert a `Delete` operation to an etcd request."""
     return m.DeleteRequest(first=layout.of(delete.key), end=layout.of(delete.end) if delete.end else b"")
 
 
 def _last_of_each(operations: Sequence[Put | Delete]) -> list[Put | Delete]:
-    """Etcd takes each key once in a transaction."""
-    return list({(one.key, one.end if isinstance(one, Delete) else b""): one for one in operations}.values())
+    """Return only the last operation on each key, because etcd allows a key only once per transaction."""
+    return list(
+        {
+            (operation.key, operation.end if isinstance(operation, Delete) else b""): operation
+            for operation in operations
+        }.values()
+    )
 
 
 def _count(steps: Iterable[m.StepResponse]) -> int:
-    """Keys that were set or removed."""
+    """Return the number of keys that the steps set or deleted."""
     count = 0
-    for one in steps:
-        kind = one.WhichOneof("step")
+    for step in steps:
+        kind = step.WhichOneof("step")
         if kind == "transaction":
-            count += _count(one.transaction.steps)
+            count += _count(step.transaction.steps)
         else:
-            count += one.delete.count if kind == "delete" else 1
+            count += step.delete.count if kind == "delete" else 1
     return count

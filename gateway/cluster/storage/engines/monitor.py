@@ -1,4 +1,6 @@
-"""Probes an external store, so that health shows refused writes although no client asks for health."""
+"""Probe an external store periodically, so that rejected writes show up even if no client requests the
+health.
+"""
 
 from __future__ import annotations
 
@@ -26,5 +28,5 @@ async def monitor_writes(health: HealthService) -> None:
         if can_write and not could_write:
             _log.info("the store accepts writes again")
         elif could_write and not can_write:
-            _log.error("the store accepts no writes", extra={"reason": health.trouble})
+            _log.error("the store does not accept writes", extra={"reason": health.trouble})
         could_write = can_write

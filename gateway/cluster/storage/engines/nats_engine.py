@@ -1,8 +1,8 @@
-"""The site's NATS JetStream as the store.
+"""A storage engine that keeps the keys in the site's NATS JetStream.
 
-JetStream has neither transactions nor ranges of keys. It has a log: messages in one order, confirmed once a
-majority of the servers has them. All changes go there, and each gateway works out from it what the keys hold,
-with the same code as the members of a cluster.
+JetStream has neither transactions nor key ranges, but it has a log: totally ordered messages that are
+acknowledged once a majority of the servers has them. All changes are appended to that log, and each gateway
+replays it to compute the keys' values, using the same code as the members of a cluster.
 """
 
 from __future__ import annotations
@@ -31,42 +31,50 @@ from gateway.cluster.wire.watch import Course
 from gateway.core.errors import GatewayError
 
 WORD_S: Final = 1.0
-LEASES_S: Final = 0.2  # between two looks at what runs out
+LEASES_S: Final = 0.2  # interval between checks for expired leases
 _NOTHING: Final = Transaction((), ())
 
 
 class NatsEngine:
-    """An `Engine`. `close` it at the end."""
+    """An `Engine` backed by NATS JetStream. The caller must `close` it."""
 
     def __init__(self, settings: NatsSettings, *, cluster: str, log_bytes: int = LOG_BYTES) -> None:
-        """`cluster`: its streams have this name. `log_bytes`: of changes, until there is a snapshot."""
+        """Create the engine.
+
+        `cluster` is used in the stream names. `log_bytes` is the size that the log may reach before a
+        snapshot is taken.
+        """
         subject, name = f"edge-gateway.{cluster}", f"edge-gateway-{cluster}"
-        keep, changes = f"{subject}.snapshots", f"{subject}.log"
+        snapshot_subject, changes = f"{subject}.snapshots", f"{subject}.log"
         replicas = len(settings.addresses)
         self._link: Final = NatsLink(settings)
         log = JetStream(self._link, name, (changes,), replicas=replicas)
-        stream = JetStream(self._link, f"{name}-snapshots", Snapshots.subjects(keep), replicas=replicas)
+        stream = JetStream(
+            self._link, f"{name}-snapshots", Snapshots.subjects(snapshot_subject), replicas=replicas
+        )
         self._writer: Final = LogWriter(self._link, log, changes)
-        self._replica: Final = StoreReplica(log, Snapshots(stream, keep), self._writer, log_bytes=log_bytes)
+        self._replica: Final = StoreReplica(
+            log, Snapshots(stream, snapshot_subject), self._writer, log_bytes=log_bytes
+        )
 
         async def keepers() -> frozenset[str]:
             return (await log.state()).servers
 
         self._servers: Final = ServerCheck(settings.monitoring, keepers, tls=tls_of(settings))
         self._own: Final = OwnSession(self.open_session, self._execute)
-        self._loads = 1  # of the replica, that the watch knows of
+        self._loads = 1  # the replica's load count as last seen by the watch
         self._running: Final = asyncio.create_task(self._run())
 
     async def _run(self) -> None:
         async with Supervisor() as supervisor:
-            supervisor.spawn("settings of NATS", self._servers.run)
-            supervisor.spawn("log of the store", self._replica.run)
-            supervisor.spawn("writes to the log", self._writer.run)
-            supervisor.spawn("leases in the log", self._end_leases)
+            supervisor.spawn("NATS settings check", self._servers.run)
+            supervisor.spawn("store log reader", self._replica.run)
+            supervisor.spawn("store log writer", self._writer.run)
+            supervisor.spawn("lease expiry", self._end_leases)
             await asyncio.Event().wait()
 
     async def close(self) -> None:
-        """Its connections."""
+        """Stop the background tasks and close the connections to NATS."""
         self._running.cancel()
         await asyncio.wait([self._running])
         await self._link.close()
@@ -74,62 +82,68 @@ class NatsEngine:
     # Reading
 
     async def look(self, first: bytes, end: bytes = b"", *, limit: int = FOUND_MAX) -> Found:
-        """As `Engine.look`."""
+        """Read a key or a range of keys. See `Engine.look`."""
         await self.probe()
         store = self._replica.store
-        held, is_all = look_up(store, Look(first, end, limit))
-        return Found(store.revision, held, is_all, store.changed)
+        items, is_all = look_up(store, Look(first, end, limit))
+        return Found(store.revision, items, is_all, store.changed)
 
     async def confirm(self) -> int:
-        """As `Engine.confirm`."""
+        """Return the current revision. See `Engine.confirm`."""
         await self.probe()
         return self._replica.store.changed
 
     async def watch(
         self, first: bytes, end: bytes, *, from_revision: int, gather: Gather | None = None
     ) -> AsyncGenerator[Update, None]:
-        """As `Engine.watch`."""
+        """Yield the changes to a range of keys. See `Engine.watch`."""
         await self.probe()
         course, now_s = Course(first, end, after=from_revision - 1), asyncio.get_running_loop().time
         while True:
-            replica, question = self._replica, course.question()
+            replica, request = self._replica, course.question()
             if replica.loads > self._loads:
                 self._loads = replica.loads
-                raise Compacted(question.after + 1, 0)
-            outcome, changes = look_back(replica.store, question)
-            if replica.store.revision < question.after:
-                # another store, such as one from a backup
-                raise Compacted(question.after + 1, replica.store.oldest)
-            if changes or outcome.error or outcome.revision > question.after:
+                raise Compacted(request.after + 1, 0)
+            outcome, changes = look_back(replica.store, request)
+            if replica.store.revision < request.after:
+                # the store was replaced, for example by a backup
+                raise Compacted(request.after + 1, replica.store.oldest)
+            if changes or outcome.error or outcome.revision > request.after:
                 for update in course.take(Reply(0, outcome, changes=changes)):
                     yield update
                 if gather is not None:
                     await gather()
                 continue
             await replica.changed(WORD_S)
-            silent_s = now_s() - replica.heard_s
-            if silent_s > PATIENCE_S:
-                raise NoAnswer(f"NATS tells no changes: {replica.trouble}", may_have_happened=False)
-            if silent_s < 2 * WORD_S and replica.store.revision == question.after:
-                yield Update(question.after)
+            idle_s = now_s() - replica.heard_s
+            if idle_s > PATIENCE_S:
+                raise NoAnswer(f"NATS watch failed: {replica.trouble}", may_have_happened=False)
+            if idle_s < 2 * WORD_S and replica.store.revision == request.after:
+                yield Update(request.after)
 
     async def read_file(self, reference: FileReference, _offset: int, _count: int) -> bytes:
-        """`gateway cluster put --file` writes into the cluster's own store: there are none in NATS."""
-        text = f"the content {reference.digest} is in no store of this process, whose keys are in NATS"
+        """Raise `NoAnswer`: `gateway cluster put --file` uploads to the embedded store, so NATS holds no
+        files.
+        """
+        text = f"file content {reference.digest} is not available: this process stores its keys in NATS"
         raise NoAnswer(text, may_have_happened=False)
 
     # Writing
 
     async def probe(self) -> None:
-        """As `Engine.probe`. Once this is back here, so is everything that was confirmed before."""
+        """Check that NATS accepts writes. See `Engine.probe`.
+
+        Once this empty write has been read back from the log, the replica holds all previously acknowledged
+        writes.
+        """
         await self._write(_NOTHING)
 
     async def open_session(self) -> int:
-        """As `Engine.open_session`."""
+        """Open a write session and return its ID. See `Engine.open_session`."""
         return (await self._write(Open())).revision
 
     async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
-        """As `Engine.change`."""
+        """Execute a write operation. See `Engine.change`."""
         if problem := problem_of(operation):
             raise GatewayError(problem)
         if identity is None:
@@ -154,11 +168,14 @@ class NatsEngine:
         return outcome
 
     async def _end_leases(self) -> None:
-        """Every gateway does, by its own clock: the first one to say so ends a lease."""
+        """End expired leases.
+
+        Every gateway does this by its own clock, and the first such write ends the lease.
+        """
         leases, now_s = Leases(), asyncio.get_running_loop().time
         while True:
             ended = list(leases.due(self._replica.store, int(now_s() * 1e9)))
-            for fault in await asyncio.gather(*map(self._write, ended), return_exceptions=True):
-                if isinstance(fault, BaseException) and not isinstance(fault, GatewayError):
-                    raise fault
+            for result in await asyncio.gather(*map(self._write, ended), return_exceptions=True):
+                if isinstance(result, BaseException) and not isinstance(result, GatewayError):
+                    raise result
             await asyncio.sleep(LEASES_S)

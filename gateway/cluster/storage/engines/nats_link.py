@@ -1,4 +1,4 @@
-"""Requests to NATS: by any of its addresses, repeated where nobody answers."""
+"""Send requests to NATS through any of its addresses, and retry if there is no response."""
 
 from __future__ import annotations
 
@@ -20,39 +20,40 @@ from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_FULL
 from gateway.core.errors import GatewayError
 
-PATIENCE_S: Final = 15.0  # NATS takes up to 10 s to choose another leader
-ATTEMPT_S: Final = 3.0  # then it is asked again
+PATIENCE_S: Final = 15.0  # NATS takes up to 10 s to elect a new leader
+ATTEMPT_S: Final = 3.0  # per attempt; then the request is retried
 PAUSE_S: Final = 0.05
-CLOSE_S: Final = 1.0  # for a server that takes nothing any more
-_FULL: Final = frozenset({10002, 10023, 10028, 10047, 10077, 10122})  # of the server's errors.json
-_NO_PEERS: Final = 10005  # servers that are to keep a new stream are still coming up
+CLOSE_S: Final = 1.0  # limits the wait for a server that has stopped reading
+# error codes from the server's errors.json
+_FULL: Final = frozenset({10002, 10023, 10028, 10047, 10077, 10122})
+_NO_PEERS: Final = 10005  # the servers that should host a new stream are still starting
 _UNAVAILABLE: Final = 503
-_NOT_LET_IN: Final = "Authorization Violation"  # as the server says it
+_NOT_LET_IN: Final = "Authorization Violation"  # matches the server's error message
 
 
 class Refused(GatewayError):
-    """By the server. `number`: of the error, as its errors.json has it."""
+    """The NATS server rejected a request. `number` is the error code from the server's errors.json."""
 
     def __init__(self, number: int, reason: str) -> None:
-        super().__init__(f"NATS refuses it: {reason}")
+        super().__init__(f"NATS rejected the request: {reason}")
         self.number: Final = number
 
 
 class Connection:
-    """To one server, until it is `lost`."""
+    """A connection to one NATS server. The future `lost` completes when the connection closes."""
 
     def __init__(self) -> None:
         self.client: Final = Client()
         self.lost: Final[asyncio.Future[None]] = asyncio.get_running_loop().create_future()
-        self.fault = ""  # the last one that the server told, such as a right that is missing
+        self.fault = ""  # the last error that the server reported, such as a missing permission
 
     async def open(self, address: str, settings: NatsSettings, tls: ssl.SSLContext | None) -> None:
-        """Raises `GatewayError`, and `Refused` where it does not let us in."""
+        """Connect to a server. Raises `Refused` if authorisation fails and `GatewayError` on other errors."""
 
-        async def note(error: Exception) -> None:
+        async def on_error(error: Exception) -> None:
             self.fault = str(error) or type(error).__name__
 
-        async def lose() -> None:
+        async def on_closed() -> None:
             if not self.lost.done():
                 self.lost.set_result(None)
 
@@ -61,8 +62,8 @@ class Connection:
                 await self.client.connect(
                     f"nats://{address}",
                     name="edge-gateway",
-                    error_cb=note,
-                    closed_cb=lose,
+                    error_cb=on_error,
+                    closed_cb=on_closed,
                     allow_reconnect=False,
                     max_reconnect_attempts=1,
                     reconnect_time_wait=0,
@@ -76,7 +77,7 @@ class Connection:
             raise Refused(0, reason) if _NOT_LET_IN in reason else GatewayError(reason) from None
 
     async def answers(self) -> bool:
-        """Whether the server itself is there."""
+        """Return whether the server responds to a ping."""
         try:
             await self.client.flush(1)
         except (errors.Error, OSError):
@@ -84,35 +85,38 @@ class Connection:
         return True
 
     async def close(self) -> None:
-        """Also where the server stands still."""
+        """Close the connection, without blocking indefinitely if the server is unresponsive."""
         with contextlib.suppress(TimeoutError, errors.Error, OSError):
             async with asyncio.timeout(CLOSE_S):
                 await self.client.close()
 
 
 class NatsLink:
-    """`close` it at the end."""
+    """A client for a NATS cluster that fails over between its addresses. The caller must `close` it."""
 
     def __init__(self, settings: NatsSettings, *, patience_s: float = PATIENCE_S) -> None:
         self._settings: Final = settings
         self._patience_s: Final = patience_s
         self._tls: Final = tls_of(settings)
-        self._at = 0  # which address is asked
+        self._at = 0  # index of the address in use
         self._connection: Connection | None = None
         self._connecting: Final = asyncio.Lock()
         self._closing: Final[set[asyncio.Task[None]]] = set()
         self.payload_bytes_max = (
             1 << 20
-        )  # of a message: what NATS takes by default, until a server says otherwise
+        )  # maximum message size; the NATS default until a server announces its own
 
     async def close(self) -> None:
-        """All connections."""
+        """Close all connections."""
         if self._connection is not None:
             self._leave(self._connection)
         await asyncio.gather(*self._closing)
 
     async def connection(self) -> Connection:
-        """The one that is used now. Raises `GatewayError` where the next address does not answer either."""
+        """Return the current connection, connecting if necessary.
+
+        Raises `GatewayError` if the next address does not respond either.
+        """
         async with self._connecting:
             if self._connection is None or self._connection.lost.done():
                 connection = Connection()
@@ -142,9 +146,11 @@ class NatsLink:
         data: bytes = b"",
         headers: Mapping[str, str] | None = None,
     ) -> dict[str, Any]:
-        """The answer to a request that may be repeated; `request` goes as JSON.
+        """Send an idempotent request, retrying if necessary, and return the response.
 
-        Raises `Refused`, `NoAnswer`, and a `Failure` where NATS is full.
+        `request` is sent as JSON.
+
+        Raises `Refused` or `NoAnswer`. Raises `Failure` if NATS is full.
         """
         payload = data if request is None else msgspec.json.encode(request)
         now_s = asyncio.get_running_loop().time
@@ -159,53 +165,53 @@ class NatsLink:
                 reason = str(error)
             else:
                 was_sent = True
-                answer = await self._ask_once(connection, subject, payload, headers)
-                if not isinstance(answer, str):
-                    return answer
-                reason = answer
+                response = await self._ask_once(connection, subject, payload, headers)
+                if not isinstance(response, str):
+                    return response
+                reason = response
             if now_s() > until_s:
-                raise NoAnswer(f"NATS does not answer: {reason}", may_have_happened=was_sent)
+                raise NoAnswer(f"no response from NATS: {reason}", may_have_happened=was_sent)
             await asyncio.sleep(PAUSE_S)
 
     async def _ask_once(
         self, connection: Connection, subject: str, payload: bytes, headers: Mapping[str, str] | None
     ) -> dict[str, Any] | str:
-        """The answer, or why there is none."""
-        asking = asyncio.ensure_future(
+        """Send a request once. Return the response, or a string with the reason why the attempt failed."""
+        pending = asyncio.ensure_future(
             connection.client.request(subject, payload, ATTEMPT_S, headers=dict(headers or {}))
         )
         try:
-            await asyncio.wait((asking, connection.lost), return_when=asyncio.FIRST_COMPLETED)
-            if not asking.done():
+            await asyncio.wait((pending, connection.lost), return_when=asyncio.FIRST_COMPLETED)
+            if not pending.done():
                 self._leave(connection)
-                return "the connection was lost"
-            answer: dict[str, Any] = msgspec.json.decode(asking.result().data)
+                return "connection lost"
+            response: dict[str, Any] = msgspec.json.decode(pending.result().data)
         except errors.NoRespondersError:
-            return "no server has JetStream, or its leader is being chosen"
+            return "no server has JetStream enabled, or a leader election is in progress"
         except (errors.Error, OSError) as error:
             if not await connection.answers():
                 self._leave(connection)
             return connection.fault or str(error) or type(error).__name__
         finally:
-            asking.cancel()
-        fault = answer.get("error")
-        if fault is None:
-            return answer
-        number, reason = fault.get("err_code", 0), fault.get("description", "no reason given")
+            pending.cancel()
+        api_error = response.get("error")
+        if api_error is None:
+            return response
+        number, reason = api_error.get("err_code", 0), api_error.get("description", "no reason given")
         if number in _FULL:
             raise Failure(REASON_FULL, f"NATS is full: {reason}")
-        if fault.get("code") == _UNAVAILABLE or number == _NO_PEERS:
+        if api_error.get("code") == _UNAVAILABLE or number == _NO_PEERS:
             return str(reason)
         raise Refused(number, reason)
 
 
 def tls_of(settings: NatsSettings) -> ssl.SSLContext | None:
-    """For connections to the servers; None: without TLS."""
+    """Return the TLS context for connections to the servers, or None if TLS is not configured."""
     if not settings.ca:
         return None
     context = trusting(pem=settings.ca)
     if settings.certificate:
-        with open(os.memfd_create("certificate"), "w+b") as file:  # Python takes it from files alone
+        with open(os.memfd_create("certificate"), "w+b") as file:  # `ssl` loads certificates only from files
             file.write(settings.certificate_key + b"\n" + settings.certificate)
             file.flush()
             context.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password=lambda: b"")

@@ -1,4 +1,4 @@
-"""The log of all changes: a stream of JetStream that only we write to, with a number for each message."""
+"""The change log: a JetStream stream of numbered messages that only the gateways write to."""
 
 from __future__ import annotations
 
@@ -18,36 +18,36 @@ from gateway.cluster.storage.engines.nats_link import Connection, NatsLink, Refu
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import GatewayError
 
-WORD_S: Final = 1.0  # of silence, then the leader is asked whether there is more
-SILENCE_S: Final = 4.0  # without a message that the leader has, until a new subscription
-GONE_S: Final = 10.0  # that no server knows a stream, until it counts as deleted
-HEARTBEAT_S: Final = 30  # flow control wants one
-_MISSING: Final = 10059  # as the server's errors.json says it
+WORD_S: Final = 1.0  # idle time before the stream leader is polled for newer messages
+SILENCE_S: Final = 4.0  # resubscribe if a message that the leader has is not delivered within this time
+GONE_S: Final = 10.0  # a stream that no server knows for this long is considered deleted
+HEARTBEAT_S: Final = 30  # flow control requires a heartbeat
+_MISSING: Final = 10059  # error codes from the server's errors.json
 _NO_MESSAGE: Final = 10037
 
 
 class Gap(GatewayError):
-    """What comes next is not in the log: it went into a snapshot, or the log is another one."""
+    """The next message is not in the log: it was compacted into a snapshot, or the log was replaced."""
 
 
 class Entry(NamedTuple):
     """One message of the log."""
 
-    number: int  # from 1, each one above the last
+    number: int  # starts at 1 and has no gaps
     data: bytes
 
 
 class StreamState(msgspec.Struct, frozen=True):
-    """What the leader says of a stream."""
+    """The state of a stream as reported by its leader."""
 
     created: str
-    first: int  # one above `last` where there is none
+    first: int  # `last + 1` if the stream is empty
     last: int
-    servers: frozenset[str]  # that keep it
+    servers: frozenset[str]  # names of the servers that host the stream
 
 
 class JetStream:
-    """A stream with one subject for each purpose. It is made where there is none."""
+    """A JetStream stream with one subject per purpose. The stream is created if it does not exist."""
 
     def __init__(self, link: NatsLink, name: str, subjects: tuple[str, ...], *, replicas: int) -> None:
         self._link: Final = link
@@ -64,12 +64,15 @@ class JetStream:
             "deny_delete": True,
             "num_replicas": replicas,
         }
-        self._created = ""  # when, once this process knows it
+        self._created = ""  # the stream's creation time; empty until this process has read it
         self._missing_since_s: float | None = None
-        self._last: Entry | None = None  # that `follow` has yielded
+        self._last: Entry | None = None  # the last entry that `follow` yielded
 
     async def state(self) -> StreamState:
-        """Raises `GatewayError` where it is gone, or set so that messages may be lost."""
+        """Return the stream's state, creating the stream on first use.
+
+        Raises `GatewayError` if the stream was deleted or its settings allow messages to be lost.
+        """
         info = await self._info()
         if info is None and not self._created:
             await self._link.ask(f"$JS.API.STREAM.CREATE.{self._name}", self._wanted)
@@ -81,7 +84,7 @@ class JetStream:
             info = await self._check(info)
         self._created = self._created or info["created"]
         cluster, state = info.get("cluster") or {}, info["state"]
-        servers = [cluster.get("leader", ""), *(one["name"] for one in cluster.get("replicas") or ())]
+        servers = [cluster.get("leader", ""), *(replica["name"] for replica in cluster.get("replicas") or ())]
         return StreamState(info["created"], state["first_seq"], state["last_seq"], frozenset(servers) - {""})
 
     async def _info(self) -> dict[str, Any] | None:
@@ -93,20 +96,22 @@ class JetStream:
             return None
 
     def _missing(self) -> GatewayError:
-        """Servers that come up do not know their streams at once."""
+        """Return the error for a missing stream, allowing for servers that have just started and not yet
+        loaded it.
+        """
         now_s = asyncio.get_running_loop().time()
         if self._missing_since_s is None:
             self._missing_since_s = now_s
         if self._created and now_s - self._missing_since_s > GONE_S:
-            return GatewayError(f"the stream {self._name} was deleted: all keys of this site were in it")
-        return NoAnswer(f"NATS does not know the stream {self._name}", may_have_happened=False)
+            return GatewayError(f"stream {self._name} was deleted: it held all keys of this site")
+        return NoAnswer(f"NATS stream {self._name} not found", may_have_happened=False)
 
     async def _check(self, info: dict[str, Any]) -> dict[str, Any]:
         config = info["config"]
-        for name, wanted in self._wanted.items():
-            if config.get(name) != wanted and name != "num_replicas":
+        for name, expected in self._wanted.items():
+            if config.get(name) != expected and name != "num_replicas":
                 raise GatewayError(
-                    f"the stream {self._name} has {name}: {config.get(name)}, expected {wanted}"
+                    f"the stream {self._name} has {name}: {config.get(name)}, expected {expected}"
                 )
         if config.get("persist_mode", "default") != "default":
             raise GatewayError(f"the stream {self._name} has persist_mode: async, expected default")
@@ -116,9 +121,9 @@ class JetStream:
         return await self._link.ask(f"$JS.API.STREAM.UPDATE.{self._name}", changed)
 
     async def append(self, subject: str, data: bytes, *, after: int | None = None) -> int:
-        """The number of the message, once it is on the disks of a majority.
+        """Append a message and return its sequence number once a majority of the servers has it on disk.
 
-        `after`: only if that is the last one of its subject, else `Refused`.
+        If `after` is given, raise `Refused` unless that is the number of the subject's last message.
         """
         headers = {"Nats-Expected-Stream": self._name}
         if after is not None:
@@ -126,26 +131,27 @@ class JetStream:
         number: int = (await self._link.ask(subject, data=data, headers=headers))["seq"]
         return number
 
-    async def read(self, **which: object) -> dict[str, Any]:
-        """One message, as the server gives it in JSON. Raises `Refused` where there is none."""
-        message: dict[str, Any] = (await self._link.ask(f"$JS.API.STREAM.MSG.GET.{self._name}", which))[
+    async def read(self, **selector: object) -> dict[str, Any]:
+        """Return one message in the server's JSON form. Raises `Refused` if it does not exist."""
+        message: dict[str, Any] = (await self._link.ask(f"$JS.API.STREAM.MSG.GET.{self._name}", selector))[
             "message"
         ]
         return message
 
     async def remove_before(self, number: int) -> None:
-        """Older messages than that one."""
+        """Purge all messages with a sequence number below `number`."""
         await self._link.ask(f"$JS.API.STREAM.PURGE.{self._name}", {"seq": number})
 
     async def follow(self, after: int) -> AsyncGenerator[Entry | None]:
-        """Messages behind one, in order; None once a second where the leader says that there are no more.
+        """Yield the messages that follow number `after`, in order.
 
-        Ends where another subscription is needed. Raises `Gap`.
+        Yield None once per second while the leader reports no newer messages. The iteration ends when a new
+        subscription is needed. Raises `Gap`.
         """
         state = await self.state()
         if state.created != self._created:
             self._created = state.created
-            raise Gap(f"the stream {self._name} was replaced by another one")
+            raise Gap(f"stream {self._name} was replaced")
         if state.last < after or state.first > after + 1:
             raise Gap(f"the log has messages {state.first} to {state.last}, expected {after + 1}")
         connection = await self._link.connection()
@@ -155,23 +161,23 @@ class JetStream:
         await subscription.open(self._link, self._name, after + 1)
         try:
             now_s = asyncio.get_running_loop().time
-            begun, heard_s = after, now_s()
+            started_after, last_received_s = after, now_s()
             while not connection.lost.done():
                 for entry in await subscription.take(WORD_S):
                     if entry.number != after + 1:
-                        await self._explain_gap(after, entry.number, begun=begun)
+                        await self._explain_gap(after, entry.number, begun=started_after)
                         return
-                    after, heard_s, self._last = entry.number, now_s(), entry
+                    after, last_received_s, self._last = entry.number, now_s(), entry
                     yield entry
-                if now_s() - heard_s < WORD_S:
+                if now_s() - last_received_s < WORD_S:
                     continue
                 state = await self.state()
                 if state.last < after or state.created != self._created:
                     return  # restored while the connection stayed open: the next call raises `Gap`
                 if state.last == after:
-                    heard_s = now_s()
+                    last_received_s = now_s()
                     yield None
-                elif now_s() - heard_s > SILENCE_S:
+                elif now_s() - last_received_s > SILENCE_S:
                     return
         finally:
             await subscription.close()
@@ -189,19 +195,23 @@ class JetStream:
             return  # purged meanwhile
         if base64.b64decode(message.get("data", "")) != last.data:
             self._last = None
-            raise Gap(f"the stream {self._name} was restored: its message {after} is a different one now")
+            raise Gap(f"stream {self._name} was restored: message {after} has changed")
 
-    async def _explain_gap(self, after: int, found: int, *, begun: int) -> None:
-        """Lost on its way, or gone into a snapshot: then the next `follow` says so."""
+    async def _explain_gap(self, after: int, received: int, *, begun: int) -> None:
+        """Raise `GatewayError` if a gap in the sequence numbers means that the stream is damaged.
+
+        Otherwise the messages were lost in transit or compacted into a snapshot, and the next `follow`
+        handles that.
+        """
         if after == begun and (await self.state()).first <= after + 1:
             raise GatewayError(
-                f"the stream {self._name} lacks messages {after + 1} to {found - 1}, which it confirmed:"
-                " its disks are damaged"
+                f"stream {self._name} is missing the acknowledged messages {after + 1} to {received - 1}: "
+                "its disks are damaged"
             )
 
 
 class Subscription:
-    """What a server sends of a stream from one message on, as fast as it is taken."""
+    """A flow-controlled subscription to a stream, starting at a given message."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection: Final = connection
@@ -213,15 +223,15 @@ class Subscription:
         self._arrived.set()
 
     async def open(self, link: NatsLink, stream: str, first: int) -> None:
-        """Raises `GatewayError`."""
+        """Subscribe to `stream`, starting at message `first`. Raises `GatewayError`."""
 
-        async def keep(message: Msg) -> None:
+        async def on_message(message: Msg) -> None:
             self._messages.append(message)
             self._arrived.set()
 
         client = self._connection.client
         inbox = client.new_inbox()
-        self._subscription = await client.subscribe(inbox, cb=keep)
+        self._subscription = await client.subscribe(inbox, cb=on_message)
         config = {
             "deliver_subject": inbox,
             "deliver_policy": "by_start_sequence",
@@ -235,7 +245,7 @@ class Subscription:
         await link.ask(f"$JS.API.CONSUMER.CREATE.{stream}", {"stream_name": stream, "config": config})
 
     async def take(self, wait_s: float) -> list[Entry]:
-        """What has come, after at most so long."""
+        """Return the messages received so far, waiting up to `wait_s` seconds if there are none."""
         if not self._messages:
             self._arrived.clear()
             try:
@@ -243,23 +253,23 @@ class Subscription:
                     await self._arrived.wait()
             except TimeoutError:
                 return []
-        found = []
+        entries = []
         while self._messages:
             message = self._messages.popleft()
             if message.headers and "Status" in message.headers:
                 await self._go_on(message)
             else:
-                found.append(Entry(message.metadata.sequence.stream, message.data))
-        return found
+                entries.append(Entry(message.metadata.sequence.stream, message.data))
+        return entries
 
     async def _go_on(self, message: Msg) -> None:
-        """The server waits for a word until it sends more."""
+        """Reply to a flow control message. The server sends nothing more until it gets the reply."""
         stalled = (message.headers or {}).get("Nats-Consumer-Stalled")
         if reply := message.reply or stalled:
             await self._connection.client.publish(reply)
 
     async def close(self) -> None:
-        """The server notices."""
+        """Unsubscribe. The server detects this and removes the consumer."""
         self._connection.lost.remove_done_callback(self._wake)
         with contextlib.suppress(errors.Error, TimeoutError):
             async with asyncio.timeout(WORD_S):

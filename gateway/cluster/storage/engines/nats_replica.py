@@ -1,4 +1,7 @@
-"""The store as the log tells it: every gateway reads the same messages, and so has the same keys."""
+"""A local replica of the store, built by replaying the log.
+
+All gateways read the same messages and get the same keys.
+"""
 
 from __future__ import annotations
 
@@ -21,14 +24,14 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.storage")
 
-AGAIN_S: Final = 0.5  # until the log is read again
-LOG_BYTES: Final = 16 << 20  # of messages behind a snapshot, until there is another one
-_ENTRY_BYTES: Final = 256  # that a message costs beside its data
+AGAIN_S: Final = 0.5  # delay before retrying to read the log
+LOG_BYTES: Final = 16 << 20  # log growth since the last snapshot that triggers a new one
+_ENTRY_BYTES: Final = 256  # estimated overhead per message, in addition to its data
 _decode: Final = msgspec.msgpack.Decoder(list[Request]).decode
 
 
 class StoreReplica:
-    """`run` it. `store` is as it was when the last message came."""
+    """A replica that `run` keeps up to date. `store` holds the state as of the last message received."""
 
     def __init__(
         self,
@@ -38,34 +41,34 @@ class StoreReplica:
         *,
         log_bytes: int = LOG_BYTES,
     ) -> None:
-        """`writer`: is told what became of each request."""
+        """Create the replica. `writer` is notified of the outcome of each request."""
         self._log: Final = log
         self._snapshots: Final = snapshots
         self._writer: Final = writer
         self._log_bytes: Final = log_bytes
-        self._bytes = 0  # of the log, since the newest snapshot that is known here
+        self._bytes = 0  # log size since the newest snapshot that this replica knows
         self._kept = SnapshotList(0, (Snapshot(),))
         self._saving: asyncio.Task[None] | None = None
         self._changed = asyncio.Event()
         self.store = Store()
         self.loads = 0  # how often `store` was built; after a restore its revisions mean other changes
-        self.heard_s = asyncio.get_running_loop().time()  # when the log last said something
-        self.trouble = "the log has not answered yet"  # why not; empty while it does
-        self.is_refused = False  # where that is for people to mend
+        self.heard_s = asyncio.get_running_loop().time()  # time of the last message or status from the log
+        self.trouble = "no response from the log yet"  # why the log cannot be read; empty while it can
+        self.is_refused = False  # whether that error needs an operator to fix it
 
     async def run(self) -> None:
-        """Until it is cancelled."""
-        is_begun = False
+        """Read and apply the log until cancelled."""
+        is_loaded = False
         try:
             while True:
                 try:
-                    if not is_begun:
+                    if not is_loaded:
                         await self._begin()
-                        is_begun = True
+                        is_loaded = True
                     await self._follow()
                 except Gap as gap:
                     self._note(str(gap))
-                    is_begun = False
+                    is_loaded = False
                 except NoAnswer as error:
                     self._note(str(error))
                 except GatewayError as error:
@@ -78,17 +81,17 @@ class StoreReplica:
                 self._saving.cancel()
 
     async def changed(self, wait_s: float) -> None:
-        """Return with the next message, or after so long."""
+        """Wait for the next message, for at most `wait_s` seconds."""
         changed = self._changed
         await wait_at_most(wait_s, changed)
 
-    def _note(self, trouble: str) -> None:
-        if trouble != self.trouble:
-            _log.warning("the log of the store in NATS is not followed", extra={"reason": trouble})
-        self.trouble = trouble
+    def _note(self, error: str) -> None:
+        if error != self.trouble:
+            _log.warning("cannot read the store's log in NATS", extra={"reason": error})
+        self.trouble = error
 
     async def _begin(self) -> None:
-        """With the older snapshot: there the log begins."""
+        """Load the store from the older snapshot, which is where the log starts."""
         self._kept = await self._snapshots.kept()
         snapshot = self._kept.snapshots[0]
         self.store = Store.decode(await self._snapshots.load(snapshot)) if snapshot.applied else Store()
@@ -112,9 +115,10 @@ class StoreReplica:
     def _apply(self, entry: Entry) -> None:
         try:
             requests = _decode(entry.data)
-        except DECODE_ERRORS as error:  # every gateway passes over it
+        except DECODE_ERRORS as error:  # every gateway skips this message
             _log.error(
-                "a message of the log is not ours", extra={"number": entry.number, "reason": str(error)}
+                "skipping an invalid message in the store's log",
+                extra={"number": entry.number, "reason": str(error)},
             )
             self.store.skip(entry.number)
             return
@@ -127,15 +131,15 @@ class StoreReplica:
             self._saving = asyncio.create_task(self._save())
 
     async def _save(self) -> None:
-        """Whoever wrote the message with which the log became too long makes the snapshot."""
+        """Save a snapshot and purge the log. The gateway whose message made the log too long does this."""
         applied, data = self.store.applied, self.store.encode()
         try:
-            kept = await self._snapshots.kept()
-            if kept.newest.applied <= self._kept.newest.applied:
-                kept = await self._snapshots.add(applied, data, kept) or await self._snapshots.kept()
-            self._kept = kept
-            if begin := kept.snapshots[0].applied:
-                await self._log.remove_before(begin + 1)
+            stored = await self._snapshots.kept()
+            if stored.newest.applied <= self._kept.newest.applied:
+                stored = await self._snapshots.add(applied, data, stored) or await self._snapshots.kept()
+            self._kept = stored
+            if oldest_applied := stored.snapshots[0].applied:
+                await self._log.remove_before(oldest_applied + 1)
         except GatewayError as error:
-            _log.warning("no snapshot of the store in NATS", extra={"reason": str(error)})
+            _log.warning("cannot save a snapshot of the store in NATS", extra={"reason": str(error)})
         self._bytes, self._saving = 0, None

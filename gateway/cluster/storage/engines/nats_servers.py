@@ -1,4 +1,7 @@
-"""Whether NATS keeps what it confirms: only its monitoring port says how a server is set."""
+"""Check that the NATS servers sync each write before acknowledging it.
+
+Only the monitoring port reveals this setting.
+"""
 
 from __future__ import annotations
 
@@ -20,8 +23,8 @@ from gateway.core.errors import GatewayError
 
 TIMEOUT_S: Final = 3.0
 ANSWER_BYTES_MAX: Final = 1 << 20
-CHECK_S: Final = 10.0  # a server can be started anew with other settings
-AGAIN_S: Final = 1.0  # until all is well
+CHECK_S: Final = 10.0  # checked repeatedly, because a server can restart with different settings
+AGAIN_S: Final = 1.0  # interval between checks until one passes
 EXPECTED: Final = "version 2.12 or later with jetstream {sync_interval: always}"
 
 
@@ -34,7 +37,7 @@ class _JetStream(msgspec.Struct):
 
 
 class _Server(msgspec.Struct):
-    """Of the answer of `/varz`."""
+    """The relevant fields of the `/varz` response."""
 
     server_name: str
     version: str
@@ -45,7 +48,10 @@ _decode: Final = msgspec.json.Decoder(_Server).decode
 
 
 class ServerCheck:
-    """`run` it. Before the first write, and before each one, `require` all to be well."""
+    """A periodic check of the servers' durability settings.
+
+    Start `run`, and call `require` before every write.
+    """
 
     def __init__(
         self,
@@ -54,16 +60,16 @@ class ServerCheck:
         *,
         tls: ssl.SSLContext | None,
     ) -> None:
-        """`keepers`: names of the servers that have our streams."""
+        """Create the check. `keepers` returns the names of the servers that host the gateway's streams."""
         self._urls: Final = urls
         self._keepers: Final = keepers
         self._tls: Final = tls
-        self._known: Final[set[str]] = set()  # that sync each write
+        self._known: Final[set[str]] = set()  # servers known to sync each write
         self._is_decided: Final = asyncio.Event()
-        self._trouble = "the monitoring of NATS has not answered yet"
+        self._trouble = "no response from the NATS monitoring endpoint yet"
 
     async def run(self) -> None:
-        """Until it is cancelled."""
+        """Check the servers periodically until cancelled."""
         while True:
             try:
                 self._trouble = await self._look()
@@ -74,11 +80,11 @@ class ServerCheck:
             except GatewayError as error:
                 self._trouble = str(error)
                 self._is_decided.set()
-            is_well = self._is_decided.is_set() and not self._trouble
-            await asyncio.sleep(CHECK_S if is_well else AGAIN_S)
+            is_ok = self._is_decided.is_set() and not self._trouble
+            await asyncio.sleep(CHECK_S if is_ok else AGAIN_S)
 
     async def require(self) -> None:
-        """Raises `GatewayError` where a server may forget what it confirmed."""
+        """Raise `GatewayError` if a server could lose writes that it has acknowledged."""
         if not self._is_decided.is_set():
             await wait_at_most(PATIENCE_S, self._is_decided)
             if not self._is_decided.is_set():
@@ -87,30 +93,33 @@ class ServerCheck:
             raise GatewayError(self._trouble)
 
     async def _look(self) -> str:
-        """Which server is set wrongly; empty where none is. Raises `NoAnswer` where some do not say."""
-        answers = await asyncio.gather(*(asyncio.to_thread(self._ask, url) for url in self._urls))
-        for server in answers:
+        """Return a description of a misconfigured server, or an empty string if there is none.
+
+        Raises `NoAnswer` if too few servers respond.
+        """
+        responses = await asyncio.gather(*(asyncio.to_thread(self._ask, url) for url in self._urls))
+        for server in responses:
             if isinstance(server, _Server):
                 if server.jetstream.config is None or not server.jetstream.config.sync_always:
                     return (
-                        f"the NATS server {server.server_name} (version {server.version}) confirms writes"
-                        f" that a power cut undoes: expected {EXPECTED}"
+                        f"NATS server {server.server_name} (version {server.version}) acknowledges writes "
+                        f"that can be lost in a power cut: expected {EXPECTED}"
                     )
                 self._known.add(server.server_name)
-        silent = [one for one in answers if isinstance(one, str)]
-        if len(silent) == len(answers):
-            raise NoAnswer(silent[0], may_have_happened=False)
-        keepers = await self._keepers()
-        unknown = sorted(keepers - self._known)
-        if len(unknown) > len(silent):
-            return f"the NATS server {unknown[0]} keeps our keys, but `monitoring` does not name it"
-        if 2 * len(unknown) >= len(keepers):
-            reason = silent[0] if silent else "the log has no leader"
+        errors = [response for response in responses if isinstance(response, str)]
+        if len(errors) == len(responses):
+            raise NoAnswer(errors[0], may_have_happened=False)
+        hosts = await self._keepers()
+        unknown = sorted(hosts - self._known)
+        if len(unknown) > len(errors):
+            return f"NATS server {unknown[0]} hosts the gateway's keys but is not listed in `monitoring`"
+        if 2 * len(unknown) >= len(hosts):
+            reason = errors[0] if errors else "the log has no leader"
             raise NoAnswer(reason, may_have_happened=False)
         return ""
 
     def _ask(self, url: str) -> _Server | str:
-        """Blocks. A text: why there is no answer."""
+        """Fetch a server's settings (blocking). On failure, return the reason as a string."""
         parts = urlsplit(url)
         try:
             context = (self._tls or trusting()) if parts.scheme == "https" else None
@@ -122,7 +131,7 @@ class ServerCheck:
             finally:
                 connection.close()
         except (*REQUEST_ERRORS, *DECODE_ERRORS) as error:
-            return f"{url}/varz, the monitoring of NATS, does not answer: {error}"
+            return f"no response from the NATS monitoring endpoint {url}/varz: {error}"
         if server.jetstream.config is None:
-            return f"the NATS server {server.server_name} has no JetStream"
+            return f"JetStream is not enabled on NATS server {server.server_name}"
         return server

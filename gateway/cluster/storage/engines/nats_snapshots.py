@@ -1,6 +1,7 @@
-"""What the store held at some messages of the log: without them, the log would have to be kept for ever.
+"""Snapshots of the store at certain positions in the log, which allow the log to be purged.
 
-Two are kept. Who starts reads the log from the older one on, and so knows what changed lately.
+Two snapshots are kept. A starting gateway replays the log from the older one, so it also knows the recent
+changes.
 """
 
 from __future__ import annotations
@@ -15,29 +16,29 @@ from gateway.cluster.storage.engines.nats_link import Refused
 from gateway.cluster.storage.engines.nats_log import JetStream
 from gateway.core.errors import GatewayError
 
-PART_BYTES: Final = 512 << 10  # the server's answers have them in Base64
-_NONE: Final = 10037  # as the server's errors.json says it
+PART_BYTES: Final = 512 << 10  # leaves space for the Base64 encoding in the server's responses
+_NONE: Final = 10037  # error codes from the server's errors.json
 _CHANGED: Final = frozenset({10071, 10164})
 
 
 class Snapshot(msgspec.Struct, frozen=True, array_like=True):
-    """Of everything up to a message of the log."""
+    """A snapshot of the store after the log message with the number `applied`."""
 
     applied: int = 0
     size: int = 0
     sha256: bytes = b""
-    parts: tuple[int, ...] = ()  # messages of the stream
+    parts: tuple[int, ...] = ()  # sequence numbers of the messages that hold the data
 
 
 class SnapshotList(msgspec.Struct, frozen=True):
-    """Which there are. `number`: of the message that says so."""
+    """The list of existing snapshots. `number` is the sequence number of the message that holds the list."""
 
     number: int
-    snapshots: tuple[Snapshot, ...]  # older ones first; never none
+    snapshots: tuple[Snapshot, ...]  # oldest first; never empty
 
     @property
     def newest(self) -> Snapshot:
-        """Of them."""
+        """The most recent snapshot."""
         return self.snapshots[-1]
 
 
@@ -45,7 +46,7 @@ _decode: Final = msgspec.msgpack.Decoder(tuple[Snapshot, ...]).decode
 
 
 class Snapshots:
-    """In a stream of their own."""
+    """Storage for the snapshots, in a dedicated stream."""
 
     def __init__(self, stream: JetStream, subject: str) -> None:
         self._stream: Final = stream
@@ -54,12 +55,15 @@ class Snapshots:
 
     @staticmethod
     def subjects(subject: str) -> tuple[str, ...]:
-        """Of the stream."""
+        """Return the subjects of the snapshot stream."""
         return (f"{subject}.list", f"{subject}.parts")
 
     async def kept(self) -> SnapshotList:
-        """Before the first one: the empty store, with which the log begins."""
-        await self._stream.state()  # makes it
+        """Return the list of stored snapshots.
+
+        Before the first is saved, the list holds a snapshot of the empty store.
+        """
+        await self._stream.state()  # creates the stream if it does not exist
         try:
             message = await self._stream.read(last_by_subj=self._list)
         except Refused as error:
@@ -69,24 +73,27 @@ class Snapshots:
         return SnapshotList(message["seq"], _decode(base64.b64decode(message["data"])))
 
     async def load(self, snapshot: Snapshot) -> bytes:
-        """Raises `Refused` where it was removed meanwhile."""
+        """Return a snapshot's data. Raises `Refused` if the snapshot has been removed in the meantime."""
         parts = [base64.b64decode((await self._stream.read(seq=part))["data"]) for part in snapshot.parts]
         data = b"".join(parts)
         if hashlib.sha256(data).digest() != snapshot.sha256:
-            raise GatewayError(f"the snapshot of message {snapshot.applied} is damaged: its SHA-256 differs")
+            raise GatewayError(f"the snapshot at message {snapshot.applied} is corrupt: SHA-256 mismatch")
         return data
 
-    async def add(self, applied: int, data: bytes, kept: SnapshotList) -> SnapshotList | None:
-        """`kept`: what there was before. None where somebody else was faster."""
+    async def add(self, applied: int, data: bytes, previous: SnapshotList) -> SnapshotList | None:
+        """Store a snapshot and return the new list, or None if another gateway stored one first.
+
+        `previous` is the list that the caller last read.
+        """
         parts = [
             await self._stream.append(self._parts, data[first : first + PART_BYTES])
             for first in range(0, len(data), PART_BYTES)
         ]
         new = Snapshot(applied, len(data), hashlib.sha256(data).digest(), tuple(parts))
-        snapshots = (kept.newest, new)
+        snapshots = (previous.newest, new)
         try:
             number = await self._stream.append(
-                self._list, msgspec.msgpack.encode(snapshots), after=kept.number
+                self._list, msgspec.msgpack.encode(snapshots), after=previous.number
             )
         except Refused as error:
             if error.number not in _CHANGED:

@@ -1,4 +1,7 @@
-"""Brings requests into the log. Those that come while one message is on its way share the next one."""
+"""Append write requests to the log.
+
+Requests that arrive while a message is in flight are batched into the next one.
+"""
 
 from __future__ import annotations
 
@@ -19,51 +22,61 @@ from gateway.cluster.storage.generated.error_pb2 import REASON_INVALID
 from gateway.cluster.wire.commands import Operation, Outcome, Request, encode_request
 from gateway.core.errors import GatewayError
 
-_HEAD_BYTES: Final = 1024  # of a message: more than its headers have
+_HEAD_BYTES: Final = 1024  # reserved in each message for its headers
 NOBODY: Final = WriteIdentity(0, 0)
 
 
 class LogWriter:
-    """`run` it, and tell it the `answer` to each request that the log has."""
+    """The writer of the log.
+
+    Start `run`, and call `answer` with the outcome of each request that is read from the log.
+    """
 
     def __init__(self, link: NatsLink, log: JetStream, subject: str) -> None:
         self._link: Final = link
         self._log: Final = log
         self._subject: Final = subject
-        self._numbers: Final = count(secrets.randbits(62))  # nobody else's
+        # random start, to avoid other gateways' request IDs
+        self._numbers: Final = count(secrets.randbits(62))
         self._waiting: Final[dict[int, asyncio.Future[Outcome]]] = {}
         self._queue: Final[deque[tuple[int, bytes]]] = deque()
         self._wanted: Final = asyncio.Event()
 
     async def write(self, operation: Operation, identity: WriteIdentity = NOBODY) -> Outcome:
-        """What became of it. Raises `GatewayError`, and `NoAnswer` where nobody knows."""
+        """Append an operation to the log and return its outcome.
+
+        Raises `GatewayError`, or `NoAnswer` if the outcome is unknown.
+        """
         number = next(self._numbers)
         request = Request(number, operation, identity.session, identity.serial, identity.settled)
-        answer: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
-        self._waiting[number] = answer
+        future: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
+        self._waiting[number] = future
         self._queue.append((number, encode_request(request)))
         self._wanted.set()
         try:
             async with asyncio.timeout(2 * PATIENCE_S):
-                return await answer
+                return await future
         except TimeoutError:
-            raise NoAnswer("NATS does not tell what became of a write") from None
+            raise NoAnswer("timed out waiting for the result of a write to NATS") from None
         finally:
             del self._waiting[number]
 
     def answer(self, number: int, outcome: Outcome) -> bool:
-        """Whether the request was one of ours."""
-        answer = self._waiting.get(number)
-        if answer is not None and not answer.done():
-            answer.set_result(outcome)
-        return answer is not None
+        """Complete the pending write with this request ID.
+
+        Return whether the request came from this writer.
+        """
+        future = self._waiting.get(number)
+        if future is not None and not future.done():
+            future.set_result(outcome)
+        return future is not None
 
     def refuse(self, reason: str) -> None:
-        """Nobody will be answered."""
+        """Fail all pending writes with `reason`."""
         self._fail(self._waiting, NoAnswer(reason))
 
     async def run(self) -> None:
-        """Until it is cancelled."""
+        """Append queued requests to the log until cancelled."""
         while True:
             await self._wanted.wait()
             numbers, data = self._take(self._link.payload_bytes_max - _HEAD_BYTES)
@@ -76,7 +89,7 @@ class LogWriter:
                 self._wanted.clear()
 
     def _take(self, bytes_max: int) -> tuple[list[int], bytes]:
-        """As many as fit a message."""
+        """Dequeue as many requests as fit in one message. Return their IDs and the encoded message."""
         numbers: list[int] = []
         requests: list[msgspec.Raw] = []
         size = 0
@@ -96,9 +109,9 @@ class LogWriter:
 
     def _fail(self, numbers: Iterable[int], error: GatewayError) -> None:
         for number in numbers:
-            answer = self._waiting.get(number)
-            if answer is not None and not answer.done():
-                answer.set_exception(error)
+            future = self._waiting.get(number)
+            if future is not None and not future.done():
+                future.set_exception(error)
 
 
 def _too_large(size: int, bytes_max: int) -> Failure:

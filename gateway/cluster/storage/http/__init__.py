@@ -1,4 +1,4 @@
-"""The storage platform's HTTPS endpoints: tokens, and calls without gRPC.
+"""The storage platform's HTTPS endpoints, which issue tokens and serve calls without gRPC.
 
 Start with `server`.
 """

@@ -1,8 +1,8 @@
-"""Messages of the schema in MessagePack, for devices without protobuf.
+"""Encode and decode the schema's messages as MessagePack, for devices without protobuf.
 
-A message is a map from field numbers to values. What is not set is left out, what is not known is skipped.
-Two messages that go everywhere are extension types, whose data is their map: 1 StorageAddress and
-2 ObjectIdentity.
+A message is a map from field numbers to values. Unset fields are omitted and unknown fields are skipped. Two
+frequently used messages are extension types whose data is their map: 1 is StorageAddress and 2 is
+ObjectIdentity.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ EXTENSIONS: Final = MappingProxyType(
         entry_pb2.ObjectIdentity.DESCRIPTOR.full_name: 2,
     }
 )
-DEPTH_MAX: Final = 32  # of messages in messages
+DEPTH_MAX: Final = 32  # maximum nesting depth of messages
 # Limit (Storage platform): Values in one MessagePack request, including field numbers.
-# Beyond: 400.
+# Beyond: The request is rejected with HTTP status 400.
 VALUES_MAX: Final = 500_000
 _ENCODE: Final = msgspec.msgpack.Encoder().encode
 _DECODE: Final = msgspec.msgpack.Decoder().decode
@@ -46,7 +46,10 @@ _FLOATS: Final = frozenset({FieldDescriptor.CPPTYPE_DOUBLE, FieldDescriptor.CPPT
 
 
 class WrongMessage(ValueError):
-    """Bytes that are no such message. `field`: where, as `write.labels[line]`."""
+    """The data is not a valid message of the expected type.
+
+    `field` is the field path, such as `write.labels[line]`.
+    """
 
     def __init__(self, field: str, found: str, expected: str) -> None:
         super().__init__(f"{field + ': ' if field else ''}found {found}, expected {expected}")
@@ -56,7 +59,7 @@ class WrongMessage(ValueError):
 
 
 def encode(message: Message) -> bytes:
-    """The bytes of one message."""
+    """Encode a protobuf message as MessagePack."""
     return _ENCODE(_plain(message))
 
 
@@ -67,26 +70,26 @@ def check_size(data: bytes) -> None:
 
 
 def decode(data: bytes, kind: Descriptor) -> Message:
-    """The other way. Raises `WrongMessage`."""
+    """Decode MessagePack data as a message of type `kind`. Raises `WrongMessage`."""
     try:
-        found = _DECODE(data)
+        decoded = _DECODE(data)
     except DECODE_ERRORS as error:
-        raise WrongMessage("", f"bytes that cannot be read ({error})", "MessagePack") from None
-    return _message(found, kind, "", 0)
+        raise WrongMessage("", f"undecodable data ({error})", "MessagePack") from None
+    return _message(decoded, kind, "", 0)
 
 
 def _plain(message: Message) -> object:
-    found: dict[int, object] = {}
+    fields: dict[int, object] = {}
     for field, value in message.ListFields():
         if field.message_type is not None and field.message_type.GetOptions().map_entry:
-            shown = _shown(field.message_type.fields_by_name["value"])
-            found[field.number] = {key: shown(value[key]) for key in sorted(value)}
+            convert = _shown(field.message_type.fields_by_name["value"])
+            fields[field.number] = {key: convert(value[key]) for key in sorted(value)}
         elif field.is_repeated:
-            found[field.number] = [_shown(field)(one) for one in value]
+            fields[field.number] = [_shown(field)(item) for item in value]
         else:
-            found[field.number] = _shown(field)(value)
+            fields[field.number] = _shown(field)(value)
     code = EXTENSIONS.get(message.DESCRIPTOR.full_name)
-    return found if code is None else msgspec.msgpack.Ext(code, _ENCODE(found))
+    return fields if code is None else msgspec.msgpack.Ext(code, _ENCODE(fields))
 
 
 def _shown(field: FieldDescriptor) -> Callable[[Any], object]:
@@ -97,74 +100,76 @@ def _same(value: object) -> object:
     return value
 
 
-def _message(found: object, kind: Descriptor, place: str, depth: int) -> Message:
+def _message(decoded: object, kind: Descriptor, path: str, depth: int) -> Message:
     if depth > DEPTH_MAX:
-        raise WrongMessage(place, "more messages in messages", f"{DEPTH_MAX} at most")
+        raise WrongMessage(path, "messages nested too deeply", f"at most {DEPTH_MAX} levels")
     code = EXTENSIONS.get(kind.full_name)
-    if code is not None and isinstance(found, msgspec.msgpack.Ext) and found.code == code:
+    if code is not None and isinstance(decoded, msgspec.msgpack.Ext) and decoded.code == code:
         try:
-            found = _DECODE(bytes(found.data))
+            decoded = _DECODE(bytes(decoded.data))
         except DECODE_ERRORS as error:
-            raise WrongMessage(place, f"bytes that cannot be read ({error})", "MessagePack") from None
-    if not isinstance(found, dict):
+            raise WrongMessage(path, f"undecodable data ({error})", "MessagePack") from None
+    if not isinstance(decoded, dict):
         expected = "a map of field numbers" if code is None else f"extension type {code}"
-        raise WrongMessage(place, _name_of(found), expected)
+        raise WrongMessage(path, _name_of(decoded), expected)
     message = GetMessageClass(kind)()
-    for number, value in found.items():
+    for number, value in decoded.items():
         field = kind.fields_by_number.get(number) if type(number) is int else None
         if field is not None and value is not None:
-            _set(message, field, value, f"{place}.{field.name}" if place else field.name, depth)
+            _set(message, field, value, f"{path}.{field.name}" if path else field.name, depth)
     return message
 
 
-def _set(message: Message, field: FieldDescriptor, value: object, place: str, depth: int) -> None:
+def _set(message: Message, field: FieldDescriptor, value: object, path: str, depth: int) -> None:
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
         if not isinstance(value, dict):
-            raise WrongMessage(place, _name_of(value), "a map")
+            raise WrongMessage(path, _name_of(value), "a map")
         key_field, value_field = (field.message_type.fields_by_name[name] for name in ("key", "value"))
-        for key, one in value.items():
-            name = f"{place}[{str(key)[:100]}]"
+        for key, item in value.items():
+            name = f"{path}[{str(key)[:100]}]"
             _checked(key, key_field, name)
             getattr(message, field.name)[key].CopyFrom(
-                _message(one, value_field.message_type, name, depth + 1)
+                _message(item, value_field.message_type, name, depth + 1)
             )
     elif field.is_repeated:
         if not isinstance(value, list):
-            raise WrongMessage(place, _name_of(value), "a list")
+            raise WrongMessage(path, _name_of(value), "a list")
         target = getattr(message, field.name)
-        for number, one in enumerate(value):
-            target.append(_value(one, field, f"{place}[{number}]", depth))
+        for number, item in enumerate(value):
+            target.append(_value(item, field, f"{path}[{number}]", depth))
     elif field.message_type is not None:
-        getattr(message, field.name).CopyFrom(_message(value, field.message_type, place, depth + 1))
+        getattr(message, field.name).CopyFrom(_message(value, field.message_type, path, depth + 1))
     else:
-        setattr(message, field.name, _checked(value, field, place))
+        setattr(message, field.name, _checked(value, field, path))
 
 
-def _value(value: object, field: FieldDescriptor, place: str, depth: int) -> object:
+def _value(value: object, field: FieldDescriptor, path: str, depth: int) -> object:
     if field.message_type is not None:
-        return _message(value, field.message_type, place, depth + 1)
-    return _checked(value, field, place)
+        return _message(value, field.message_type, path, depth + 1)
+    return _checked(value, field, path)
 
 
-def _checked(value: object, field: FieldDescriptor, place: str) -> object:
-    """A number, text or bytes as the field wants it."""
+def _checked(value: object, field: FieldDescriptor, path: str) -> object:
+    """Validate a scalar value against the field's type and range, and return it."""
     kind = field.cpp_type
     if kind in _FLOATS and type(value) in {int, float}:
-        return float(value)  # type: ignore[arg-type]  # one of the two
+        return float(value)  # type: ignore[arg-type]  # known to be an int or a float
     if kind in _INTEGERS and type(value) is int:
         low, high = _RANGES[kind]
         if low <= value <= high:
             return value
-        raise WrongMessage(place, str(value), f"a whole number from {low} to {high}")
+        raise WrongMessage(path, str(value), f"an integer from {low} to {high}")
     if kind == FieldDescriptor.CPPTYPE_BOOL and type(value) is bool:
         return value
     if kind == FieldDescriptor.CPPTYPE_STRING:
-        wanted, name = (bytes, "bytes") if field.type == FieldDescriptor.TYPE_BYTES else (str, "a text")
-        if type(value) is wanted:
+        expected_type, name = (
+            (bytes, "bytes") if field.type == FieldDescriptor.TYPE_BYTES else (str, "a string")
+        )
+        if type(value) is expected_type:
             return value
-        raise WrongMessage(place, _name_of(value), name)
+        raise WrongMessage(path, _name_of(value), name)
     names = {FieldDescriptor.CPPTYPE_BOOL: "true or false"} | dict.fromkeys(_FLOATS, "a number")
-    raise WrongMessage(place, _name_of(value), names.get(kind, "a whole number"))
+    raise WrongMessage(path, _name_of(value), names.get(kind, "an integer"))
 
 
 _RANGES: Final = MappingProxyType(
@@ -179,9 +184,9 @@ _RANGES: Final = MappingProxyType(
 _NAMES: Final = MappingProxyType(
     {
         bool: "true or false",
-        int: "a whole number",
+        int: "an integer",
         float: "a number",
-        str: "a text",
+        str: "a string",
         bytes: "bytes",
         list: "a list",
         dict: "a map",

@@ -1,7 +1,7 @@
-"""The services of the schema over HTTP, in MessagePack: `POST /v1/StorageService/Read`.
+"""Serve the schema's services over HTTP with MessagePack bodies, for example `POST /v1/StorageService/Read`.
 
-The same methods behind the same judge as over gRPC. A stream is answered as messages one behind the other.
-Where gRPC takes a stream, a request has one message.
+The methods and the authorisation are the same as over gRPC. A streamed response is a sequence of concatenated
+messages. Where gRPC accepts a stream of requests, an HTTP request carries one message.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ from gateway.cluster.storage.limits import MESSAGE_BYTES_MAX
 from gateway.cluster.storage.parsing import Authenticate, too_large
 from gateway.core.errors import GatewayError
 
-TYPE: Final = "application/vnd.msgpack"  # as IANA has it
-_INLINE_BYTES_MAX: Final = 8 << 10  # a larger request may take long to decode, so a thread does it
+TYPE: Final = "application/vnd.msgpack"  # the media type registered with IANA
+_INLINE_BYTES_MAX: Final = 8 << 10  # a larger request may be slow to decode, so it is decoded in a thread
 _STATUS: Final = MappingProxyType(
     {
         grpc.StatusCode.INVALID_ARGUMENT: 400,
@@ -45,7 +45,7 @@ _STATUS: Final = MappingProxyType(
 
 
 class _Ended(grpc.aio.AbortError):
-    """A call that failed."""
+    """A call was aborted with a gRPC status code."""
 
     def __init__(self, code: grpc.StatusCode, text: str, trailers: tuple[tuple[str, bytes], ...]) -> None:
         super().__init__(text)
@@ -54,17 +54,19 @@ class _Ended(grpc.aio.AbortError):
 
 
 class _HttpCall:
-    """What services and judges use of a gRPC context."""
+    """The part of a gRPC context that the services and the authoriser use, implemented for an
+    HTTP request.
+    """
 
     def __init__(self, request: Request) -> None:
         self._request: Final = request
 
     def invocation_metadata(self) -> tuple[tuple[str, str], ...]:
-        """The headers."""
+        """Return the request headers."""
         return tuple(self._request.headers.items())
 
     def peer(self) -> str:
-        """As gRPC writes it."""
+        """Return the client's address in gRPC's format."""
         client = self._request.client
         if client is None:
             return "unknown"
@@ -75,41 +77,41 @@ class _HttpCall:
         )
 
     def time_remaining(self) -> None:
-        """Clients of HTTP do not say how long they wait."""
+        """Return None, because HTTP clients do not send a deadline."""
 
     async def abort(
         self, code: grpc.StatusCode, text: str = "", trailers: tuple[tuple[str, bytes], ...] = ()
     ) -> NoReturn:
-        """End the call."""
+        """Abort the call with a status code."""
         raise _Ended(code, text, trailers)
 
 
 class RpcEndpoint:
-    """Routes for Starlette: one for each method."""
+    """The Starlette routes for the RPC services, one per method."""
 
     def __init__(
-        self, services: Iterable[RpcService], judge: Judge, authenticate: Authenticate | None = None
+        self, services: Iterable[RpcService], authorize: Judge, authenticate: Authenticate | None = None
     ) -> None:
-        """`authenticate` is called before the body of a request is read."""
+        """Create the endpoint. `authenticate` is called before a request's body is read."""
         self._authenticate: Final = authenticate
         self._decoding: Final = asyncio.Lock()  # one large request at a time, to bound the memory
         self._services: Final = tuple(services)
-        self._judge: Final = judge
+        self._judge: Final = authorize
 
     def routes(self) -> tuple[Route, ...]:
-        """Of all services."""
-        found: dict[str, Route] = {}
+        """Return the routes of all services."""
+        routes: dict[str, Route] = {}
         for descriptor in {
             service.descriptor.full_name: service.descriptor for service in self._services
         }.values():
             handlers = handler_of(self._services, descriptor, self._judge)
             for method in descriptor.methods:
                 details = _Details(f"/{descriptor.full_name}/{method.name}")
-                handler = handlers.service(details)  # type: ignore[arg-type]  # it reads the method's name alone
+                handler = handlers.service(details)  # type: ignore[arg-type]  # only the method name is read
                 if handler is not None:
                     path = f"/v1/{descriptor.name}/{method.name}"
-                    found[path] = Route(path, _endpoint(method, handler, self._read), methods=["POST"])
-        return tuple(found.values())
+                    routes[path] = Route(path, _endpoint(method, handler, self._read), methods=["POST"])
+        return tuple(routes.values())
 
     async def _read(self, request: Request, kind: Descriptor) -> Any:
         """Authenticate the caller, then read and decode the message."""
@@ -136,40 +138,44 @@ class _Details(msgspec.Struct, frozen=True):
 def _endpoint(
     method: MethodDescriptor, handler: Any, read: Callable[[Request, Descriptor], Awaitable[Any]]
 ) -> Any:
-    async def answer(request: Request) -> Response:
+    async def endpoint(request: Request) -> Response:
         call = _HttpCall(request)
         try:
             message = await read(request, method.input_type)
             if handler.unary_unary is not None:
                 return Response(encode(await handler.unary_unary(message, call)), media_type=TYPE)
             if method.client_streaming:
-                answers = handler.stream_stream(_alone(message), call)
+                responses = handler.stream_stream(_alone(message), call)
             else:
-                answers = handler.unary_stream(message, call)
-            first = await anext(answers, None)  # what is refused has a status of its own
-        except WrongMessage as wrong:
-            return _refusal(invalid(wrong.field, wrong.found, wrong.expected))
+                responses = handler.unary_stream(message, call)
+            # fetched first, so that a rejected call gets an error status
+            first = await anext(responses, None)
+        except WrongMessage as malformed:
+            return _refusal(invalid(malformed.field, malformed.found, malformed.expected))
         except GatewayError as error:
             failure = as_failure(error)
             assert failure is not None
             return _refusal(failure)
-        except _Ended as ended:
-            return _refused(ended)
-        return StreamingResponse(_encoded(first, answers), media_type=TYPE)
+        except _Ended as aborted:
+            return _refused(aborted)
+        return StreamingResponse(_encoded(first, responses), media_type=TYPE)
 
-    return answer
+    return endpoint
 
 
 async def _alone(message: Any) -> AsyncIterator[Any]:
     yield message
 
 
-async def _encoded(first: Any, answers: AsyncIterator[Any]) -> AsyncIterator[bytes]:
-    """Cut off where it fails: then its end is missing, and nobody takes it for whole."""
+async def _encoded(first: Any, responses: AsyncIterator[Any]) -> AsyncIterator[bytes]:
+    """Yield the encoded responses.
+
+    An error aborts the HTTP response, so the client can tell that it is incomplete.
+    """
     if first is not None:
         yield encode(first)
-        async for answer in answers:
-            yield encode(answer)
+        async for response in responses:
+            yield encode(response)
 
 
 async def _body_of(request: Request) -> bytes:
@@ -186,8 +192,8 @@ def _refusal(failure: Failure) -> Response:
     return _refused(_Ended(failure.code, str(failure), failure.trailers()))
 
 
-def _refused(ended: _Ended) -> Response:
-    """A map: 1 the text for people, 2 the `Fault`."""
-    fault = {} if ended.fault is None else {2: msgspec.Raw(encode(ended.fault))}
-    body = msgspec.msgpack.encode({1: str(ended), **fault})
-    return Response(body, _STATUS.get(ended.code, 500), media_type=TYPE)
+def _refused(aborted: _Ended) -> Response:
+    """Return the error response: a map with the human-readable message at key 1 and the `Fault` at key 2."""
+    fault_field = {} if aborted.fault is None else {2: msgspec.Raw(encode(aborted.fault))}
+    body = msgspec.msgpack.encode({1: str(aborted), **fault_field})
+    return Response(body, _STATUS.get(aborted.code, 500), media_type=TYPE)

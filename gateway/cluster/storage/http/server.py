@@ -21,15 +21,15 @@ from gateway.core.errors import GatewayError
 _log = logging.getLogger("gateway.storage")
 
 # Limit (Storage platform): HTTP connections, including TLS handshakes.
-# Beyond: An idle one is closed, first one that never showed a token.
+# Beyond: An idle connection is closed, preferably one that has never presented a token.
 CONNECTIONS_MAX: Final = 256
 # Limit (Storage platform): Authenticated HTTP requests in progress, including watches.
-# Beyond: 503.
+# Beyond: The request is rejected with HTTP status 503.
 REQUESTS_MAX: Final = 200
 
 
 class HttpServer:
-    """Beside gRPC, in the same process."""
+    """The HTTP server that runs alongside the gRPC server in the same process."""
 
     def __init__(self, routes: Iterable[BaseRoute]) -> None:
         self.app: Final = Starlette(routes=list(routes), exception_handlers={ClientDisconnect: _cut_short})
@@ -38,15 +38,18 @@ class HttpServer:
 
     @property
     def is_listening(self) -> bool:
-        """Whether it was started."""
+        """Whether the server has been started."""
         return self._server is not None
 
     def load(self) -> ListenerLoad | None:
-        """Return how full the server is, or None if it does not listen."""
+        """Return the server's current load, or None if it is not listening."""
         return None if self._server is None else self._server.load()
 
     def start(self, address: str, tls: ssl.SSLContext | None) -> int:
-        """Listen at `host:port`; the port. Raises `GatewayError` where that is taken."""
+        """Listen on `host:port` and return the bound port.
+
+        Raises `GatewayError` if the address cannot be bound.
+        """
         host, _, port = address.rpartition(":")
         host = host.strip("[]")
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
@@ -57,13 +60,16 @@ class HttpServer:
         limits = WebLimits(connections=CONNECTIONS_MAX, requests=REQUESTS_MAX)
         self._server = WebServer(self.app, limits, log=_log, tls=tls, ws="none")
         self._task = asyncio.get_running_loop().create_task(self._server.serve(listener), name="http")
-        found = int(listener.getsockname()[1])
+        bound_port = int(listener.getsockname()[1])
         scheme = "http" if tls is None else "https"
-        _log.info("HTTP for programs", extra={"address": f"{scheme}://{address.rpartition(':')[0]}:{found}"})
-        return found
+        _log.info(
+            "storage HTTP server listening",
+            extra={"address": f"{scheme}://{address.rpartition(':')[0]}:{bound_port}"},
+        )
+        return bound_port
 
     async def stop(self) -> None:
-        """After the requests under way, or 2 s."""
+        """Stop the server, waiting up to 2 s for requests in progress."""
         if self._server is not None and self._task is not None:
             self._server.stop()
             await self._task
@@ -71,5 +77,5 @@ class HttpServer:
 
 
 async def _cut_short(_request: Request, _error: Exception) -> Response:
-    """A client that disconnects within its request is no reason for a traceback."""
+    """Handle a client that disconnects in the middle of a request, without logging a traceback."""
     return Response(status_code=400)

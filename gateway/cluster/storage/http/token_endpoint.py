@@ -1,4 +1,6 @@
-"""Tokens for applications by OAuth 2.0 client credentials (RFC 6749 §4.4), and the keys that check them."""
+"""Issue application tokens with the OAuth 2.0 client credentials grant (RFC 6749 §4.4), and publish their
+keys.
+"""
 
 from __future__ import annotations
 
@@ -16,17 +18,17 @@ from starlette.routing import Route
 from gateway.cluster.storage.applications.issuer import TokenIssuer, WrongSecret
 from gateway.core.errors import GatewayError
 
-TOKEN_PATH: Final = "/oauth2/token"  # noqa: S105 - a path
+TOKEN_PATH: Final = "/oauth2/token"  # noqa: S105 - a URL path, not a secret
 KEYS_PATH: Final = "/.well-known/jwks.json"
 BODY_BYTES_MAX: Final = 16 << 10
 _FORM: Final = "application/x-www-form-urlencoded"
 _NOT_KEPT: Final = {"Cache-Control": "no-store", "Pragma": "no-cache"}  # RFC 6749 §5.1
 
-_UNSAID: Final = str.maketrans('"\\', "'/")  # RFC 6749 §5.2: no description has them
+_UNSAID: Final = str.maketrans('"\\', "'/")  # RFC 6749 §5.2 forbids these characters in a description
 
 
 class _Refusal(Exception):
-    """RFC 6749 §5.2."""
+    """An OAuth 2.0 error response (RFC 6749 §5.2)."""
 
     def __init__(self, error: str, description: str, status: int = 400) -> None:
         super().__init__(description)
@@ -35,13 +37,13 @@ class _Refusal(Exception):
 
 
 class TokenEndpoint:
-    """Routes for Starlette."""
+    """The Starlette routes that issue tokens and publish the keys that verify them."""
 
     def __init__(self, issuer: TokenIssuer) -> None:
         self._issuer: Final = issuer
 
     def routes(self) -> tuple[Route, ...]:
-        """Both of them."""
+        """Return the token route and the key set route."""
         return (
             Route(TOKEN_PATH, self._token, methods=["POST"]),
             Route(KEYS_PATH, self._keys, methods=["GET"]),
@@ -52,8 +54,8 @@ class TokenEndpoint:
             id_, secret = await _credentials_of(request)
             peer = request.client.host if request.client is not None else ""
             issued = await self._issuer.issue(id_, secret, peer)
-        except _Refusal as refusal:
-            return _refused(refusal, request)
+        except _Refusal as rejection:
+            return _refused(rejection, request)
         except WrongSecret as error:
             return _refused(_Refusal("invalid_client", str(error), 401), request)
         except GatewayError as error:
@@ -67,32 +69,38 @@ class TokenEndpoint:
 
 
 async def _credentials_of(request: Request) -> tuple[str, str]:
-    """Id and secret, from the header or from the form (RFC 6749 §2.3.1)."""
+    """Return the client ID and secret from the Authorization header or the form (RFC 6749 §2.3.1)."""
     fields = await _form_of(request)
     grant = fields.get("grant_type", "")
     if not grant:
         raise _Refusal("invalid_request", "grant_type: found nothing, expected client_credentials")
     if grant != "client_credentials":
-        found = f"grant_type: found {grant!r:.50}, expected client_credentials"
-        raise _Refusal("unsupported_grant_type", found)
+        description = f"grant_type: found {grant!r:.50}, expected client_credentials"
+        raise _Refusal("unsupported_grant_type", description)
     if "scope" in fields:
-        raise _Refusal("invalid_scope", "scope: an application may what its record says: leave this out")
+        raise _Refusal(
+            "invalid_scope",
+            "scope: not supported; an application's permissions come from its record, so omit this parameter",
+        )
     scheme, _, basic = request.headers.get("authorization", "").partition(" ")
     if not scheme:
         return fields.get("client_id", ""), fields.get("client_secret", "")
     if "client_secret" in fields:
-        raise _Refusal("invalid_request", "found a secret in header and form, expected it in one of them")
+        raise _Refusal(
+            "invalid_request",
+            "found a secret in both the header and the form, expected it in only one of them",
+        )
     if scheme.lower() != "basic":
         raise _Refusal("invalid_client", f"found the scheme {scheme!r:.50}, expected Basic", 401)
     try:
         id_, _, secret = base64.b64decode(basic, validate=True).decode().partition(":")
     except (binascii.Error, ValueError):
-        raise _Refusal("invalid_request", "the header Authorization cannot be read") from None
+        raise _Refusal("invalid_request", "malformed Authorization header") from None
     return unquote_plus(id_), unquote_plus(secret)
 
 
 async def _form_of(request: Request) -> dict[str, str]:
-    """Fields without a value count as left out (RFC 6749 §3.2)."""
+    """Parse the form in the request body. Fields without a value are treated as omitted (RFC 6749 §3.2)."""
     kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
     if kind != _FORM:
         raise _Refusal("invalid_request", f"Content-Type: found {kind!r:.50}, expected {_FORM}")
@@ -102,23 +110,23 @@ async def _form_of(request: Request) -> dict[str, str]:
         if len(body) > BODY_BYTES_MAX:
             raise _Refusal("invalid_request", f"found over {BODY_BYTES_MAX} bytes, expected fewer", 413)
     try:
-        found = parse_qs(body.decode(), errors="strict", max_num_fields=20)
+        fields = parse_qs(body.decode(), errors="strict", max_num_fields=20)
     except ValueError:
-        raise _Refusal("invalid_request", "the form cannot be read") from None
-    for name, texts in found.items():
+        raise _Refusal("invalid_request", "malformed form data") from None
+    for name, texts in fields.items():
         if len(texts) > 1:
             raise _Refusal("invalid_request", f"{name:.50}: found {len(texts)} times, expected once")
-    return {name: texts[0] for name, texts in found.items()}
+    return {name: texts[0] for name, texts in fields.items()}
 
 
-def _refused(refusal: _Refusal, request: Request) -> Response:
+def _refused(rejection: _Refusal, request: Request) -> Response:
     headers = dict(_NOT_KEPT)
-    if refusal.status == 401 and "authorization" in request.headers:
+    if rejection.status == 401 and "authorization" in request.headers:
         headers["WWW-Authenticate"] = 'Basic realm="applications"'
-    if refusal.status == 503:
+    if rejection.status == 503:
         headers["Retry-After"] = "5"
-    description = str(refusal).encode("ascii", "replace").decode().translate(_UNSAID)
-    return _json({"error": refusal.error, "error_description": description}, refusal.status, headers)
+    description = str(rejection).encode("ascii", "replace").decode().translate(_UNSAID)
+    return _json({"error": rejection.error, "error_description": description}, rejection.status, headers)
 
 
 def _json(body: dict[str, object], status: int, headers: Mapping[str, str]) -> Response:

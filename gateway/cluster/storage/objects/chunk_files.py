@@ -1,4 +1,4 @@
-"""Chunks of objects on this member's disk: a file each, named by its SHA-256. Blocking."""
+"""Store object chunks on this member's disk, one file per chunk, named by its SHA-256. All calls block."""
 
 from __future__ import annotations
 
@@ -17,29 +17,34 @@ from gateway.disk.filesystem import NO_ROOM, FileSystem
 from gateway.disk.room import check_room
 
 DIGEST_BYTES: Final = 32
-FOLDERS: Final = 256  # by the first byte of the digest
-_NEW: Final = ".new"  # behind a name at random, until all of it is durable
+FOLDERS: Final = 256  # one per value of the digest's first byte
+_NEW: Final = ".new"  # suffix of a randomly named temporary file, used until the chunk is durable
 _NAME: Final = re.compile(r"[0-9a-f]{64}")
 
 
 def digest_of(data: bytes) -> bytes:
-    """By which a chunk is known."""
+    """Return the SHA-256 digest that identifies a chunk."""
     return hashlib.sha256(data).digest()
 
 
 class DamagedChunk(StorageError):
-    """The disk gives back other bytes than it was given."""
+    """A stored chunk cannot be read, or its content differs from what was written."""
 
 
 class ChunkFiles:
-    """The folder. Every method raises `StorageError`, and `StorageFull` where there is no room."""
+    """A directory of chunk files.
+
+    Methods raise `StorageError`, or `StorageFull` if there is no free space.
+    """
 
     def __init__(self, directory: Path, filesystem: FileSystem) -> None:
         self.directory: Final = directory
         self._filesystem: Final = filesystem
 
     def begin(self) -> None:
-        """Remove what an earlier run did not finish, and have durable what it did."""
+        """Remove temporary files left by an earlier run, and sync the directories so that its chunks are
+        durable.
+        """
         for folder in range(FOLDERS):
             directory = self._folder(folder)
             with self._told():
@@ -51,7 +56,7 @@ class ChunkFiles:
                     self._filesystem.sync_directory(directory)
 
     def keep(self, digest: bytes, data: bytes) -> None:
-        """Have a chunk durable. One that is damaged is written anew."""
+        """Store a chunk durably. An existing copy that is damaged is rewritten."""
         path = self._path(digest)
         directory = path.parent
         if self._is_good(digest, data):
@@ -66,7 +71,7 @@ class ChunkFiles:
                 file.append(data)
                 file.fdatasync()
             except OSError:
-                with contextlib.suppress(OSError):  # the first error tells more
+                with contextlib.suppress(OSError):  # the original error is more informative
                     self._filesystem.unlink(new)
                 raise
             finally:
@@ -81,9 +86,10 @@ class ChunkFiles:
             return False
 
     def read(self, digest: bytes, *, checked: bool = True) -> bytes | None:
-        """A chunk; None where it is not here. Raises `DamagedChunk` where it is not what was kept.
+        """Return a chunk, or None if it is not stored here. Raises `DamagedChunk` if it is corrupt.
 
-        Without `checked` the bytes are as the disk has them: for whoever checks them in another way.
+        If `checked` is false, the digest is not verified. This is for callers that verify the data in another
+        way.
         """
         path = self._path(digest)
         try:
@@ -94,24 +100,24 @@ class ChunkFiles:
                 file.close()
         except FileNotFoundError:
             return None
-        except OSError as error:  # such as a sector that cannot be read
+        except OSError as error:  # for example an unreadable sector
             raise DamagedChunk(f"{path}: {error.strerror or error}") from error
         if checked and digest_of(data) != digest:
-            raise DamagedChunk(f"{path}: found other bytes than were written")
+            raise DamagedChunk(f"{path}: content does not match its checksum")
         return data
 
     def digests(self, folders: range) -> set[bytes]:
-        """Of the chunks whose first byte is one of these."""
+        """Return the digests of the stored chunks whose first byte is in `folders`."""
         with self._told():
             names = [name for folder in folders for name in self._names(self._folder(folder))]
         return {bytes.fromhex(name) for name in names if _NAME.fullmatch(name)}
 
     def has(self, digest: bytes) -> bool:
-        """Whether there is one, good or damaged."""
+        """Return whether the chunk's file exists, whether intact or damaged."""
         return self._path(digest).exists()
 
     def touch(self, digest: bytes) -> bool:
-        """Somebody counts on a chunk; False where it is not here."""
+        """Mark a chunk as recently used. Return False if it is not stored here."""
         try:
             os.utime(self._path(digest))
         except FileNotFoundError:
@@ -119,14 +125,16 @@ class ChunkFiles:
         return True
 
     def age_s(self, digest: bytes, *, now_ns: int) -> float:
-        """Since somebody last counted on it, by the wall clock; 0 where it is not here."""
+        """Return the wall-clock seconds since the chunk was last stored or touched, or 0 if it is not stored
+        here.
+        """
         try:
             return (now_ns - self._path(digest).stat().st_mtime_ns) / 1e9
         except FileNotFoundError:
             return 0.0
 
     def remove(self, digest: bytes) -> None:
-        """Nobody needs it. Who reads it goes on."""
+        """Delete an unused chunk. Reads that are in progress are not affected."""
         with self._told(), contextlib.suppress(FileNotFoundError):
             self._filesystem.unlink(self._path(digest))
 
@@ -144,7 +152,7 @@ class ChunkFiles:
 
     @contextlib.contextmanager
     def _told(self) -> Iterator[None]:
-        """Faults of the disk with their place."""
+        """Convert an `OSError` to a `StorageError` or `StorageFull` that names the directory."""
         try:
             yield
         except OSError as error:

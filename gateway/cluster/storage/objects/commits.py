@@ -1,4 +1,4 @@
-"""From receipts to an object: everything is checked, then it is there as a whole at one revision."""
+"""Commit an object from its chunk receipts: validate everything, then store it atomically at one revision."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ from gateway.core.errors import GatewayError
 
 CHUNKS_MAX: Final = 16_384  # 16 GiB
 _FOREVER_MS: Final = 1000 * 365 * 86_400_000
-_NO_REVISION: Final = 1 << 62  # no key ever has it
+_NO_REVISION: Final = 1 << 62  # a revision that no key ever has
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 class Commits:
-    """`commit` is the only way in which an object comes into the store."""
+    """Commits uploaded objects. `commit` is the only way to add an object to the store."""
 
     def __init__(
         self,
@@ -67,7 +67,7 @@ class Commits:
     ) -> tuple[Item, Details]:
         """Store the object and return its entry. A retry gets the entry of its first attempt.
 
-        Raises `Failure`, and as `Engine.change`.
+        Raises `Failure` and the exceptions of `Engine.change`.
         """
         key = key_of(request.key, "key")
         details = self._details(request, application)
@@ -76,7 +76,7 @@ class Commits:
         try:
             await self._check_receipts(request.chunks, application)
             before = self._copy.get(key)
-            self._retention.supersede(key, before)  # a locked one is refused before much is read
+            self._retention.supersede(key, before)  # reject a locked object early, before reading its chunks
             if request.HasField("if_revision") and request.if_revision != (before.changed if before else 0):
                 # The chunks are not claimed, so a later upload can displace them.
                 return await self._write(key, request, details, identity, only_as_retry=True)
@@ -86,8 +86,8 @@ class Commits:
                 await provisional.recheck()
             await self._check_content(request, application)
             return await self._write(key, request, details, identity)
-        except Failure as refusal:
-            if identity is None or refusal.reason == REASON_CHANGED:  # the engine has seen the identity
+        except Failure as failure:
+            if identity is None or failure.reason == REASON_CHANGED:  # the engine has seen the identity
                 raise
             first = await self._first_attempt(key, details, identity)
             if first is None:
@@ -99,7 +99,7 @@ class Commits:
     ) -> tuple[Item, Details] | None:
         """Return what an earlier attempt with this identity stored, or None if there was none.
 
-        That attempt may have set the lock, or used up the quota, that now refuses the retry.
+        That attempt may have set the lock, or used up the quota, that now causes the retry to be rejected.
         """
         assert details.manifest is not None
         if not any(
@@ -116,29 +116,33 @@ class Commits:
             )
         except (NoAnswer, SessionEnded):
             raise
-        except GatewayError:  # refused, so it is not a retry; the caller reports the original reason
+        except GatewayError:  # rejected, so it is not a retry; the caller reports the original reason
             return None
         return self._stored(key, outcome.revision) if outcome.is_done else None
 
     def _stored(self, key: bytes, revision: int) -> tuple[Item, Details] | None:
-        return next((found for found in self._retention.history(key) if found[0].changed == revision), None)
+        return next(
+            (version for version in self._retention.history(key) if version[0].changed == revision), None
+        )
 
-    # What the request says
+    # Validating the request
 
     def _details(self, request: CommitRequest, application: Application) -> Details:
         if len(request.sha256) != DIGEST_BYTES:
-            raise invalid("sha256", f"{len(request.sha256)} bytes", f"{DIGEST_BYTES}, of the whole content")
+            raise invalid(
+                "sha256", f"{len(request.sha256)} bytes", f"{DIGEST_BYTES}, the SHA-256 of the whole content"
+            )
         if request.HasField("if_revision") and request.if_revision < 0:
-            raise invalid("if_revision", request.if_revision, "a revision, or 0: the key is not there")
+            raise invalid("if_revision", request.if_revision, "a revision, or 0 if the key must not exist")
         now_ms = self._clock.wall_ns() // 1_000_000
         times: dict[str, int] = {}
         for name in ("keep_for", "lock_for"):
             times[name] = 0
             if request.HasField(name):
-                given = getattr(request, name)
-                if not 0 < given.ToMilliseconds() < _FOREVER_MS:
-                    raise invalid(name, f"{given.seconds} s", "a time above 0, below 1000 years")
-                times[name] = now_ms + given.ToMilliseconds()
+                duration = getattr(request, name)
+                if not 0 < duration.ToMilliseconds() < _FOREVER_MS:
+                    raise invalid(name, f"{duration.seconds} s", "a duration above 0 and below 1000 years")
+                times[name] = now_ms + duration.ToMilliseconds()
         if 0 < times["keep_for"] < times["lock_for"]:
             raise invalid("keep_for", f"{request.keep_for.seconds} s", "at least as long as lock_for")
         size = sum(chunk.size for chunk in request.chunks)
@@ -162,21 +166,24 @@ class Commits:
             is_last = number == len(chunks) - 1
             if not (0 < chunk.size <= CHUNK_BYTES if is_last else chunk.size == CHUNK_BYTES):
                 expected = (
-                    f"1 to {CHUNK_BYTES}" if is_last else f"{CHUNK_BYTES}: only the last one may be smaller"
+                    f"1 to {CHUNK_BYTES}" if is_last else f"{CHUNK_BYTES}: only the last chunk may be smaller"
                 )
                 raise invalid(f"{field}.size", chunk.size, expected)
 
     async def _check_receipts(self, chunks: Sequence[ChunkReceipt], application: Application) -> None:
-        """A hash alone opens nothing: who names a chunk has sent it, or may read an object that has it."""
+        """Check that the application uploaded each chunk or may read an object that contains it.
+
+        Knowing a chunk's hash must not be enough to gain access to it.
+        """
         signer, now_s = self._signer, self._clock.wall_ns() // 1_000_000_000
         for number, chunk in enumerate(chunks):
             is_sent = signer.is_signed(application.name, chunk) and chunk.kept_until.seconds > now_s
             if not is_sent and not await self._may_read(chunk.sha256, application):
                 raise invalid(
                     f"chunks[{number}]",
-                    "no receipt that holds" if chunk.signature else "no receipt",
-                    "one that this application got from PutChunks within a day, or a chunk of an object that"
-                    " it may read: send the chunk again",
+                    "an invalid or expired receipt" if chunk.signature else "no receipt",
+                    "a receipt that this application got from PutChunks within the last day, or a chunk of "
+                    "an object that it may read: upload the chunk again",
                 )
 
     async def _may_read(self, digest: bytes, application: Application) -> bool:
@@ -184,36 +191,45 @@ class Commits:
         return any(application.may_read(key) for key in keys)
 
     async def _check_content(self, request: CommitRequest, application: Application) -> None:
-        """All chunks are on enough disks, and together they are what the client says."""
+        """Check that all chunks are on enough disks and that their combined hash matches the request."""
         digests, size = (
             b"".join(chunk.sha256 for chunk in request.chunks),
             sum(chunk.size for chunk in request.chunks),
         )
-        begun, whole = self._hashes.find(application.name, digests, size)
-        if begun == len(request.chunks) and whole.digest() != request.sha256:  # before the chunks are claimed
-            raise _wrong_hash(request, whole.digest())
+        hashed_count, object_hash = self._hashes.find(application.name, digests, size)
+        # checked before the chunks are claimed
+        if hashed_count == len(request.chunks) and object_hash.digest() != request.sha256:
+            raise _wrong_hash(request, object_hash.digest())
         missing = await self._replicas.claim([chunk.sha256 for chunk in request.chunks])
         for number, chunk in enumerate(request.chunks):
             if chunk.sha256 in missing:
-                text = f"chunks[{number}]: no member that answers has this chunk any more: send it again"
+                text = f"chunks[{number}]: this chunk is no longer on any reachable member: upload it again"
                 raise Failure(REASON_NOT_FOUND, text, field=f"chunks[{number}]")
-        found = await self._digest(request.chunks, whole, begun, is_checked=False)
-        if found != request.sha256:  # a damaged chunk, or a wrong request: that takes a second look
-            found = await self._digest(request.chunks, hashlib.sha256(), 0, is_checked=True)
-        if found != request.sha256:
-            raise _wrong_hash(request, found)
+        actual = await self._digest(request.chunks, object_hash, hashed_count, is_checked=False)
+        if actual != request.sha256:  # a damaged chunk or a wrong request: read again, verifying each chunk
+            actual = await self._digest(request.chunks, hashlib.sha256(), 0, is_checked=True)
+        if actual != request.sha256:
+            raise _wrong_hash(request, actual)
 
     async def _digest(
-        self, chunks: Sequence[ChunkReceipt], whole: hashlib._Hash, begun: int, *, is_checked: bool
+        self,
+        chunks: Sequence[ChunkReceipt],
+        object_hash: hashlib._Hash,
+        hashed_count: int,
+        *,
+        is_checked: bool,
     ) -> bytes:
-        """`whole`: the hash of the first `begun` of them."""
-        for number, chunk in enumerate(chunks[begun:], begun):
-            size = await self._replicas.hash_into(whole, chunk.sha256, is_checked=is_checked)
-            if size != chunk.size and is_checked:
-                raise invalid(f"chunks[{number}].size", chunk.size, f"{size}, as the chunk has")
-        return whole.digest()
+        """Return the SHA-256 of all the chunks.
 
-    # What the store gets
+        `object_hash` is the hash of the first `hashed_count` chunks.
+        """
+        for number, chunk in enumerate(chunks[hashed_count:], hashed_count):
+            size = await self._replicas.hash_into(object_hash, chunk.sha256, is_checked=is_checked)
+            if size != chunk.size and is_checked:
+                raise invalid(f"chunks[{number}].size", chunk.size, f"{size}, the actual size of the chunk")
+        return object_hash.digest()
+
+    # Writing to the store
 
     async def _write(
         self,
@@ -224,7 +240,10 @@ class Commits:
         *,
         only_as_retry: bool = False,
     ) -> tuple[Item, Details]:
-        """`only_as_retry`: store nothing, and succeed only if an attempt with this identity did."""
+        """Write the object to the store and return its entry.
+
+        With `only_as_retry`, store nothing, and succeed only if an earlier attempt with this identity did.
+        """
         assert details.manifest is not None
         before = self._copy.get(key)
         revision = 0 if before is None else before.changed
@@ -234,29 +253,34 @@ class Commits:
         line = object_line(details.manifest, details.content_type)
         puts = [Put(key, line), Put(DETAILS + key, _encode(details))]
         if details.locked_until_ms:
-            operations = [one for one in operations if one.key != self._retention.lock(key, 0).key]
+            operations = [
+                operation for operation in operations if operation.key != self._retention.lock(key, 0).key
+            ]
             puts.append(self._retention.lock(key, details.locked_until_ms))
-        if not fits([*operations, *puts]):  # the older version first: until the object follows, it is none
-            versions = [one for one in operations if isinstance(one, Put)]
+        # write the old version first; it is ignored until the new object follows
+        if not fits([*operations, *puts]):
+            versions = [operation for operation in operations if isinstance(operation, Put)]
             await self.engine.change(Transaction(tuple(checks), tuple(versions)))
-            operations = [one for one in operations if one not in versions]
+            operations = [operation for operation in operations if operation not in versions]
         outcome = await self.engine.change(Transaction(tuple(checks), (*operations, *puts)), identity)
         if not outcome.is_done:
             await self._copy.catch_up()
             raise _changed(request, self._copy.get(key))
-        await self._copy.reach(outcome.revision)  # whoever deletes it next hears of its lock
+        await self._copy.reach(outcome.revision)  # so that a subsequent delete sees the object's lock
         created = outcome.revision if before is None else before.created
         return self._stored(key, outcome.revision) or (Item(line, created, outcome.revision), details)
 
 
-def _wrong_hash(request: CommitRequest, found: bytes) -> Failure:
-    return invalid("sha256", request.sha256.hex(), f"{found.hex()}, of these chunks in this order")
+def _wrong_hash(request: CommitRequest, actual: bytes) -> Failure:
+    return invalid(
+        "sha256", request.sha256.hex(), f"{actual.hex()}, the SHA-256 of these chunks in this order"
+    )
 
 
 def _changed(request: CommitRequest, item: Item | None) -> Failure:
-    now = "no such key" if item is None else f"revision {item.changed}"
+    current = "no such key" if item is None else f"revision {item.changed}"
     if request.HasField("if_revision"):
         expected = f"revision {request.if_revision}" if request.if_revision else "no such key"
-        text = f"{request.key} has changed: found {now}, expected {expected}"
-        return Failure(REASON_CHANGED, text, field="if_revision", found=now, expected=expected)
-    return Failure(REASON_CHANGED, f"somebody else wrote {request.key} at the same time: commit it again")
+        text = f"{request.key} has changed: found {current}, expected {expected}"
+        return Failure(REASON_CHANGED, text, field="if_revision", found=current, expected=expected)
+    return Failure(REASON_CHANGED, f"another client wrote {request.key} at the same time: retry the commit")

@@ -1,4 +1,4 @@
-"""This member's chunks, for tasks: files are read and written on two threads of their own."""
+"""Asynchronous access to this member's chunks. Files are read and written on two dedicated threads."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ from gateway.cluster.storage.objects.chunk_files import ChunkFiles, DamagedChunk
 from gateway.cluster.storage.objects.s3_chunks import S3Chunks
 from gateway.core.errors import StorageFull
 
-DISCARDABLE_MAX: Final = 32_768  # new chunks that are remembered; older ones are left to the sweep
+# maximum number of new chunks tracked for `discard`; older ones are left to the sweep
+DISCARDABLE_MAX: Final = 32_768
 
 
 class ChunkDisk:
-    """One of the places where a chunk can be. `ChunkHolder` is another member's.
+    """This member's chunk storage. `ChunkHolder` is the equivalent for another member.
 
-    With `S3Chunks` it is the only one.
+    With `S3Chunks`, this is the only location of a chunk.
     """
 
     name: Final = "this member"
@@ -26,9 +27,9 @@ class ChunkDisk:
         self.files: Final = files
         self.writer: Final = Worker(
             "storage-chunks"
-        )  # one job at a time: none removes what another counts on
-        self.reader: Final = Worker("storage-reads")  # so that no reader waits for a sync
-        self.damaged: Final[set[bytes]] = set()  # found so, and not mended yet
+        )  # one job at a time, so that no job removes a chunk that another relies on
+        self.reader: Final = Worker("storage-reads")  # separate, so that reads do not wait for a sync
+        self.damaged: Final[set[bytes]] = set()  # chunks found to be damaged and not yet repaired
         self.damaged_count = 0
         self.is_full = False
         # New chunks that have not been accessed, oldest first, with the number of `keep` calls not undone.
@@ -36,11 +37,11 @@ class ChunkDisk:
         self._discarding: Final = threading.Lock()
 
     async def begin(self) -> None:
-        """Raises `StorageError`."""
+        """Prepare the chunk storage after a start. Raises `StorageError`."""
         await self.writer.run(self.files.begin)
 
     async def keep(self, digest: bytes, data: bytes) -> None:
-        """Have a chunk durable. Raises `StorageError`."""
+        """Store a chunk durably. Raises `StorageError`."""
         try:
             await self.writer.run(lambda: self._keep(digest, data))
         except StorageFull:
@@ -61,7 +62,9 @@ class ChunkDisk:
         self.files.keep(digest, data)
 
     async def discard(self, digest: bytes) -> None:
-        """Undo the caller's `keep`, unless the chunk was here before, was accessed, or is kept by another."""
+        """Undo the caller's `keep`, unless the chunk already existed, was accessed, or was also stored by
+        another caller.
+        """
 
         def discard() -> None:
             with self._discarding:
@@ -79,7 +82,7 @@ class ChunkDisk:
         return digest
 
     async def read(self, digest: bytes) -> bytes | None:
-        """A good chunk; None where there is none. One that is damaged is noted in `damaged`."""
+        """Return a chunk, or None if it is missing or damaged. A damaged chunk is recorded in `damaged`."""
         try:
             return await self.reader.run(lambda: self.files.read(self._pin(digest)))
         except DamagedChunk:
@@ -89,18 +92,20 @@ class ChunkDisk:
             return None
 
     async def has(self, digests: Sequence[bytes]) -> set[bytes]:
-        """Which of these are here."""
+        """Return the digests of those chunks that are stored here and not known to be damaged."""
         has = self.files.has
-        found = await self.reader.run(lambda: {digest for digest in digests if has(self._pin(digest))})
-        return found - self.damaged
+        present = await self.reader.run(lambda: {digest for digest in digests if has(self._pin(digest))})
+        return present - self.damaged
 
     async def claim(self, digests: Sequence[bytes]) -> set[bytes]:
-        """Which of these are here; they stay for a day."""
+        """Return the digests of those chunks that are stored here, and protect them from
+        removal for a day.
+        """
         touch = self.files.touch
-        found = await self.writer.run(lambda: {digest for digest in digests if touch(self._pin(digest))})
-        return found - self.damaged
+        present = await self.writer.run(lambda: {digest for digest in digests if touch(self._pin(digest))})
+        return present - self.damaged
 
     def close(self) -> None:
-        """Wait for what is under way."""
+        """Wait for the jobs in progress and stop the threads."""
         self.writer.close()
         self.reader.close()

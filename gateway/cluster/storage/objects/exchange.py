@@ -1,4 +1,4 @@
-"""What a member's process does for those of the others: it keeps chunks and gives them back."""
+"""The gRPC service through which other members store and read chunks on this member."""
 
 from __future__ import annotations
 
@@ -20,16 +20,19 @@ _log = logging.getLogger("gateway.storage")
 
 
 class ChunkExchange:
-    """Methods of bytes. Each request proves that it comes from a member."""
+    """The chunk service's methods, which take and return raw bytes.
+
+    Each request is authenticated as a member's.
+    """
 
     def __init__(self, disk: ChunkDisk, key: SharedKey) -> None:
-        """`key`: the members' own."""
+        """Create the service. `key` is the secret shared by the site's members."""
         self._disk: Final = disk
         self._key: Final = key
         self._last_refusal = ""
 
     def handler(self) -> Any:
-        """For `add_generic_rpc_handlers`."""
+        """Return the handler to pass to `add_generic_rpc_handlers`."""
         methods = {
             "Keep": self._keep,
             "Read": self._read,
@@ -52,7 +55,7 @@ class ChunkExchange:
         except GatewayError as error:
             if str(error) != self._last_refusal:
                 self._last_refusal = str(error)
-                _log.warning("a member's request for chunks is refused", extra={"reason": str(error)})
+                _log.warning("chunk request from another member failed", extra={"reason": str(error)})
             is_full = isinstance(error, StorageFull)
             code = grpc.StatusCode.RESOURCE_EXHAUSTED if is_full else grpc.StatusCode.UNAVAILABLE
             await context.abort(code, str(error))
@@ -83,16 +86,18 @@ class ChunkExchange:
         return await _answer(request, self._disk.claim)
 
     async def _judged(self, method: str, request: bytes, context: Any) -> bytes:
-        """The request's digest."""
+        """Authenticate a request and return its digest."""
         digest = await self._disk.reader.run(lambda: digest_of(request))
-        given = next((value for name, value in context.invocation_metadata() if name == PROOF), b"")
-        if not hmac.compare_digest(given, proof(self._key.value, method, digest)):
-            await context.abort(grpc.StatusCode.UNAUTHENTICATED, "only members of this site may ask")
+        signature = next((value for name, value in context.invocation_metadata() if name == PROOF), b"")
+        if not hmac.compare_digest(signature, proof(self._key.value, method, digest)):
+            await context.abort(
+                grpc.StatusCode.UNAUTHENTICATED, "only members of this site may call this service"
+            )
         return digest
 
 
-async def _answer(request: bytes, ask: Callable[[Sequence[bytes]], Awaitable[set[bytes]]]) -> bytes:
-    """A byte for each digest of the request."""
+async def _answer(request: bytes, lookup: Callable[[Sequence[bytes]], Awaitable[set[bytes]]]) -> bytes:
+    """Return one byte per digest in the request: 1 if the chunk is present, otherwise 0."""
     digests = [request[at : at + DIGEST_BYTES] for at in range(0, len(request), DIGEST_BYTES)]
-    found = await ask(digests)
-    return bytes(digest in found for digest in digests)
+    present = await lookup(digests)
+    return bytes(digest in present for digest in digests)

@@ -1,4 +1,4 @@
-"""The storage processes of the other members: where they are, and what they keep for us."""
+"""Clients for the other members' storage processes: their addresses and the chunks that they hold."""
 
 from __future__ import annotations
 
@@ -21,43 +21,43 @@ from gateway.core.errors import GatewayError, StorageFull
 
 _log = logging.getLogger("gateway.storage")
 
-SERVICE: Final = "edgegateway.members.v1.Chunks"  # between members of one site alone, so not in the schema
+SERVICE: Final = "edgegateway.members.v1.Chunks"  # internal to a site's members, so it is not in the schema
 PROOF: Final = "edge-gateway-member-bin"
-ANSWER_S: Final = 10.0  # for a chunk
-AWAY_S: Final = 5.0  # until a member that did not answer is asked again: twice as long each time …
-AWAY_S_MAX: Final = 60.0  # … up to this
+ANSWER_S: Final = 10.0  # timeout of one chunk request
+AWAY_S: Final = 5.0  # initial delay before retrying an unresponsive member; doubles each time
+AWAY_S_MAX: Final = 60.0  # maximum retry delay
 _OPTIONS: Final = (
     ("grpc.max_reconnect_backoff_ms", 5_000),
-    ("grpc.keepalive_time_ms", 20_000),  # a machine without power closes no connection
+    ("grpc.keepalive_time_ms", 20_000),  # a machine that loses power does not close its connections
     ("grpc.keepalive_timeout_ms", 5_000),
 )
-DIGESTS_MAX: Final = 16_384  # in one claim
+DIGESTS_MAX: Final = 16_384  # maximum number of digests in one request
 
 
 class MemberRecord(msgspec.Struct, frozen=True):
-    """Where a member's process is reached."""
+    """The address and TLS settings of a member's storage process."""
 
     address: str  # host:port
-    certificate: str = ""  # PEM of whom its certificate is signed by; empty: without TLS
-    name: str = ""  # for which the certificate is
+    certificate: str = ""  # PEM of the CA that signed the member's certificate; empty without TLS
+    name: str = ""  # the name that the certificate was issued for
 
 
 class MemberAway(GatewayError):
-    """A member does not answer, or refuses."""
+    """Another member did not respond or rejected the request."""
 
 
 class ChunkHolder:
-    """Another member, as `ChunkFiles` are here."""
+    """A client for the chunks on another member: the remote counterpart of `ChunkFiles`."""
 
     def __init__(self, name: str, record: MemberRecord, *, key: SharedKey, clock: Clock) -> None:
-        """`key`: by which members know each other."""
+        """Create the client. `key` is the secret with which members authenticate each other."""
         self.name: Final = name
         self.record: Final = record
         self._key: Final = key
         self._clock: Final = clock
         self._away_until_ns = 0
         self._backoff: Final = PlainBackoff(first_s=AWAY_S, limit_s=AWAY_S_MAX)
-        self.away_since_ns = 0  # 0: it answers
+        self.away_since_ns = 0  # 0 while the member responds
         if record.certificate:
             credentials = grpc.ssl_channel_credentials(record.certificate.encode())
             options = (*_OPTIONS, ("grpc.ssl_target_name_override", record.name))
@@ -67,48 +67,51 @@ class ChunkHolder:
 
     @property
     def is_away(self) -> bool:
-        """Whether it did not answer a moment ago."""
+        """Whether a request to the member failed recently and the retry delay has not yet elapsed."""
         return self._clock.monotonic_ns() < self._away_until_ns
 
     async def keep(self, digest: bytes, data: bytes) -> None:
-        """Have a chunk on its disk. Raises `MemberAway`, `StorageFull`."""
+        """Store a chunk on the member's disk. Raises `MemberAway` or `StorageFull`."""
         await self._ask("Keep", digest, data)
 
     async def discard(self, digest: bytes) -> None:
-        """As `ChunkDisk.discard`. Raises `MemberAway`."""
+        """Undo a `keep`, like `ChunkDisk.discard`. Raises `MemberAway`."""
         await self._ask("Discard", digest_of(digest), digest)
 
     async def read(self, digest: bytes) -> bytes | None:
-        """A good chunk, or None. Raises `MemberAway`."""
+        """Return a chunk, or None if the member has no intact copy. Raises `MemberAway`."""
         data = await self._ask("Read", digest_of(digest), digest)
         return data if digest_of(data) == digest else None
 
     async def claim(self, digests: Sequence[bytes]) -> set[bytes]:
-        """Which of these it has, and does not remove for a day. Raises `MemberAway`."""
+        """Return the digests of those chunks that the member has, and protect them from removal for a day.
+
+        Raises `MemberAway`.
+        """
         return await self._which("Claim", digests)
 
     async def has(self, digests: Sequence[bytes]) -> set[bytes]:
-        """Which of these it has. Raises `MemberAway`."""
+        """Return the digests of those chunks that the member has. Raises `MemberAway`."""
         return await self._which("Has", digests)
 
     async def greet(self) -> None:
-        """Whether one that was away has come again. Raises `MemberAway`."""
+        """Check whether an unreachable member responds again. Raises `MemberAway` if it does not."""
         await self._ask("Has", digest_of(b""), b"")
 
     async def _which(self, method: str, digests: Sequence[bytes]) -> set[bytes]:
-        found: set[bytes] = set()
+        present: set[bytes] = set()
         for at in range(0, len(digests), DIGESTS_MAX):
-            some = digests[at : at + DIGESTS_MAX]
-            request = b"".join(some)
-            has = await self._ask(method, digest_of(request), request)
-            found.update(digest for digest, is_there in zip(some, has, strict=False) if is_there)
-        return found
+            batch = digests[at : at + DIGESTS_MAX]
+            request = b"".join(batch)
+            flags = await self._ask(method, digest_of(request), request)
+            present.update(digest for digest, is_present in zip(batch, flags, strict=False) if is_present)
+        return present
 
     async def _ask(self, method: str, digest: bytes, request: bytes) -> bytes:
         call = self._channel.unary_unary(f"/{SERVICE}/{method}", None, None)
         metadata = ((PROOF, proof(self._key.value, method, digest)),)
         try:
-            answer: bytes = await call(request, metadata=metadata, timeout=ANSWER_S)
+            response: bytes = await call(request, metadata=metadata, timeout=ANSWER_S)
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED:
                 raise StorageFull(f"member {self.name}: {error.details()}") from None
@@ -118,66 +121,76 @@ class ChunkHolder:
             if not self.away_since_ns:
                 self.away_since_ns = now_ns
                 _log.warning(
-                    "a member keeps no chunks", extra={"member": self.name, "reason": error.details()}
+                    "member unavailable for chunk storage",
+                    extra={"member": self.name, "reason": error.details()},
                 )
             self._away_until_ns = now_ns + int(self._backoff.wait_s() * 1e9)
             raise MemberAway(f"member {self.name}: {error.details() or error.code().name}") from None
         if self.away_since_ns:
             self.away_since_ns = 0
             self._backoff.reset()
-            _log.info("a member keeps chunks again", extra={"member": self.name})
-        return answer
+            _log.info("member available for chunk storage again", extra={"member": self.name})
+        return response
 
     async def close(self) -> None:
-        """Its connection."""
+        """Close the connection."""
         await self._channel.close(None)
 
 
 class Members:
-    """All others of the site, as the store names them."""
+    """The other members of the site, as registered in the store."""
 
     def __init__(self, own: str, copy: StoreCopy, *, key: SharedKey, clock: Clock) -> None:
-        """`own`: this member's name."""
+        """Create the registry. `own` is this member's name."""
         self.own: Final = own
         self._key_of_own: Final = MEMBERS + own.encode()
         self._copy: Final = copy
         self._key: Final = key
         self._clock: Final = clock
-        self._holders: dict[bytes, tuple[int, ChunkHolder]] = {}  # by key, with its revision
+        # store key -> (revision of the record, client)
+        self._holders: dict[bytes, tuple[int, ChunkHolder]] = {}
         self._closing: list[ChunkHolder] = []
 
     def others(self) -> list[ChunkHolder]:
-        """Whether they answer or not."""
-        there = {
+        """Return all other members, whether they are reachable or not."""
+        records = {
             key: item for key, item in self._copy.range(MEMBERS, MEMBERS + b"\xff") if key != self._key_of_own
         }
         for key, (revision, holder) in list(self._holders.items()):
-            if key not in there or there[key].changed != revision:
+            if key not in records or records[key].changed != revision:
                 self._closing.append(holder)
                 del self._holders[key]
-        for key in there.keys() - self._holders.keys():
-            record = msgspec.msgpack.decode(there[key].value, type=MemberRecord)
+        for key in records.keys() - self._holders.keys():
+            record = msgspec.msgpack.decode(records[key].value, type=MemberRecord)
             name = key[len(MEMBERS) :].decode()
             holder = ChunkHolder(name, record, key=self._key, clock=self._clock)
-            self._holders[key] = there[key].changed, holder
+            self._holders[key] = records[key].changed, holder
         return [holder for _, holder in self._holders.values()]
 
     def ranked(self, digest: bytes) -> list[ChunkHolder]:
-        """Those that answer, in another order for each chunk: so all disks fill alike."""
-        there = [holder for holder in self.others() if not holder.is_away]
-        return sorted(there, key=lambda holder: rank(digest, holder.name))
+        """Return the reachable members in an order that depends on the chunk, so that all
+        disks fill evenly.
+        """
+        reachable = [holder for holder in self.others() if not holder.is_away]
+        return sorted(reachable, key=lambda holder: rank(digest, holder.name))
 
     async def close(self) -> None:
-        """All connections."""
+        """Close all connections."""
         for holder in [*self._closing, *(holder for _, holder in self._holders.values())]:
             await holder.close()
 
 
 def rank(digest: bytes, name: str) -> int:
-    """The lowest ones are the first to hold a chunk: the same for all members."""
+    """Return a member's rank for a chunk.
+
+    The lowest ranks hold the chunk, and all members compute the same ranks.
+    """
     return zlib.crc32(digest + name.encode())
 
 
 def proof(key: bytes, method: str, digest: bytes) -> bytes:
-    """That a member asks exactly this. `digest`: SHA-256 of the request."""
+    """Return the HMAC that proves that a member sent this exact request.
+
+    `digest` is the request's SHA-256.
+    """
     return hmac.digest(key, method.encode() + digest, "sha256")

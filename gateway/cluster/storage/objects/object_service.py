@@ -1,4 +1,4 @@
-"""`ObjectService` of the schema: contents of any size, as streams of chunks."""
+"""The schema's `ObjectService`: upload and download objects of any size as streams of chunks."""
 
 from __future__ import annotations
 
@@ -33,23 +33,23 @@ from gateway.cluster.wire.files import PIECE_BYTES_MAX, FileReference
 from gateway.core.clock import Clock
 
 # Limit (Storage platform): Uploads and downloads in progress.
-# Beyond: The call is refused and can be retried.
-STREAMS_MAX: Final = 64  # uploads and downloads at a time: each takes some megabytes of memory
-IDLE_S: Final = 120.0  # until an upload that sends nothing is ended; its receipts still hold
+# Beyond: The call is rejected and can be retried.
+STREAMS_MAX: Final = 64  # concurrent uploads and downloads; each uses a few megabytes of memory
+IDLE_S: Final = 120.0  # an upload that is idle this long is ended; its receipts stay valid
 _KEY_HEADER: Final = "object-key-bin"  # optional metadata of `PutChunks`: the key that will be committed
 _COMMIT: Final = "edgegateway.v1.ObjectService/Commit"
 
 
 class FileReader(Protocol):
-    """Reads what `gateway cluster put --file` wrote."""
+    """A reader of the files uploaded with `gateway cluster put --file`."""
 
     async def read_file(self, reference: FileReference, offset: int, count: int, /) -> bytes:
-        """Up to `count` bytes from an offset. Raises `NoAnswer` where no member has it."""
+        """Return up to `count` bytes from `offset`. Raises `NoAnswer` if no member has the file."""
         ...
 
 
 class ObjectService:
-    """As in the schema."""
+    """The implementation of the gRPC service `ObjectService`."""
 
     descriptor: Final = messages.DESCRIPTOR.services_by_name["ObjectService"]
 
@@ -79,13 +79,13 @@ class ObjectService:
         self._clock: Final = clock
         self._pending: Final = PendingChunks(replicas)
         self._streams = 0
-        self.guards: RuleGuards | None = None  # of a site with others
+        self.guards: RuleGuards | None = None  # set if the site is connected to other sites
         self.reading: Callable[[bytes, int], None] | None = None  # called with key and size of each download
 
     async def PutChunks(  # noqa: N802
         self, requests: AsyncIterator[messages.PutChunksRequest], call: Call
     ) -> AsyncIterator[messages.PutChunksResponse]:
-        """As in the schema."""
+        """Store the uploaded chunks and yield a receipt for each."""
         if self.guards is not None:
             for header, key in call.context.invocation_metadata() or ():
                 if header == _KEY_HEADER:
@@ -104,7 +104,10 @@ class ObjectService:
     @contextmanager
     def _stream(self) -> Iterator[None]:
         if self._streams >= STREAMS_MAX:
-            raise Failure(REASON_FULL, f"{STREAMS_MAX} uploads and downloads are under way: try again later")
+            raise Failure(
+                REASON_FULL,
+                f"too many uploads and downloads in progress (the limit is {STREAMS_MAX}): try again later",
+            )
         self._streams += 1
         try:
             yield
@@ -112,7 +115,7 @@ class ObjectService:
             self._streams -= 1
 
     async def Commit(self, request: messages.CommitRequest, call: Call) -> messages.CommitResponse:  # noqa: N802
-        """As in the schema."""
+        """Create an object from uploaded chunks and return its entry."""
         name = call.application.name
         identity = (
             await self._sessions.identity(request.identity, name) if request.HasField("identity") else None
@@ -135,7 +138,10 @@ class ObjectService:
     async def Download(  # noqa: N802
         self, request: messages.DownloadRequest, _call: Call
     ) -> AsyncIterator[messages.DownloadResponse]:
-        """As in the schema. What is no object is read in the same way."""
+        """Yield an object's entry and then its content.
+
+        Plain values and files can be downloaded in the same way.
+        """
         with self._stream():
             address = request.address
             revision = address.revision if address.HasField("revision") else None
@@ -145,7 +151,7 @@ class ObjectService:
             if not 0 <= request.offset <= size:
                 raise invalid("offset", request.offset, f"0 to {size}, the size of {address.key}")
             if request.length < 0:
-                raise invalid("length", request.length, "a number of bytes, or none for all")
+                raise invalid("length", request.length, "a number of bytes, or unset to read to the end")
             end = min(size, request.offset + request.length) if request.HasField("length") else size
             if self.reading is not None:
                 self.reading(address.key.encode(), end - request.offset)
@@ -158,10 +164,13 @@ class ObjectService:
             await self._given_up.need(key)
 
     async def _find(self, name: str, revision: int | None) -> tuple[Item, Details | None]:
-        """A version never changes: one that is named needs no majority."""
+        """Return the item and details of a key at a revision, or the latest if `revision` is None.
+
+        Versions are immutable, so a specific revision can be served from the local copy without a quorum.
+        """
         key, copy = key_of(name, "address.key"), self._copy
-        for is_new in (False, True) if revision is not None else (True,):
-            if is_new:
+        for must_catch_up in (False, True) if revision is not None else (True,):
+            if must_catch_up:
                 await copy.catch_up()
             await self._need(key)
             item = copy.get(key)
@@ -171,8 +180,8 @@ class ObjectService:
                 if older.changed == revision:
                     return older, details
         if revision is None:
-            raise Failure(REASON_NOT_FOUND, f"there is no key {name}", field="address.key", found=name)
-        text = f"there is no revision {revision} of {name}, or it is no longer kept"
+            raise Failure(REASON_NOT_FOUND, f"key {name} not found", field="address.key", found=name)
+        text = f"revision {revision} of {name} does not exist or is no longer retained"
         raise Failure(REASON_NOT_FOUND, text, field="address.revision", found=revision)
 
     async def _content(
@@ -201,7 +210,7 @@ class ObjectService:
             digest = manifest.chunks[number * DIGEST_BYTES : (number + 1) * DIGEST_BYTES]
             data = await self._replicas.read(digest)
             if data is None:
-                text = f"no member that answers has chunk {number} of this object"
+                text = f"chunk {number} of this object is not on any reachable member"
                 raise Failure(REASON_UNAVAILABLE, text, found=digest.hex())
             part = data[skip : skip + end - offset]
             offset += len(part)
@@ -210,25 +219,25 @@ class ObjectService:
     async def ListVersions(  # noqa: N802
         self, request: messages.ListVersionsRequest, _call: Call
     ) -> messages.ListVersionsResponse:
-        """As in the schema."""
+        """Return the current entry of a key, followed by its older versions."""
         name, key = request.key, key_of(request.key, "key")
         await self._copy.catch_up()
         await self._need(key)
         item = self._copy.get(key)
         if item is None:
-            raise Failure(REASON_NOT_FOUND, f"there is no key {name}", field="key", found=name)
+            raise Failure(REASON_NOT_FOUND, f"key {name} not found", field="key", found=name)
         entries = [entry_of(name, item, self._copy.details(key, item))]
         entries += [entry_of(name, older, details) for older, details in self._retention.versions(key)]
         return messages.ListVersionsResponse(entries=entries)
 
 
 async def _next_data(requests: AsyncIterator[messages.PutChunksRequest]) -> bytes | None:
-    """Of the next chunk; None at the end."""
+    """Return the data of the next chunk, or None at the end of the stream."""
     try:
         async with asyncio.timeout(IDLE_S):
             return (await anext(requests)).data
     except StopAsyncIteration:
         return None
     except TimeoutError:
-        text = f"no chunk came for {IDLE_S:g} s: go on with the receipts that you have, within a day"
+        text = f"no chunk received for {IDLE_S:g} s: resume within a day, using the receipts that you have"
         raise Failure(REASON_UNAVAILABLE, text) from None

@@ -1,4 +1,4 @@
-"""All parts of the objects of one member, put together."""
+"""Assemble the components of one member's object storage."""
 
 from __future__ import annotations
 
@@ -36,24 +36,27 @@ from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.filesystem import FileSystem, RealFileSystem
 
-AGAIN_S: Final = 1.0  # until the store is asked again
-MOVE_AGAIN_S: Final = 10.0  # until the S3 store is asked again
+AGAIN_S: Final = 1.0  # delay before retrying the store
+MOVE_AGAIN_S: Final = 10.0  # delay before retrying the S3 store
 
 _log = logging.getLogger("gateway.storage")
 
 
 class ObjectSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """As the configuration has them."""
+    """The object storage settings from the configuration."""
 
-    copies: int = 2  # on how many members' disks each chunk is …
-    copies_min: int = 2  # … and on how many at least, where no more answer
-    versions: int = 10  # of before, of each object
-    s3: S3Settings | None = None  # where all members keep chunks, instead of on their disks
-    cluster: str = ""  # its name there
+    copies: int = 2  # number of members that store each chunk
+    copies_min: int = 2  # minimum number of copies if no more members are reachable
+    versions: int = 10  # number of older versions kept per object
+    s3: S3Settings | None = None  # if set, all members store chunks in S3 instead of on their disks
+    cluster: str = ""  # the cluster's name in the S3 bucket
 
 
 class ObjectStorage:
-    """`run` it; `service` is for applications, `handler` for the other members."""
+    """One member's object storage.
+
+    Start `run`; `service` serves applications and `handler` the other members.
+    """
 
     def __init__(
         self,
@@ -69,7 +72,10 @@ class ObjectStorage:
         given_up: GivenUpCopies | None = None,
         filesystem: FileSystem | None = None,
     ) -> None:
-        """`directory`: for chunks. `member`: the name of this one in the cluster."""
+        """Create the storage.
+
+        `directory` holds the chunks, and `member` is this member's name in the cluster.
+        """
         self._engine: Final = engine
         self._copy: Final = copy
         self._indexer: Final = indexer
@@ -128,12 +134,15 @@ class ObjectStorage:
         self._commits.engine = self.upkeep.programs = engine
 
     def join(self, record: MemberRecord | None) -> None:
-        """The server listens, or has another certificate. `record`: where the others reach it, if they do."""
+        """Announce that the server is listening or has a new certificate.
+
+        `record` tells the other members how to reach it, and is None if they cannot.
+        """
         self._record = record if self._shared is None else None
         self._listens.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Register this member and run the background maintenance until cancelled."""
         if not self._has_begun:
             await self.disk.begin()
             self._has_begun = True
@@ -145,7 +154,7 @@ class ObjectStorage:
                 tasks.create_task(self._move(self._shared))
 
     async def _enter(self) -> None:
-        """Once there is something new to tell the other members."""
+        """Wait for the next `join`, then publish this member's record in the store."""
         await self._listens.wait()
         self._listens.clear()
         while True:
@@ -153,7 +162,7 @@ class ObjectStorage:
                 await self._key.load(self._engine)
                 await self._register()
                 return
-            except GatewayError:  # the copy tells why the store does not answer
+            except GatewayError:  # the store copy already reports why the store is unavailable
                 await asyncio.sleep(AGAIN_S)
 
     async def _stay(self) -> None:
@@ -161,53 +170,55 @@ class ObjectStorage:
             await self._enter()
 
     async def _move(self, shared: S3Chunks) -> None:
-        """What this member kept before the site had an S3 store."""
+        """Move the chunks that this member stored locally before the site had an S3 store."""
         is_done = False
         while not is_done:
             is_done = True
             for folder in range(FOLDERS):
-                one = range(folder, folder + 1)
-                for digest in await self.disk.reader.run(partial(shared.before.digests, one)):
+                folders = range(folder, folder + 1)
+                for digest in await self.disk.reader.run(partial(shared.before.digests, folders)):
                     try:
                         await self.disk.writer.run(partial(shared.move, digest))
-                    except DamagedChunk as error:  # another member may have moved a good one
-                        _log.warning("a chunk is not moved", extra={"reason": str(error)})
+                    except DamagedChunk as error:  # another member may have moved an intact copy
+                        _log.warning("damaged chunk not moved to S3", extra={"reason": str(error)})
                     except StorageError as error:
-                        _log.warning("chunks are moved later", extra={"reason": str(error)})
+                        _log.warning("cannot move chunks to S3, will retry", extra={"reason": str(error)})
                         is_done = False
                         await asyncio.sleep(MOVE_AGAIN_S)
 
     async def _register(self) -> None:
-        found, record = self._copy.get(self._member), self._record
+        registered, record = self._copy.get(self._member), self._record
         if record is None:
-            if found is not None:
+            if registered is not None:
                 await self._engine.change(Delete(self._member))
             return
         value = msgspec.msgpack.encode(record)
-        if found is None or found.value != value:
+        if registered is None or registered.value != value:
             await self._engine.change(Put(self._member, value))
 
     @property
     def trouble(self) -> str:
-        """Why labels are not looked up, and unused chunks not removed; empty where all is well."""
+        """The index error that prevents label lookups and the removal of unused chunks; empty if there is
+        none.
+        """
         return self._indexer.trouble or self._indexer.warning
 
     def status(self) -> ObjectState:
-        """From memory."""
+        """Return the current status without any I/O."""
         return ObjectState(
             chunks=self.upkeep.chunks,
             damaged=self.disk.damaged_count,
             mended=self.replicas.mended_count,
             lost=self.upkeep.lost,
             is_full=self.disk.is_full,
-            members_away=tuple(one.name for one in self.members.others() if one.away_since_ns),
+            members_away=tuple(member.name for member in self.members.others() if member.away_since_ns),
             index_revision=self._indexer.revision,
             index_failure=self._indexer.trouble,
             index_warning=self._indexer.warning,
         )
 
     async def close(self) -> None:
-        """After `run` has ended and the server has stopped."""
+        """Release all resources. Call this after `run` has ended and the server has stopped."""
         await self.members.close()
         self.disk.close()
         if self._shared is not None:

@@ -1,7 +1,8 @@
 """Tracks the chunks that an application has uploaded but not committed, and bounds their disk space.
 
 An application with a quota may have as many pending bytes at one member as it may store. A new upload
-displaces the chunks of uploads that have ended without a commit. If that does not make room, it is refused.
+displaces the chunks of uploads that have ended without a commit. If that does not free enough space, the
+upload is rejected.
 """
 
 from __future__ import annotations
@@ -18,11 +19,11 @@ from gateway.cluster.storage.generated.error_pb2 import REASON_FULL
 from gateway.cluster.storage.objects.disk import DISCARDABLE_MAX
 from gateway.cluster.storage.objects.replicas import Holder, Replicas
 
-BLOCK_BYTES: Final = 4096  # the least that a file takes
+BLOCK_BYTES: Final = 4096  # the minimum disk space that a file occupies
 
 
 class Upload(msgspec.Struct, eq=False):
-    """One stream of chunks."""
+    """One stream of uploaded chunks."""
 
     application: str
     is_open: bool = True
@@ -76,7 +77,9 @@ class PendingChunks:
         earlier_holders = account.pop(digest)
         # The extra chunk allows for rounding up to blocks.
         while quota_bytes and account.size + chunk.size > quota_bytes + CHUNK_BYTES:
-            abandoned = next((old for old, held in account.chunks.items() if not held.upload.is_open), None)
+            abandoned = next(
+                (old for old, pending in account.chunks.items() if not pending.upload.is_open), None
+            )
             if abandoned is None:
                 raise await self._refuse(upload, account, account.size + chunk.size, quota_bytes)
             await self._replicas.discard(abandoned, account.pop(abandoned))
@@ -90,10 +93,13 @@ class PendingChunks:
 
     async def _refuse(self, upload: Upload, account: _Account, size: int, quota_bytes: int) -> Failure:
         upload.is_open = False
-        for digest in [digest for digest, held in account.chunks.items() if held.upload is upload]:
+        for digest in [digest for digest, pending in account.chunks.items() if pending.upload is upload]:
             await self._replicas.discard(digest, account.pop(digest))
-        text = f"{upload.application} may store {quota_bytes} bytes, and its uploads in progress have {size}"
-        return Failure(REASON_FULL, text, found=size, expected=f"{quota_bytes} at most")
+        text = (
+            f"{upload.application} has a quota of {quota_bytes} bytes, but its uploads in progress "
+            f"total {size}"
+        )
+        return Failure(REASON_FULL, text, found=size, expected=f"at most {quota_bytes}")
 
     async def discard(self, application: str, digests: Iterable[bytes]) -> None:
         """Remove those of these chunks that the application has uploaded here and not committed."""

@@ -1,4 +1,4 @@
-"""Chunks on the disks of as many members as the site wants."""
+"""Replicate chunks to the configured number of members."""
 
 from __future__ import annotations
 
@@ -20,10 +20,14 @@ Holder: TypeAlias = ChunkDisk | ChunkHolder
 
 
 class Replicas:
-    """This member's disk first, then others."""
+    """Stores and reads the copies of chunks, preferring this member's disk to the other members."""
 
     def __init__(self, disk: ChunkDisk, members: Members, *, copies: int, copies_min: int) -> None:
-        """`copies`: on how many disks each chunk is. `copies_min`: that many do where no more answer."""
+        """Create the replica set.
+
+        `copies` is the number of disks that store each chunk. `copies_min` copies suffice if no more members
+        are reachable.
+        """
         self.disk: Final = disk
         self.members: Final = members
         self.copies: Final = copies
@@ -41,73 +45,87 @@ class Replicas:
                 try:
                     await holder.discard(digest)
                 except GatewayError as error:
-                    _log.info("an unused chunk is removed later", extra={"reason": str(error)})
+                    _log.info(
+                        "cannot discard an unused chunk now; it will be removed later",
+                        extra={"reason": str(error)},
+                    )
 
     async def _spread(
-        self, digest: bytes, data: bytes, places: Sequence[Holder], *, held: int
+        self, digest: bytes, data: bytes, targets: Sequence[Holder], *, held: int
     ) -> list[Holder]:
-        """`places`: where the chunk is not yet; `held`: on how many disks it is."""
-        waiting, faults = list(places), list[Exception]()
+        """Copy a chunk to `targets` until there are enough copies, and return the new holders.
+
+        `held` is the number of disks that already have the chunk.
+        """
+        waiting, errors = list(targets), list[Exception]()
         holders: list[Holder] = []
         while held < self.copies and waiting:
-            some = waiting[: self.copies - held]
-            del waiting[: len(some)]
-            found = await asyncio.gather(*[one.keep(digest, data) for one in some], return_exceptions=True)
-            for place, result in zip(some, found, strict=True):
+            batch = waiting[: self.copies - held]
+            del waiting[: len(batch)]
+            results = await asyncio.gather(
+                *[target.keep(digest, data) for target in batch], return_exceptions=True
+            )
+            for target, result in zip(batch, results, strict=True):
                 if isinstance(result, GatewayError):
-                    faults.append(result)
+                    errors.append(result)
                 elif isinstance(result, BaseException):
                     raise result
                 else:
                     held += 1
-                    holders.append(place)
+                    holders.append(target)
         if held < self.copies_min:
-            is_full = any(isinstance(fault, StorageFull) for fault in faults)
-            reasons = "; ".join(map(str, faults)) or self._why_alone()
-            text = f"{held} of {self.copies_min} members have the chunk: {reasons}"
+            is_full = any(isinstance(error, StorageFull) for error in errors)
+            reasons = "; ".join(map(str, errors)) or self._why_alone()
+            text = f"the chunk is stored on only {held} of the required {self.copies_min} members: {reasons}"
             raise Failure(REASON_FULL if is_full else REASON_UNAVAILABLE, text)
         return holders
 
     def _why_alone(self) -> str:
         if self.members.others():
-            return "no other one answers"
-        return "no other one has joined. All must reach the address in `storage: {listen: …}` of each"
+            return "no other member is reachable"
+        return (
+            "no other member has joined. Every member must be able to reach the `storage: {listen: …}` "
+            "address of every other"
+        )
 
     async def read(self, digest: bytes) -> bytes | None:
-        """A good chunk, wherever it is; None where no member that answers has it.
+        """Return a chunk from any member, or None if no reachable member has an intact copy.
 
-        One that is damaged here is mended.
+        A damaged local copy is repaired.
         """
         data = await self.disk.read(digest)
         if data is None:
             data = await self._fetch(digest)
             if data is not None and digest in self.disk.damaged:
-                self.disk.damaged.discard(digest)  # others may read it at the same time: it is mended once
+                # cleared first, so that concurrent readers do not repair it again
+                self.disk.damaged.discard(digest)
                 await self.disk.keep(digest, data)
                 self.mended_count += 1
         return data
 
-    async def hash_into(self, whole: hashlib._Hash, digest: bytes, *, is_checked: bool) -> int:
-        """Add a chunk to the hash of an object; its size. Raises `Failure` where it is nowhere.
+    async def hash_into(self, object_hash: hashlib._Hash, digest: bytes, *, is_checked: bool) -> int:
+        """Feed a chunk into an object's hash and return the chunk's size.
 
-        `is_checked`: whether the chunk has to be good for sure. The hash of the object tells that too.
+        Raises `Failure` if no member has it.
+
+        `is_checked` verifies the chunk's own digest. Without it, damage still shows in the object's hash.
         """
 
         def add() -> int:
             data = self.disk.files.read(digest, checked=False)
-            whole.update(data or b"")
+            object_hash.update(data or b"")
             return len(data or b"")
 
         if not is_checked and (size := await self.disk.reader.run(add)):
             return size
         data = await self.read(digest)
         if data is None:
-            raise Failure(REASON_UNAVAILABLE, f"no member that answers has the chunk {digest.hex()}")
-        await self.disk.reader.run(lambda: whole.update(data))
+            raise Failure(REASON_UNAVAILABLE, f"chunk {digest.hex()} is not on any reachable member")
+        await self.disk.reader.run(lambda: object_hash.update(data))
         return len(data)
 
     async def bring(self, digest: bytes) -> None:
-        """Have a chunk here that others have. Raises `StorageError`."""
+        """Copy a chunk from another member to the local disk. Raises `StorageError`."""
         data = await self._fetch(digest)
         if data is not None:
             await self.disk.keep(digest, data)
@@ -116,44 +134,49 @@ class Replicas:
         for holder in self.members.ranked(digest):
             try:
                 data = await holder.read(digest)
-            except GatewayError:  # it is noted as away
+            except GatewayError:  # the holder has marked itself as unreachable
                 continue
             if data is not None:
                 return data
         return None
 
     async def claim(self, digests: Sequence[bytes]) -> set[bytes]:
-        """Have these chunks on `copies` disks, and kept there for an object to come; those that are nowhere.
+        """Ensure that the chunks are on `copies` disks and reserve them for a commit.
 
-        Raises `Failure` where too few members answer.
+        Return those that no member has.
+
+        Raises `Failure` if too few members are reachable.
         """
         holders = await self._claimed(digests)
         missing: set[bytes] = set()
         for digest in dict.fromkeys(digests):
-            held = [holder for holder, found in holders.items() if digest in found]
-            places = self._places_without(held, digest)
-            if len(held) >= (self.copies if places else self.copies_min):
+            current_holders = [holder for holder, present in holders.items() if digest in present]
+            targets = self._places_without(current_holders, digest)
+            if len(current_holders) >= (self.copies if targets else self.copies_min):
                 continue
             data = await self.read(digest)
             if data is None:
                 missing.add(digest)
                 continue
-            await self._spread(digest, data, places, held=len(held))
+            await self._spread(digest, data, targets, held=len(current_holders))
         return missing
 
-    def _places_without(self, held: Sequence[Holder], digest: bytes) -> list[Holder]:
-        places: list[Holder] = [self.disk]
-        places += self.members.ranked(digest)
-        return [place for place in places if place not in held]
+    def _places_without(self, current_holders: Sequence[Holder], digest: bytes) -> list[Holder]:
+        targets: list[Holder] = [self.disk]
+        targets += self.members.ranked(digest)
+        return [target for target in targets if target not in current_holders]
 
     async def _claimed(self, digests: Sequence[bytes]) -> dict[Holder, set[bytes]]:
-        """Who of those that answer has which of them, and keeps it."""
-        places: list[Holder] = [self.disk, *(one for one in self.members.others() if not one.is_away)]
-        found = await asyncio.gather(*[one.claim(digests) for one in places], return_exceptions=True)
+        """Claim the chunks on every reachable member, and return the digests that each member has."""
+        targets: list[Holder] = [
+            self.disk,
+            *(member for member in self.members.others() if not member.is_away),
+        ]
+        results = await asyncio.gather(*[target.claim(digests) for target in targets], return_exceptions=True)
         holders: dict[Holder, set[bytes]] = {}
-        for place, result in zip(places, found, strict=True):
+        for target, result in zip(targets, results, strict=True):
             if isinstance(result, set):
-                holders[place] = result
+                holders[target] = result
             elif not isinstance(result, GatewayError):
                 raise result
         return holders

@@ -1,4 +1,4 @@
-"""What happens to an object that is replaced or deleted: nothing before its time, and it leaves versions."""
+"""Retention rules for replacing or deleting an object: enforce its lock and keep older versions."""
 
 from __future__ import annotations
 
@@ -23,13 +23,16 @@ from gateway.cluster.wire.changes import Item, end_of
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX, Check, Delete, Put
 from gateway.core.clock import Clock
 
-VERSIONS_MAX: Final = 10  # of before, of one object
+VERSIONS_MAX: Final = 10  # number of older versions kept per object
 _encode: Final = msgspec.msgpack.Encoder().encode
 _version: Final = msgspec.msgpack.Decoder(Version).decode
 
 
 class Retention:
-    """Asked for every write: as `gateway.cluster.storage.writes.ObjectRetention`."""
+    """The retention rules that every write consults.
+
+    Implements `gateway.cluster.storage.writes.ObjectRetention`.
+    """
 
     def __init__(self, copy: StoreCopy, *, clock: Clock, versions_max: int = VERSIONS_MAX) -> None:
         self._copy: Final = copy
@@ -37,7 +40,10 @@ class Retention:
         self._versions_max: Final = versions_max
 
     def replace(self, key: bytes, item: Item | None) -> tuple[Sequence[Check], Sequence[Put | Delete]]:
-        """For a value in its place, or none: its older versions go with an object. Raises `Failure`."""
+        """Return the checks and operations needed to delete a key or overwrite it with a plain value.
+
+        An object's older versions are deleted with it. Raises `Failure` if the object is locked.
+        """
         checks, operations = self._unlock(key)
         details = None if item is None else self._copy.details(key, item)
         if details is not None and details.manifest is not None:
@@ -46,7 +52,10 @@ class Retention:
         return checks, operations
 
     def supersede(self, key: bytes, item: Item | None) -> tuple[list[Check], list[Put | Delete]]:
-        """For another object in its place: what was there becomes a version. Raises `Failure`."""
+        """Return the checks and operations needed to overwrite a key with a new object.
+
+        The existing object becomes an older version. Raises `Failure` if it is locked.
+        """
         checks, operations = self._unlock(key)
         checks.append(Check(key, revision=0 if item is None else item.changed))
         details = None if item is None else self._copy.details(key, item)
@@ -72,34 +81,37 @@ class Retention:
         return [details for _, details in self.history(key)[self._versions_max :]]
 
     def lock(self, key: bytes, until_ms: int) -> Put:
-        """Let nobody replace it before."""
+        """Return the operation that prevents the object from being replaced before `until_ms`."""
         return Put(LOCKS + key, b"%d" % until_ms)
 
     def versions(self, key: bytes) -> list[tuple[Item, Details]]:
-        """Older ones, newest first."""
-        prefix, now = versions_prefix(key), self._copy.get(key)
-        found: list[tuple[Item, Details]] = []
+        """Return the older versions of an object, newest first."""
+        prefix, current = versions_prefix(key), self._copy.get(key)
+        versions: list[tuple[Item, Details]] = []
         for old, item in self._copy.range(prefix, end_of(prefix)):
             revision = split_version_key(old)[1]
-            if now is None or revision != now.changed:
+            if current is None or revision != current.changed:
                 version = _version(item.value)
-                found.append((Item(b"", version.created, revision), version.details))
-        return found[::-1]
+                versions.append((Item(b"", version.created, revision), version.details))
+        return versions[::-1]
 
     def _unlock(self, key: bytes) -> tuple[list[Check], list[Put | Delete]]:
         lock = self._copy.get(LOCKS + key)
-        if lock is None:  # also where the copy does not know of one yet: then the write is refused
+        if lock is None:  # if the local copy has not seen the lock yet, this check rejects the write
             return [Check(LOCKS + key, revision=0)], []
         until_ms = int(lock.value)
         if until_ms > self._clock.wall_ns() // 1_000_000:
             until = datetime.fromtimestamp(until_ms / 1000, UTC).isoformat(" ", "seconds")
-            text = f"{key.decode()} is locked: nobody can replace or delete it before {until}"
-            raise Failure(
-                REASON_DENIED, text, field="key", found=key.decode(), expected=f"a time from {until} on"
-            )
+            text = f"{key.decode()} is locked: it cannot be replaced or deleted before {until}"
+            raise Failure(REASON_DENIED, text, field="key", found=key.decode(), expected=f"{until} or later")
         return [Check(LOCKS + key, revision=lock.changed)], [Delete(LOCKS + key)]
 
 
 def fits(operations: Sequence[Put | Delete]) -> bool:
-    """Whether the store takes them at once: manifests of many gigabytes are large themselves."""
-    return sum(len(one.value) for one in operations if isinstance(one, Put)) <= VALUE_BYTES_MAX
+    """Return whether the operations fit in one transaction.
+
+    The manifest of a multi-gigabyte object is itself large.
+    """
+    return (
+        sum(len(operation.value) for operation in operations if isinstance(operation, Put)) <= VALUE_BYTES_MAX
+    )

@@ -1,4 +1,4 @@
-"""SHA-256 of whole objects, worked out while they arrive: then a commit need not read them again."""
+"""Compute the SHA-256 of objects during their upload, so that a commit need not read the chunks again."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from typing import Final
 
 from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES, digest_of
 
-UPLOADS_MAX: Final = 100  # that are remembered: for others the chunks are read again
+UPLOADS_MAX: Final = 100  # number of uploads tracked; for older ones the commit reads the chunks again
 
 
 class RunningHash:
-    """Of the chunks of one stream, in order."""
+    """The incremental hash of the chunks of one upload stream, in order."""
 
     def __init__(self) -> None:
         self.whole: Final = hashlib.sha256()
@@ -19,7 +19,7 @@ class RunningHash:
         self.size = 0
 
     def add(self, data: bytes) -> bytes:
-        """The digest of a chunk. Blocks for a millisecond."""
+        """Add a chunk to the hash and return the chunk's own digest. Blocks for about a millisecond."""
         digest = digest_of(data)
         self.whole.update(data)
         self.digests += digest
@@ -28,13 +28,13 @@ class RunningHash:
 
 
 class RunningHashes:
-    """The latest uploads of all applications."""
+    """The running hashes of the most recent uploads of all applications."""
 
     def __init__(self) -> None:
-        self._found: Final[dict[RunningHash, str]] = {}  # with the application, the oldest first
+        self._found: Final[dict[RunningHash, str]] = {}  # hash -> application, oldest first
 
     def begin(self, application: str) -> RunningHash:
-        """For a stream of chunks."""
+        """Start and return the running hash for a new upload stream."""
         if len(self._found) >= UPLOADS_MAX:
             del self._found[next(iter(self._found))]
         running = RunningHash()
@@ -42,14 +42,15 @@ class RunningHashes:
         return running
 
     def find(self, application: str, digests: bytes, size: int) -> tuple[int, hashlib._Hash]:
-        """How many of these chunks came in one go from the first on, and their hash.
+        """Return how many leading chunks of `digests` were uploaded in one stream, and their hash.
 
-        `size`: of all of them, as the client says. Where that is wrong, they have to be read.
+        `size` is the total size according to the client. If it is wrong, the count is 0, so the chunks have
+        to be read.
         """
         fitting = [
             running
-            for running, whose in self._found.items()
-            if whose == application and running.size <= size and digests.startswith(running.digests)
+            for running, owner in self._found.items()
+            if owner == application and running.size <= size and digests.startswith(running.digests)
         ]
         if not fitting:
             return 0, hashlib.sha256()

@@ -1,4 +1,4 @@
-"""A bucket of an S3 store: the requests that chunks need, signed with AWS Signature Version 4. Blocking."""
+"""A minimal blocking S3 client with the requests that chunks need, signed with AWS Signature Version 4."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from gateway.core.errors import StorageError, StorageFull
 # Beyond: The attempt fails; the third failure is reported to the caller.
 TIMEOUT_S: Final = 10.0
 TRIES: Final = 3
-# Limit (Storage platform): One response of S3.
+# Limit (Storage platform): Size of one response from S3.
 # Beyond: The attempt fails; the third failure is reported to the caller.
 ANSWER_BYTES_MAX: Final = 8 << 20
 _BYTES_PER_S_MIN: Final = 1000
@@ -32,7 +32,10 @@ _KEY: Final = re.compile(rb"<Key>([^<]+)</Key>")
 
 
 class S3Bucket:
-    """Names need no encoding: letters, digits, `-`, `.` and `/`. Every method raises `StorageError`."""
+    """A client for one S3 bucket. Every method raises `StorageError`.
+
+    Object names are not URL-encoded, so they may contain only letters, digits, `-`, `.` and `/`.
+    """
 
     def __init__(self, settings: S3Settings, clock: Clock) -> None:
         parts = urlsplit(settings.url)
@@ -40,46 +43,47 @@ class S3Bucket:
         self._clock: Final = clock
         self._host: Final = parts.netloc
         self._tls: Final = trusting(pem=settings.ca) if parts.scheme == "https" else None
-        self._connections: Final[dict[int, BoundedHttp]] = {}  # one for each thread
+        self._connections: Final[dict[int, BoundedHttp]] = {}  # one per thread
 
     def close(self) -> None:
-        """Once no thread asks any more."""
+        """Close all connections. Call this only when no thread is making requests."""
         for connection in self._connections.values():
             connection.close()
         self._connections.clear()
 
     def put(self, name: str, data: bytes) -> None:
-        """Durable once this returns, as far as the store keeps its word."""
+        """Store an object. It is durable on return, provided that the S3 store honours its guarantees."""
         self._ask("PUT", name, data=data)
 
     def get(self, name: str) -> bytes | None:
-        """None where there is none."""
+        """Return an object's content, or None if it does not exist."""
         return self._ask("GET", name)
 
     def copy(self, source: str, name: str) -> bool:
-        """Within the store; False where there is no `source`."""
+        """Copy an object within the bucket. Return False if `source` does not exist."""
         headers = {"x-amz-copy-source": f"/{self._settings.bucket}/{source}"}
-        answer = self._ask("PUT", name, headers=headers)
-        if answer is not None and b"<Error>" in answer:  # S3 may begin with 200 and fail later
-            raise self._fault(200, answer)
-        return answer is not None
+        body = self._ask("PUT", name, headers=headers)
+        # S3 may send status 200 and then report an error in the body
+        if body is not None and b"<Error>" in body:
+            raise self._fault(200, body)
+        return body is not None
 
     def remove(self, name: str) -> None:
-        """Nothing happens where there is none."""
+        """Delete an object, if it exists."""
         self._ask("DELETE", name)
 
     def names(self, prefix: str, *, after: str = "") -> Iterator[str]:
-        """All that begin so, in order; those behind `after`."""
+        """Yield the object names that start with `prefix` and sort after `after`, in order."""
         while True:
             query = {"list-type": "2", "prefix": prefix} | ({"start-after": after} if after else {})
-            answer = self._ask("GET", "", query=query)
-            if answer is None:
-                raise StorageError(f"{self._settings.url}: found no bucket {self._settings.bucket}")
-            found = [key.decode() for key in _KEY.findall(answer)]
-            yield from found
-            if b"<IsTruncated>true" not in answer or not found:
+            body = self._ask("GET", "", query=query)
+            if body is None:
+                raise StorageError(f"{self._settings.url}: bucket {self._settings.bucket} not found")
+            names = [key.decode() for key in _KEY.findall(body)]
+            yield from names
+            if b"<IsTruncated>true" not in body or not names:
                 return
-            after = found[-1]
+            after = names[-1]
 
     def _ask(
         self,
@@ -91,25 +95,29 @@ class S3Bucket:
         headers: Mapping[str, str] | None = None,
     ) -> bytes | None:
         path = f"/{self._settings.bucket}" + (f"/{name}" if name else "")
-        words = "&".join(f"{key}={quote(value, safe='-_.~')}" for key, value in sorted((query or {}).items()))
-        for left in reversed(range(TRIES)):
-            signed = self._signed(method, path, words, data, headers or {})
+        query_string = "&".join(
+            f"{key}={quote(value, safe='-_.~')}" for key, value in sorted((query or {}).items())
+        )
+        for retries_left in reversed(range(TRIES)):
+            signed = self._signed(method, path, query_string, data, headers or {})
             try:
-                status, answer = self._send(method, f"{path}?{words}" if words else path, data, signed)
+                status, body = self._send(
+                    method, f"{path}?{query_string}" if query_string else path, data, signed
+                )
             except REQUEST_ERRORS as error:
                 self._drop()
-                if not left:
-                    raise StorageError(f"{self._settings.url} does not answer: {error}") from error
+                if not retries_left:
+                    raise StorageError(f"no response from {self._settings.url}: {error}") from error
             else:
                 if status < 300:
-                    return answer
+                    return body
                 if status == 404:
-                    if b"NoSuchBucket" in answer:
-                        raise self._fault(status, answer)
+                    if b"NoSuchBucket" in body:
+                        raise self._fault(status, body)
                     return None
-                if status < 500 or not left or _FULL.search(answer):
-                    raise self._fault(status, answer)
-            time.sleep(0.1 * (TRIES - left))
+                if status < 500 or not retries_left or _FULL.search(body):
+                    raise self._fault(status, body)
+            time.sleep(0.1 * (TRIES - retries_left))
         raise AssertionError
 
     def _send(self, method: str, target: str, data: bytes, headers: Mapping[str, str]) -> tuple[int, bytes]:
@@ -131,23 +139,23 @@ class S3Bucket:
         if connection is not None:
             connection.close()
 
-    def _fault(self, status: int, answer: bytes) -> StorageError:
-        found = _REASON.search(answer)
-        parts = [part.decode(errors="replace") for part in found.groups() if part] if found else []
-        said = unescape(": ".join(parts))
-        kind = StorageFull if status == 507 or _FULL.search(answer) else StorageError
-        return kind(f"{self._settings.url} refuses it: {said or f'status {status}'}")
+    def _fault(self, status: int, body: bytes) -> StorageError:
+        matched = _REASON.search(body)
+        parts = [part.decode(errors="replace") for part in matched.groups() if part] if matched else []
+        reason = unescape(": ".join(parts))
+        kind = StorageFull if status == 507 or _FULL.search(body) else StorageError
+        return kind(f"{self._settings.url} rejected the request: {reason or f'status {status}'}")
 
     def _signed(
         self, method: str, path: str, query: str, data: bytes, headers: Mapping[str, str]
     ) -> dict[str, str]:
-        """The headers, and those that say who asks."""
+        """Return `headers` plus the headers that authenticate the request."""
         settings = self._settings
         now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(self._clock.wall_ns() // 1_000_000_000))
         digest = hashlib.sha256(data).hexdigest()
-        found = {"host": self._host, "x-amz-content-sha256": digest, "x-amz-date": now, **headers}
-        names = ";".join(sorted(found))
-        lines = "".join(f"{name}:{found[name]}\n" for name in sorted(found))
+        signed_headers = {"host": self._host, "x-amz-content-sha256": digest, "x-amz-date": now, **headers}
+        names = ";".join(sorted(signed_headers))
+        lines = "".join(f"{name}:{signed_headers[name]}\n" for name in sorted(signed_headers))
         request = "\n".join((method, path, query, lines, names, digest))
         scope = f"{now[:8]}/{settings.region}/s3/aws4_request"
         text = f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(request.encode()).hexdigest()}"
@@ -155,5 +163,7 @@ class S3Bucket:
         for part in scope.split("/"):
             key = hmac.digest(key, part.encode(), "sha256")
         signature = hmac.digest(key, text.encode(), "sha256").hex()
-        who = f"Credential={settings.access_key}/{scope}, SignedHeaders={names}, Signature={signature}"
-        return found | {"authorization": f"AWS4-HMAC-SHA256 {who}"}
+        credentials = (
+            f"Credential={settings.access_key}/{scope}, SignedHeaders={names}, Signature={signature}"
+        )
+        return signed_headers | {"authorization": f"AWS4-HMAC-SHA256 {credentials}"}

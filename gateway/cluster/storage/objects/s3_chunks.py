@@ -1,7 +1,7 @@
-"""Chunks of objects in an S3 store of the site, which all gateways share. Blocking.
+"""Store object chunks in the site's S3 store, which all gateways share. All calls block.
 
-The name of a chunk has the day on which somebody last counted on it. Who counts on an old one renames it to
-today, and only names of days long gone are removed: so no gateway removes what another one just kept.
+A chunk's name includes the day on which it was last used. Using an old chunk renames it to today, and only
+names from long-past days are removed, so a gateway never removes a chunk that another has just stored.
 """
 
 from __future__ import annotations
@@ -15,11 +15,14 @@ from gateway.core.clock import Clock
 
 _NAME: Final = re.compile(r"([0-9a-f]{64})\.[0-9]+")
 DAY_S: Final = 86_400
-TRIES: Final = 3  # another gateway may rename a chunk meanwhile
+TRIES: Final = 3  # another gateway may rename a chunk concurrently
 
 
 class S3Chunks:
-    """As `ChunkFiles`. What is in `before`, the files of this gateway, is read too, until it was moved."""
+    """Chunk storage in S3, with the same interface as `ChunkFiles`.
+
+    Chunks in `before`, this gateway's local files, remain readable until they have been moved to S3.
+    """
 
     def __init__(self, bucket: S3Bucket, *, cluster: str, before: ChunkFiles, clock: Clock) -> None:
         self._bucket: Final = bucket
@@ -28,20 +31,20 @@ class S3Chunks:
         self.before: Final = before
 
     def begin(self) -> None:
-        """The store may answer later."""
+        """Prepare the local files. The S3 store need not be reachable yet."""
         self.before.begin()
 
     def close(self) -> None:
-        """Once no thread asks any more."""
+        """Close the connections. Call this only when no thread is making requests."""
         self._bucket.close()
 
     def keep(self, digest: bytes, data: bytes) -> None:
-        """Have a chunk durable."""
+        """Store a chunk durably."""
         self._bucket.put(self._today(digest), data)
         self._remove_older(digest)
 
     def read(self, digest: bytes, *, checked: bool = True) -> bytes | None:
-        """As `ChunkFiles.read`."""
+        """Return a chunk, or None if it does not exist. See `ChunkFiles.read`."""
         data = self._bucket.get(self._today(digest))
         for _ in range(TRIES):
             if data is not None or not (names := self._names(digest)):
@@ -50,26 +53,26 @@ class S3Chunks:
         if data is None:
             return self.before.read(digest, checked=checked)
         if checked and digest_of(data) != digest:
-            raise DamagedChunk(f"{digest.hex()}: the S3 store gives back other bytes than were written")
+            raise DamagedChunk(f"{digest.hex()}: content in the S3 store does not match its checksum")
         return data
 
     def digests(self, folders: range) -> set[bytes]:
-        """Of the chunks whose first byte is one of these."""
-        found = self.before.digests(folders)
+        """Return the digests of the stored chunks whose first byte is in `folders`."""
+        digests = self.before.digests(folders)
         for name in self._bucket.names(f"{self._root}/", after=f"{self._root}/{folders[0]:02x}/"):
             digest = _digest_of(name)
             if digest and digest[0] > folders[-1]:
                 break
             if digest:
-                found.add(digest)
-        return found
+                digests.add(digest)
+        return digests
 
     def has(self, digest: bytes) -> bool:
-        """Whether there is one, good or damaged."""
+        """Return whether the chunk exists, whether intact or damaged."""
         return bool(self._names(digest)) or self.before.has(digest)
 
     def touch(self, digest: bytes) -> bool:
-        """Somebody counts on a chunk; False where there is none."""
+        """Mark a chunk as used today. Return False if it does not exist."""
         today = self._today(digest)
         for _ in range(TRIES):
             names = self._names(digest)
@@ -81,21 +84,26 @@ class S3Chunks:
         return self.before.touch(digest)
 
     def age_s(self, digest: bytes, *, now_ns: int) -> float:
-        """Since the end of the day on which somebody last counted on it; 0 where there is none."""
+        """Return the seconds since the end of the day on which the chunk was last used, or 0 if it does not
+        exist.
+        """
         names = self._names(digest)
         if not names:
             return self.before.age_s(digest, now_ns=now_ns)
         return max(0.0, now_ns / 1e9 - (_day_of(names[-1]) + 1) * DAY_S)
 
     def remove(self, digest: bytes) -> None:
-        """Nobody needs it. Names of today and yesterday stay: another gateway may just have counted on it."""
+        """Delete an unused chunk.
+
+        Copies dated today or yesterday stay, since another gateway may just have used them.
+        """
         for name in self._names(digest):
             if _day_of(name) < self._day() - 1:
                 self._bucket.remove(name)
         self.before.remove(digest)
 
     def move(self, digest: bytes) -> None:
-        """From the files of this gateway to the store. Raises `DamagedChunk` too."""
+        """Move a chunk from this gateway's local files to S3. Also raises `DamagedChunk`."""
         data = self.before.read(digest)
         if data is not None:
             self.keep(digest, data)
@@ -116,16 +124,16 @@ class S3Chunks:
         return f"{self._root}/{digest[0]:02x}/{digest.hex()}."
 
     def _names(self, digest: bytes) -> list[str]:
-        """Oldest first."""
+        """Return the names under which a chunk is stored, oldest first."""
         return [
             name for name in self._bucket.names(self._prefix(digest)) if name.rpartition(".")[2].isdecimal()
         ]
 
 
 def _digest_of(name: str) -> bytes:
-    """Empty for what somebody else put there."""
-    found = _NAME.fullmatch(name.rpartition("/")[2])
-    return b"" if found is None else bytes.fromhex(found[1])
+    """Return the digest in an S3 object name, or empty bytes if the object is not a chunk."""
+    matched = _NAME.fullmatch(name.rpartition("/")[2])
+    return b"" if matched is None else bytes.fromhex(matched[1])
 
 
 def _day_of(name: str) -> int:

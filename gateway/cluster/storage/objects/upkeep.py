@@ -1,4 +1,4 @@
-"""What is done for objects while nobody asks: unused chunks go, missing and damaged ones are replaced."""
+"""Background maintenance of objects: remove unused chunks and replace missing or damaged ones."""
 
 from __future__ import annotations
 
@@ -30,21 +30,21 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.storage")
 
-GREET_EVERY_S: Final = 10.0  # members that are away
-ENDED_EVERY_S: Final = 30.0  # objects whose time is over, and chunks that were found damaged
-SWEEP_EVERY_S: Final = 3600.0  # unused and missing chunks
-SCRUB_EVERY_S: Final = 7 * 86_400.0  # all chunks are read once in this time …
-SCRUB_BYTES_PER_S: Final = 4 << 20  # … at most so fast
-UNUSED_S: Final = KEPT_S + 3600  # clocks of members differ
-AWAY_S: Final = 3600.0  # a member that is away for longer is replaced
+GREET_EVERY_S: Final = 10.0  # interval for pinging unreachable members
+ENDED_EVERY_S: Final = 30.0  # interval for deleting expired objects and repairing damaged chunks
+SWEEP_EVERY_S: Final = 3600.0  # interval for finding unused and missing chunks
+SCRUB_EVERY_S: Final = 7 * 86_400.0  # every chunk is read once per this interval
+SCRUB_BYTES_PER_S: Final = 4 << 20  # maximum read rate of the scrub
+UNUSED_S: Final = KEPT_S + 3600  # includes a margin for clock skew between members
+AWAY_S: Final = 3600.0  # the chunks of a member that is unreachable for longer are copied elsewhere
 _FOLDERS_AT_ONCE: Final = 16
-_TIDY_MAX: Final = 50  # keys in one transaction, which has two conditions for each
+_TIDY_MAX: Final = 50  # keys per transaction; each needs two conditions
 _DELETES_AT_ONCE: Final = 50
 _TIDY_STEP: Final = 500
 
 
 class Upkeep:
-    """`run` it."""
+    """The periodic maintenance tasks of the object storage. Start them with `run`."""
 
     def __init__(
         self,
@@ -63,15 +63,15 @@ class Upkeep:
         self._replicas: Final = replicas
         self._retention: Final = retention
         self._clock: Final = clock
-        self.chunks = 0  # on this disk, at the last sweep
-        self.lost = 0  # that objects have and no member, at the last sweep
-        self.scrubbed = 0  # chunks that were read to see whether they are good
+        self.chunks = 0  # chunks on this disk at the last sweep
+        self.lost = 0  # chunks that objects reference but no member has, at the last sweep
+        self.scrubbed = 0  # chunks that have been read to verify them
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run the maintenance tasks until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._repeat(self.greet, GREET_EVERY_S), name="objects: members")
-            tasks.create_task(self._repeat(self.end_objects, ENDED_EVERY_S), name="objects: ended")
+            tasks.create_task(self._repeat(self.end_objects, ENDED_EVERY_S), name="objects: expiry")
             tasks.create_task(self._repeat(self.sweep, SWEEP_EVERY_S), name="objects: sweep")
             tasks.create_task(self._repeat(self.scrub, SCRUB_EVERY_S), name="objects: scrub")
 
@@ -80,13 +80,13 @@ class Upkeep:
             await asyncio.sleep(min(every_s, SWEEP_EVERY_S))
             try:
                 await work()
-            except GatewayError as error:  # the next turn tries again
-                _log.warning("objects are not looked after", extra={"reason": str(error)})
+            except GatewayError as error:  # retried in the next iteration
+                _log.warning("object maintenance failed", extra={"reason": str(error)})
                 continue
             await asyncio.sleep(max(0.0, every_s - SWEEP_EVERY_S))
 
     async def greet(self) -> None:
-        """Find out whether members that were away have come again."""
+        """Check whether unreachable members respond again."""
         for member in self._replicas.members.others():
             if member.away_since_ns and not member.is_away:
                 with suppress(MemberAway):
@@ -95,14 +95,15 @@ class Upkeep:
     # Objects
 
     async def end_objects(self) -> None:
-        """Delete those whose time is over, and mend chunks that somebody found damaged."""
+        """Delete expired objects, and repair chunks that were found to be damaged."""
         for digest in list(self._replicas.disk.damaged):
             await self._replicas.read(digest)
         now_ms = self._clock.wall_ns() // 1_000_000
-        ended = await self._indexer.ask(lambda index: index.ended(now_ms))
+        expired = await self._indexer.ask(lambda index: index.ended(now_ms))
         errors: list[BaseException] = []
-        for at in range(0, len(ended), _DELETES_AT_ONCE):  # one that is refused or waits holds up no other
-            deletes = [self._delete(*entry) for entry in ended[at : at + _DELETES_AT_ONCE]]
+        # concurrently, so that a rejected or slow delete does not block the others
+        for at in range(0, len(expired), _DELETES_AT_ONCE):
+            deletes = [self._delete(*entry) for entry in expired[at : at + _DELETES_AT_ONCE]]
             errors += filter(None, await asyncio.gather(*deletes, return_exceptions=True))
         if errors:
             raise next((error for error in errors if not isinstance(error, GatewayError)), errors[0])
@@ -113,29 +114,35 @@ class Upkeep:
             return
         try:
             checks, operations = self._retention.replace(key, item)
-        except Failure:  # it is locked
+        except Failure:  # the object is locked
             return
-        now = Check(key, revision=item.changed)
+        unchanged = Check(key, revision=item.changed)
         await self.programs.change(
-            Transaction((now, *checks), (Delete(key), Delete(DETAILS + key), *operations))
+            Transaction((unchanged, *checks), (Delete(key), Delete(DETAILS + key), *operations))
         )
 
     async def tidy(self) -> None:
-        """Remove what is left of keys that were deleted without this interface, as `gateway cluster` does."""
+        """Remove the leftover details, locks and versions of keys that were deleted directly, as by `gateway
+        cluster`.
+        """
         checks: list[Check] = []
         operations: list[Put | Delete] = []
         for prefix in (DETAILS, LOCKS, VERSIONS):
             first, end = prefix, end_of(prefix)
             while step := tuple(islice(self._copy.range(first, end), _TIDY_STEP)):
-                for own, item in step:
-                    key = split_version_key(own)[0] if prefix == VERSIONS else own[len(prefix) :]
+                for internal_key, item in step:
+                    key = (
+                        split_version_key(internal_key)[0]
+                        if prefix == VERSIONS
+                        else internal_key[len(prefix) :]
+                    )
                     holder = self._copy.get(key)
                     if len(operations) < _TIDY_MAX and self._is_left(prefix, key, holder, item):
                         revision = 0 if holder is None else holder.changed
-                        checks += Check(own, revision=item.changed), Check(key, revision=revision)
-                        operations.append(Delete(own))
+                        checks += Check(internal_key, revision=item.changed), Check(key, revision=revision)
+                        operations.append(Delete(internal_key))
                 first = step[-1][0] + b"\0"
-                await asyncio.sleep(0)  # calls have their turn
+                await asyncio.sleep(0)  # let other tasks serve requests
         if operations:
             await self._engine.change(Transaction(tuple(dict.fromkeys(checks)), tuple(operations)))
 
@@ -150,21 +157,22 @@ class Upkeep:
     # Chunks
 
     async def sweep(self) -> None:
-        """Bring chunks that too few members have, remove those that nobody needs."""
+        """Copy under-replicated chunks to this member and remove unused ones."""
         await self.tidy()
-        await self._indexer.reach(await self._engine.confirm())  # what an old index does not know is needed
+        # a stale index would miss chunks that are in use
+        await self._indexer.reach(await self._engine.confirm())
         chunks = lost = 0
         disk, set_aside = self._replicas.disk, chunks_set_aside(self._copy)
         for first in range(0, FOLDERS, _FOLDERS_AT_ONCE):
             folders = range(first, first + _FOLDERS_AT_ONCE)
-            here = await disk.reader.run(partial(disk.files.digests, folders))
+            local_chunks = await disk.reader.run(partial(disk.files.digests, folders))
             used = await self._indexer.ask(partial(EntryIndex.used, folders=folders))
             used |= {digest for digest in set_aside if digest[0] in folders}
-            await self._remove_unused(folders, here - used)
-            lost += await self._balance((here & used) - disk.damaged, used)
-            chunks += len(here)
+            await self._remove_unused(folders, local_chunks - used)
+            lost += await self._balance((local_chunks & used) - disk.damaged, used)
+            chunks += len(local_chunks)
         if lost > self.lost:
-            _log.error("chunks of objects are on no member", extra={"chunks": lost})
+            _log.error("object chunks are missing from all members", extra={"chunks": lost})
         self.chunks, self.lost = chunks, lost
 
     async def _remove_unused(self, folders: range, unused: set[bytes]) -> None:
@@ -176,7 +184,7 @@ class Upkeep:
             await self._remove(old, now_ns)
 
     async def _remove(self, digests: list[bytes], now_ns: int) -> None:
-        """But those that somebody counted on lately."""
+        """Remove the chunks, except those that were used recently."""
         files = self._replicas.disk.files
 
         def remove() -> None:
@@ -187,39 +195,42 @@ class Upkeep:
         await self._replicas.disk.writer.run(remove)
         self._replicas.disk.damaged.difference_update(digests)
 
-    async def _balance(self, here: set[bytes], used: set[bytes]) -> int:
-        """Each chunk on as many disks as it should be; how many are nowhere."""
+    async def _balance(self, local_chunks: set[bytes], used: set[bytes]) -> int:
+        """Copy or remove local chunks so that each has the right number of copies.
+
+        Return how many have none.
+        """
         replicas, members = self._replicas, self._replicas.members
         if not used:
             return 0
-        digests, there = sorted(used), {members.own: here}
+        digests, chunks_by_member = sorted(used), {members.own: local_chunks}
         away: list[ChunkHolder] = []
-        for one in members.others():
+        for member in members.others():
             try:
-                there[one.name] = await one.has(digests)
+                chunks_by_member[member.name] = await member.has(digests)
             except MemberAway:
-                away.append(one)
+                away.append(member)
         now_ns = self._clock.monotonic_ns()
-        if any(now_ns - one.away_since_ns < AWAY_S * 1e9 for one in away):
-            return 0  # it may come back with all it has
+        if any(now_ns - member.away_since_ns < AWAY_S * 1e9 for member in away):
+            return 0  # the member may return with all its chunks
         lost, surplus = 0, list[bytes]()
         for digest in digests:
-            names = sorted(there, key=lambda name: rank(digest, name))
-            holders = [name for name in names if digest in there[name]]
-            without = [name for name in names if digest not in there[name]]
+            names = sorted(chunks_by_member, key=lambda name: rank(digest, name))
+            holders = [name for name in names if digest in chunks_by_member[name]]
+            without = [name for name in names if digest not in chunks_by_member[name]]
             if not holders:
                 lost += 1
             elif members.own in without[: max(0, replicas.copies - len(holders))]:
                 await replicas.bring(digest)
             elif not away and members.own in holders[replicas.copies :][-1:]:
-                surplus.append(digest)  # of several members, one at a time removes it
+                surplus.append(digest)  # only one member at a time removes a surplus copy
         if surplus:
             await self._remove(surplus, self._clock.wall_ns())
         return lost
 
     async def scrub(self) -> None:
-        """Read all chunks, and mend those of which the disk gives back other bytes."""
-        disk, first = self._replicas.disk, random.randrange(FOLDERS)  # noqa: S311 - each run begins elsewhere
+        """Read all chunks, and repair those that are corrupt on disk."""
+        disk, first = self._replicas.disk, random.randrange(FOLDERS)  # noqa: S311 - only varies the start
         for folder in (*range(first, FOLDERS), *range(first)):
             for digest in await disk.reader.run(partial(disk.files.digests, range(folder, folder + 1))):
                 if await disk.read(digest) is None and digest in disk.damaged:

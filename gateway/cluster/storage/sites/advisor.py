@@ -1,4 +1,7 @@
-"""Asks the analyst each hour for the rules that want its advice. Nothing waits for an answer."""
+"""Request hourly advice from the analyst for the rules that use it.
+
+Replication never waits for a response.
+"""
 
 from __future__ import annotations
 
@@ -16,47 +19,50 @@ from gateway.features.forecasts.api import SeriesQuestion
 _log = logging.getLogger("gateway.sites")
 
 HOUR_S: Final = 3600.0
-HOURS_MAX: Final = 14 * 24  # of each figure
-ANSWER_S: Final = 60.0  # for one answer
-LASTS_S: Final = HOUR_S + 10 * ANSWER_S  # for which it counts
+HOURS_MAX: Final = 14 * 24  # hours of history kept per metric
+ANSWER_S: Final = 60.0  # timeout of one request to the analyst
+LASTS_S: Final = HOUR_S + 10 * ANSWER_S  # how long a piece of advice stays valid
 
 Analyst: TypeAlias = Callable[[SeriesQuestion], Awaitable[Advice]]
-"""Raises `GatewayError` where nobody can say."""
+"""A function that requests advice on a time series. Raises `GatewayError` if no analyst can give any."""
 
 
 class Figure:
-    """One value for each hour, and the advice on it."""
+    """A metric with one value per hour, and the analyst's current advice on it."""
 
     def __init__(self, name: str, unit: str, choices: Iterable[str] = ()) -> None:
         self.name: Final = name
         self.unit: Final = unit
         self.choices: Final = tuple(choices)
         self.past: Final[list[float]] = []
-        self.now = 0.0  # in this hour
-        self.problem = ""  # of the last answer
+        self.now = 0.0  # value for the current hour
+        self.problem = ""  # why the last advice was rejected; empty if it was valid
         self._advice: Advice | None = None
         self._until_s = 0.0
 
     @property
     def advice(self) -> Advice | None:
-        """None where there is none, or it is too old."""
+        """The current advice, or None if there is none or it has expired."""
         return self._advice if asyncio.get_running_loop().time() < self._until_s else None
 
     def take(self, advice: Advice | None) -> None:
-        """The answer of this hour."""
+        """Validate and store the analyst's advice for this hour."""
         problem = "" if advice is None else problem_of(advice, self.past, self.choices)
         if problem and not self.problem:
-            _log.warning("advice is not followed", extra={"figure": self.name, "reason": problem})
+            _log.warning("ignoring the analyst's advice", extra={"figure": self.name, "reason": problem})
         self.problem, self._advice = problem, None if problem else advice
         self._until_s = asyncio.get_running_loop().time() + LASTS_S
 
 
 class Advisor:
-    """`run` it; tell it what is measured, and `end_hour` each hour."""
+    """Collects hourly metrics and gets advice on them.
 
-    def __init__(self, rules: Sequence[SiteRule], own: str, analyst: Analyst | None) -> None:
+    Start `run`, record measurements, and call `end_hour` hourly.
+    """
+
+    def __init__(self, rules: Sequence[SiteRule], own_site: str, analyst: Analyst | None) -> None:
         self._analyst: Final = analyst
-        shared = [rule for rule in reversed(rules) if own in rule.at]
+        shared = [rule for rule in reversed(rules) if own_site in rule.at]
         self._rpo_s: Final = {rule.match: rule.rpo_ns / 1e9 for rule in shared}
         self._lags: Final = {
             rule.match: Figure(
@@ -69,26 +75,26 @@ class Advisor:
             (site, rule.match): Figure(f"sites/read/{site}/{rule.match}", "")
             for rule in shared
             for site in rule.at
-            if "analyst" in rule.policies and site != own
+            if "analyst" in rule.policies and site != own_site
         }
         self._figures: Final = [*self._lags.values(), *self._reads.values()]
         self._is_due: Final = asyncio.Event()
 
-    # What is measured
+    # Measurements
 
     def note_lags(self, backlogs: Callable[[], Iterable[Backlog]]) -> None:
-        """What other sites lack now."""
-        for one in backlogs() if self._lags else ():
-            if figure := self._lags.get(one.match):
-                figure.now = max(figure.now, one.oldest_s)
+        """Record how far the other sites are currently lagging."""
+        for backlog in backlogs() if self._lags else ():
+            if figure := self._lags.get(backlog.match):
+                figure.now = max(figure.now, backlog.oldest_s)
 
     def note_read(self, site: str, match: str) -> None:
-        """Programs at another site have read these keys."""
+        """Record that programs at another site have read keys of a rule."""
         if figure := self._reads.get((site, match)):
             figure.now = 1.0
 
     def end_hour(self) -> None:
-        """Ask about the next one."""
+        """Close the current hour and trigger a request for advice on the next."""
         for figure in self._figures:
             figure.past.append(figure.now)
             del figure.past[:-HOURS_MAX]
@@ -96,7 +102,7 @@ class Advisor:
         self._is_due.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Request advice after each hour, until cancelled."""
         while self._analyst is not None and self._figures:
             await self._is_due.wait()
             self._is_due.clear()
@@ -104,7 +110,7 @@ class Advisor:
                 figure.take(await self._ask(self._analyst, figure))
 
     async def _ask(self, analyst: Analyst, figure: Figure) -> Advice | None:
-        question = SeriesQuestion(
+        request = SeriesQuestion(
             name=figure.name,
             unit=figure.unit,
             every_s=HOUR_S,
@@ -114,28 +120,37 @@ class Advisor:
         )
         try:
             async with asyncio.timeout(ANSWER_S):
-                return await analyst(question)
+                return await analyst(request)
         except (TimeoutError, GatewayError) as error:
-            reason = str(error) or f"no answer within {ANSWER_S:g} s"
-            _log.debug("the fixed choice counts", extra={"figure": figure.name, "reason": reason})
+            reason = str(error) or f"no response within {ANSWER_S:g} s"
+            _log.debug(
+                "no advice received: using the configured setting",
+                extra={"figure": figure.name, "reason": reason},
+            )
             return None
 
-    # What it advises
+    # Advice
 
     def send_of(self, match: str) -> str:
-        """`wait`, `later` or `never` for the keys of a rule; empty where the rule's own `send` counts."""
+        """Return the advised send mode for a rule: `wait`, `later` or `never`, or empty if its own `send`
+        applies.
+        """
         figure = self._lags.get(match)
         if figure is None or (advice := figure.advice) is None:
             return ""
         return choose_send(advice, figure.choices, rpo_s=self._rpo_s[match])
 
     def expects_reads(self, site: str, match: str) -> bool | None:
-        """Whether that site will read these keys in this hour; None: nobody knows."""
+        """Return whether a site is expected to read the keys of a rule in this hour, or None if there is no
+        advice.
+        """
         figure = self._reads.get((site, match))
         return None if figure is None or (advice := figure.advice) is None else expects_reads(advice)
 
     def troubles(self) -> Collection[str]:
-        """As `Part.troubles`."""
+        """Return a warning for each metric whose advice is being ignored."""
         return [
-            f"advice on {one.name} is not followed: {one.problem}" for one in self._figures if one.problem
+            f"advice on {figure.name} is ignored: {figure.problem}"
+            for figure in self._figures
+            if figure.problem
         ]

@@ -1,4 +1,4 @@
-"""Which member speaks for its site: the one that holds a key with a lease. Another one goes on after it."""
+"""Elect the site agent: the member that holds a leased key. Another member takes over when the lease ends."""
 
 from __future__ import annotations
 
@@ -19,13 +19,16 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-LEASE_S: Final = 5.0  # after which another member takes over from a dead one
+LEASE_S: Final = 5.0  # time after which another member takes over from a failed agent
 RESIGN_S: Final = 1.0
-AGAIN_S: Final = 1.0  # until a store that did not answer is asked again
+AGAIN_S: Final = 1.0  # delay before retrying an unresponsive store
 
 
 class Agent:
-    """`run` it: `speak` runs while this member is the agent, and is cancelled when it no longer is."""
+    """This member's candidacy for site agent. Start `run`.
+
+    `speak` runs while this member is the agent, and is cancelled when it loses that role.
+    """
 
     def __init__(
         self,
@@ -36,7 +39,7 @@ class Agent:
         clock: Clock,
         speak: Callable[[AgentStore], Awaitable[None]],
     ) -> None:
-        """`member`: who this is, for people and for the other members."""
+        """Create the candidate. `member` is the name that operators and the other members see."""
         self._engine: Final = engine
         self._copy: Final = copy
         self._member: Final = member.encode()
@@ -46,12 +49,12 @@ class Agent:
 
     @property
     def speaker(self) -> str:
-        """The member that speaks for the site; empty while there is none."""
+        """The name of the member that is the site agent, or an empty string if there is none."""
         item = self._copy.get(AGENT)
         return "" if item is None else item.value.decode(errors="replace")
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Compete for the agent role and act as the agent when elected, until cancelled."""
         while True:
             try:
                 await self._copy.reach(0)
@@ -60,46 +63,51 @@ class Agent:
                 else:
                     await self._wait_for_end(self._copy.revision)
             except (NoAnswer, Compacted, NotAgent) as error:
-                _log.info("this member does not speak for the site", extra={"reason": str(error)})
+                _log.info("this member is not the site agent", extra={"reason": str(error)})
                 await asyncio.sleep(AGAIN_S)
             except GatewayError as error:
-                _log.warning("other sites are not reached from here", extra={"reason": str(error)})
+                _log.warning("this member cannot reach other sites", extra={"reason": str(error)})
                 await asyncio.sleep(AGAIN_S)
 
     async def _take_over(self) -> None:
-        """Where nobody else is quicker."""
+        """Try to acquire the agent key and, unless another member got it first, act as the agent until the
+        term ends.
+        """
         async with Lease(LEASE_S, self._engine.change, clock=self._clock) as lease:
             put = Put(AGENT, self._member, lease.number)
-            taken = await self._engine.change(Transaction((Check(AGENT, revision=0),), (put,)))
-            if not taken.is_done:
+            acquired = await self._engine.change(Transaction((Check(AGENT, revision=0),), (put,)))
+            if not acquired.is_done:
                 await self._copy.catch_up()
                 return
-            await self._copy.reach(taken.revision)
-            store = AgentStore(self._engine, self._copy, term=taken.revision)
-            speaking = asyncio.ensure_future(self._speak(store))
-            ending = asyncio.ensure_future(self._wait_for_end(taken.revision))
+            await self._copy.reach(acquired.revision)
+            store = AgentStore(self._engine, self._copy, term=acquired.revision)
+            agent_task = asyncio.ensure_future(self._speak(store))
+            term_ended = asyncio.ensure_future(self._wait_for_end(acquired.revision))
             self.is_speaking = True
-            _log.info("this member speaks for the site", extra={"member": self._member.decode()})
+            _log.info("this member is now the site agent", extra={"member": self._member.decode()})
             try:
-                await asyncio.wait([speaking, ending], return_when=asyncio.FIRST_COMPLETED)
-                if speaking.done():
-                    await speaking
-                raise NotAgent("its lease is over")
+                await asyncio.wait([agent_task, term_ended], return_when=asyncio.FIRST_COMPLETED)
+                if agent_task.done():
+                    await agent_task
+                raise NotAgent("the agent's lease has expired")
             finally:
                 self.is_speaking = False
-                for task in (speaking, ending):
+                for task in (agent_task, term_ended):
                     task.cancel()
-                await asyncio.gather(speaking, ending, return_exceptions=True)
-                await self._resign(taken.revision)
+                await asyncio.gather(agent_task, term_ended, return_exceptions=True)
+                await self._resign(acquired.revision)
 
     async def _resign(self, term: int) -> None:
-        """So that another member goes on at once; without an answer it does when the lease ends."""
+        """Delete the agent key so that another member takes over at once.
+
+        If that fails, it does when the lease expires.
+        """
         with suppress(GatewayError, TimeoutError):
             async with asyncio.timeout(RESIGN_S):
                 await self._engine.change(Transaction((Check(AGENT, revision=term),), (Delete(AGENT),)))
 
     async def _wait_for_end(self, since: int) -> None:
-        """Until the key changes after a revision."""
+        """Wait until the agent key changes after revision `since`."""
         changes = self._copy.subscribe(AGENT, AGENT + b"\x00", from_revision=since + 1)
         async with aclosing(changes) as updates:
             async for update in updates:

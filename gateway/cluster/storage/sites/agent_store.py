@@ -1,4 +1,4 @@
-"""The store of a site, as its agent changes it: not any more once another member is the agent."""
+"""The site's store as the agent sees it. Writes are fenced, so they fail once another member is the agent."""
 
 from __future__ import annotations
 
@@ -19,31 +19,39 @@ _PREFIXES_END: Final = end_of(_PREFIXES)
 
 
 class NotAgent(GatewayError):
-    """Another member speaks for this site: nothing was changed."""
+    """This member is no longer the site agent. Nothing was changed."""
 
 
 class AgentStore:
-    """Reads come from the copy; changes go to the store, which judges whether this still is the agent.
+    """The agent's access to the store.
 
-    Guards of prefixes do not stop it: they are there so that others ask the agent. Those of single keys do.
+    Reads use the local copy; each write checks that this is still the agent.
+
+    The agent bypasses prefix guards, which exist to route other writers through it. Guards of single keys
+    still apply.
     """
 
     def __init__(self, engine: Engine, copy: StoreCopy, *, term: int) -> None:
-        """`term`: the revision at which this member became the agent."""
+        """Create the store. `term` is the revision at which this member became the agent."""
         self._engine: Final = engine
         self.copy: Final = copy
         self._agent: Final = Check(AGENT, revision=term)
         self.with_locks: Callable[[Changes], Changes] | None = None  # adds the locks that `keep` needs
 
-    async def change(self, then: Sequence[Put | Delete], *, checks: Sequence[Check] = ()) -> Outcome | None:
-        """All of it at one revision, which the copy has once this returns. None where a check did not hold.
+    async def change(
+        self, operations: Sequence[Put | Delete], *, checks: Sequence[Check] = ()
+    ) -> Outcome | None:
+        """Apply the operations atomically and wait until the local copy has them.
 
-        Raises `NotAgent`, and as `Engine.change`: after `NoAnswer` it may have happened.
+        Return None if a check failed.
+
+        Raises `NotAgent` and the exceptions of `Engine.change`. After `NoAnswer`, the change may have been
+        applied.
         """
-        held = self._agent, *checks, *self._passing(then)
-        transaction = Transaction(held, tuple(then))
+        all_checks = self._agent, *checks, *self._passing(operations)
+        transaction = Transaction(all_checks, tuple(operations))
         if self.with_locks is not None:
-            locked = Transaction(held, self.with_locks(transaction.then))
+            locked = Transaction(all_checks, self.with_locks(transaction.then))
             if not problem_of(locked):  # otherwise `Retention` adds the locks in the next transaction
                 transaction = locked
         outcome = await self._engine.change(transaction)
@@ -51,14 +59,14 @@ class AgentStore:
             if outcome.count:
                 await self.copy.reach(outcome.revision)
             return outcome
-        await self.copy.catch_up()  # so that the next try sees what this one did not
+        await self.copy.catch_up()  # so that a retry sees the change that failed the check
         agent = self.copy.get(AGENT)
         if agent is None or agent.changed != self._agent.revision:
-            raise NotAgent("another member speaks for this site now")
+            raise NotAgent("another member is now the site agent")
         return None
 
-    def _passing(self, then: Sequence[Put | Delete]) -> Iterator[Check]:
+    def _passing(self, operations: Sequence[Put | Delete]) -> Iterator[Check]:
         for guard, item in self.copy.range(_PREFIXES, _PREFIXES_END):
             prefix = guard[len(_PREFIXES) :]
-            if any(change.key.startswith(prefix) for change in then):
+            if any(change.key.startswith(prefix) for change in operations):
                 yield Check(guard, revision=item.changed)

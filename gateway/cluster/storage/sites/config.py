@@ -1,4 +1,4 @@
-"""What users write of other sites: where they are, and which keys of the store go there."""
+"""The `sites` configuration section: how to reach other sites, and which keys are replicated to them."""
 
 from __future__ import annotations
 
@@ -22,56 +22,61 @@ from gateway.core.errors import PathPart, Problem
 SITES_MAX: Final = 16
 RULES_MAX: Final = 1000
 PORT: Final = 7420
-RTO_S_MIN: Final = 30  # the lease of the lead, and what it takes to notice
+RTO_S_MIN: Final = 30  # the leadership lease plus the time to detect a failure
 MS_NS: Final = NS_PER_S // 1000
-GATHER_NS: Final = 50 * MS_NS  # that the agent of a site gathers changes before it sends them …
-TOGETHER_NS: Final = GATHER_NS + NS_PER_S  # … and a set must not have changed
-MERGES: Final = ("ask", "newest", "fields", "sum", "set")  # or a site, whose value counts
+GATHER_NS: Final = 50 * MS_NS  # how long the site agent collects changes before it sends them
+# the same, plus the time for which a `together` group must be unchanged
+TOGETHER_NS: Final = GATHER_NS + NS_PER_S
+MERGES: Final = ("ask", "newest", "fields", "sum", "set")  # or the name of the site whose value wins
 _TOGETHER: Final = re.compile(r"[^{}*]*\{[^{}*/]*\}([^{}*]|\{[^{}*/]*\})*\*")
 Urgency: TypeAlias = Literal["urgent", "normal", "bulk"]
 Policy: TypeAlias = Literal["cost", "latency", "adaptive", "predictive", "auto_tune", "analyst"]
 
 
 class SiteLine(Model):
-    """One way to another site."""
+    """One network link to another site."""
 
     addresses: list[Annotated[HostPort, Host(default_port=PORT)]] = Field(
         min_length=1,
         max_length=16,
-        description="The other site's gateways that this line reaches. If one does not answer, the next is "
-        "tried.",
+        description="Addresses of the other site's gateways on this network link. If one does not respond, "
+        "the next is tried.",
     )
-    price: float = Field(0, ge=0, le=1e6, description="What a gigabyte costs. Cheaper lines are used first.")
+    price: float = Field(
+        0, ge=0, le=1e6, description="Cost per gigabyte. Cheaper network links are used first."
+    )
     budget: float | None = Field(
         None,
         ge=0,
         le=1e9,
-        description="What may be spent on this line in 30 days by rules with the policy `cost`. Urgent "
-        "changes go beyond it.",
+        description="Maximum amount that rules with the policy `cost` may spend on this network link in 30 "
+        "days. Urgent changes may exceed it.",
     )
     round_trip_ns: Annotated[int, Duration(high="1m")] = Field(
         "0s",
         validate_default=True,
         alias="round_trip",
-        description="Round-trip time of this line. An `rpo` must allow for it.",
+        description="Round-trip time of this network link. An `rpo` must allow for it.",
     )
     bytes_per_s: Annotated[int, Size("1B")] | None = Field(
-        None, alias="per_second", description="What the line carries in a second, such as 250kB: see `burst`."
+        None,
+        alias="per_second",
+        description="Bandwidth of this network link per second, such as 250kB: see `burst`.",
     )
 
     def takes_ns(self, size: int) -> int:
-        """Until so many bytes are at the other end, and this one knows it."""
+        """Return the time in nanoseconds to transfer `size` bytes and receive the acknowledgement."""
         return self.round_trip_ns + (size * NS_PER_S // self.bytes_per_s if self.bytes_per_s else 0)
 
 
 class OtherSite(Model):
-    """Another site, with a cluster of its own."""
+    """Another site, with its own cluster."""
 
-    lines: dict[Name, SiteLine] = Field(min_length=1, description="The lines to this site, by name.")
+    lines: dict[Name, SiteLine] = Field(min_length=1, description="The network links to this site, by name.")
 
 
 class SendByLabel(Model):
-    """What becomes of keys whose label has one of these values. All others do as `send` says."""
+    """Selects the send mode by the value of a label. Keys with any other value follow `send`."""
 
     label: Text = Field(min_length=1, description="The name of the label.")
     wait: list[Text] = Field([], max_length=100, description="Label values that mean `send: wait`.")
@@ -80,72 +85,77 @@ class SendByLabel(Model):
 
     @property
     def choices(self) -> Mapping[str, list[str]]:
-        """Values, by what becomes of keys with them."""
+        """The label values for each send mode."""
         return {"wait": self.wait, "later": self.later, "never": self.never}
 
     @property
     def text(self) -> str:
-        """For people."""
-        found = [f"{send} for {', '.join(values)}" for send, values in self.choices.items() if values]
-        return f"by {self.label}: {'; '.join(found)}"
+        """A human-readable summary of the mapping."""
+        parts = [f"{send} for {', '.join(values)}" for send, values in self.choices.items() if values]
+        return f"by {self.label}: {'; '.join(parts)}"
 
     def problems(self) -> Iterable[Problem]:
-        known: dict[str, str] = {}
+        send_by_value: dict[str, str] = {}
         for send, values in self.choices.items():
             for at, value in enumerate(values):
-                if value in known:
-                    yield Problem((send, at), value, f"each value once: it is in `{known[value]}` too")
-                known[value] = send
-        if not known:
+                if value in send_by_value:
+                    yield Problem(
+                        (send, at), value, f"each value only once: it is also in `{send_by_value[value]}`"
+                    )
+                send_by_value[value] = send
+        if not send_by_value:
             yield Problem((), "no values", "`wait`, `later` or `never` with values of the label")
 
 
 class SiteRule(Model):
-    """Which keys other sites have, and how they get there."""
+    """A replication rule: which keys are shared with other sites, and how they are sent."""
 
     match: Text = Field(
         description="The keys: `recipes/*` for all with this prefix, or one key. The first matching rule "
         "applies. Keys without a rule stay at their site."
     )
-    at: list[Name] = Field(min_length=1, description="The sites where these keys may lie.")
+    at: list[Name] = Field(min_length=1, description="The sites at which these keys may be stored.")
     always_at: list[Name] = Field(
         [],
         max_length=SITES_MAX,
-        description="With the policy `adaptive`: the sites that always have a copy. Other sites remove a "
-        "copy that nobody uses. Default: all sites keep their copies.",
+        description="With the policy `adaptive`: the sites that always have a copy. Other sites evict an "
+        "unused copy. Default: all sites keep their copies.",
     )
     send: Literal["wait", "later", "never"] = Field(
         "later",
-        description="wait: a write is confirmed once another site has it too. later: it is sent at once, and "
-        "nobody waits. never: it stays here.",
+        description="wait: a write is confirmed once another site also has it. later: it is confirmed "
+        "without waiting and sent immediately. never: it stays at this site.",
     )
     send_by: SendByLabel | None = Field(
         None,
-        description="Lets a label of the key decide: `{label: urgency, wait: [alarm], never: [private]}`.",
+        description="Selects the send mode by a label of the key: `{label: urgency, wait: [alarm], never: "
+        "[private]}`.",
     )
     send_by_analyst: list[Literal["wait", "later", "never"]] = Field(
         [],
         max_length=3,
-        description="What the analyst may choose instead of `send`, each hour: see [Advice](#advice).",
+        description="The send modes that the analyst may choose each hour instead of `send`: see "
+        "[Advice](#advice).",
     )
     alone: Literal["refuse", "continue"] = Field(
         "refuse",
-        description="What happens with `send: wait` while no other site answers. refuse: writes are "
-        "refused. continue: they go on, and a warning says so.",
+        description="What happens with `send: wait` while no other site responds. refuse: writes are "
+        "rejected. continue: writes are accepted, with a warning.",
     )
     all_or_none: Literal[True, False, "undo"] = Field(
         False,
-        description="true: a write goes to all sites of the rule, or to none. It is refused while one of "
-        "them does not answer. undo: it goes to one after the other, and is undone if a later one refuses.",
+        description="true: a write is applied at all sites of the rule or at none, and is rejected while one "
+        "of them does not respond. undo: it is applied at one site after another, and rolled back if a later "
+        "site rejects it.",
     )
     lead: Text = Field(
         "",
-        description="The site that writes these keys. The others have copies, and pass writes on to it.",
+        description="The site that writes these keys. The others hold copies and forward writes to it.",
     )
     commands: bool = Field(
         False,
-        description="true: commands with `when: leading` go to devices only from the site that leads these "
-        "keys.",
+        description="true: only the site that leads these keys sends commands with `when: leading` to "
+        "devices.",
     )
     take_over: Literal["by_hand", "automatic"] = Field(
         "by_hand",
@@ -162,11 +172,14 @@ class SiteRule(Model):
         description="Recovery time objective: how soon another site must write these keys after the leading "
         "site is lost. 0s: no objective.",
     )
-    priority: Urgency = Field("normal", description="What goes first on a full line. Nothing waits for ever.")
+    priority: Urgency = Field(
+        "normal",
+        description="Which changes are sent first on a congested network link. No priority is starved.",
+    )
     both_changed: Text = Field(
         "ask",
         description="Which value wins if two sites changed the same key independently. ask: each site keeps "
-        "its own until a person decides. Also: newest, fields, sum, set, or the name of a site.",
+        "its own until an operator decides. Also: newest, fields, sum, set, or the name of a site.",
     )
 
     together: Text = Field(
@@ -185,7 +198,7 @@ class SiteRule(Model):
         "0s",
         validate_default=True,
         alias="delete_after",
-        description="When these keys are removed, counted from their last change. 0s: never.",
+        description="How long after their last change these keys are deleted. 0s: never.",
     )
     rpo_ns: Annotated[int, Duration(high="365d")] = Field(
         "0s",
@@ -197,8 +210,8 @@ class SiteRule(Model):
     burst: Annotated[int, Size()] = Field(
         "0B",
         validate_default=True,
-        description="Largest amount of data that changes at once in these keys, such as 20MB. A line must "
-        "carry it within the `rpo`.",
+        description="Largest amount of data that changes at once in these keys, such as 20MB. A network link "
+        "must be able to transfer it within the `rpo`.",
     )
     policies: list[Policy] = Field(
         [],
@@ -208,23 +221,23 @@ class SiteRule(Model):
 
     @property
     def may_pause(self) -> bool:
-        """Whether a policy may pause a copy, or give it up, while no client uses it."""
+        """Whether a policy may pause or evict a copy while no client uses it."""
         return not {"adaptive", "predictive", "analyst"}.isdisjoint(self.policies)
 
     def is_spare_at(self, site: str) -> bool:
-        """Whether that site may give up its copy."""
+        """Return whether `site` may evict its copy."""
         return bool(self.always_at) and site in self.at and site not in self.always_at
 
     def _copy_problems(self) -> Iterable[Problem]:
-        """What speaks against giving up copies."""
+        """Yield the problems with `always_at`, the setting that lets other sites evict their copies."""
         path = ("always_at",)
         for at, name in enumerate(self.always_at):
             if name not in self.at:
                 yield Problem((*path, at), name, f"one of {', '.join(self.at)}: a site that has these keys")
         if "adaptive" not in self.policies:
-            yield Problem(path, "`always_at` without a policy that gives up copies", "policies: [adaptive]")
+            yield Problem(path, "`always_at` without a policy that evicts copies", "policies: [adaptive]")
         if not self.match.endswith("*"):
-            yield Problem(path, "`always_at` for one key", "a match that ends in *")
+            yield Problem(path, "`always_at` for a single key", "a match that ends in *")
         needs_all = {
             "keep": self.keep_ns,
             "lead": self.lead,
@@ -235,12 +248,18 @@ class SiteRule(Model):
             "priority: urgent": self.priority == "urgent",
         }
         for key in [key for key, is_set in needs_all.items() if is_set]:
-            yield Problem(path, f"`always_at` beside `{key}`", "none: each site keeps its copy of such keys")
+            yield Problem(
+                path,
+                f"`always_at` together with `{key}`",
+                "no `always_at`: every site must keep its copy of such keys",
+            )
         if self.rpo_ns and len({*self.always_at}) < 2:
-            yield Problem(path, "one site", "two at least: with `rpo` the keys must outlast a lost site")
+            yield Problem(
+                path, "one site", "at least two: with `rpo` the keys must survive the loss of a site"
+            )
 
     def _send_problems(self) -> Iterable[Problem]:
-        """What no other site could do for these keys."""
+        """Yield the problems with the settings that control sending to other sites."""
         if self.always_at:
             yield from self._copy_problems()
         is_sent = self.send != "never" or (
@@ -248,73 +267,87 @@ class SiteRule(Model):
         )
         if len({*self.at}) == 1 and self.send == "wait":
             yield Problem(
-                ("send",), f"wait for keys that may lie at {self.at[0]} only", "another site in `at`"
+                ("send",), f"wait for keys that may be stored only at {self.at[0]}", "another site in `at`"
             )
         if self.rpo_ns and not (is_sent and len({*self.at}) > 1):
             yield Problem(
-                ("rpo",), "`rpo` for keys that never leave their site", "another site that gets them"
+                ("rpo",), "`rpo` for keys that never leave their site", "another site that receives them"
             )
         if self.send_by_analyst:
             others = {"send_by": self.send_by, "lead": self.lead, "all_or_none": self.all_or_none}
             others["send: never"] = self.send == "never"
             for key in [key for key, is_set in others.items() if is_set]:
-                yield Problem(("send_by_analyst",), f"an analyst beside `{key}`", "one of both")
+                yield Problem(
+                    ("send_by_analyst",), f"`send_by_analyst` together with `{key}`", "only one of the two"
+                )
             if self.send == "wait" and "never" in self.send_by_analyst:
-                yield Problem(("send_by_analyst",), "never beside `send: wait`", "later")
+                yield Problem(("send_by_analyst",), "never together with `send: wait`", "later")
 
     def rpo_problem(self, site: str, other: OtherSite) -> Problem | None:
-        """Where no line to that site is quick enough."""
-        name, line = min(other.lines.items(), key=lambda one: one[1].takes_ns(self.burst))
+        """Return a problem if no network link to `site` is fast enough for the `rpo`, otherwise None."""
+        name, line = min(other.lines.items(), key=lambda item: item[1].takes_ns(self.burst))
         parts = {
-            "for changes to gather": TOGETHER_NS if self.together else GATHER_NS,
+            "to collect changes": TOGETHER_NS if self.together else GATHER_NS,
             f"for a round trip over {name}": line.round_trip_ns,
             "for the `burst`": line.takes_ns(self.burst) - line.round_trip_ns,
         }
-        parts = {what: -(-ns // MS_NS) * MS_NS for what, ns in parts.items() if ns}
+        parts = {purpose: -(-ns // MS_NS) * MS_NS for purpose, ns in parts.items() if ns}
         if not 0 < self.rpo_ns < sum(parts.values()):
             return None
-        why = ", ".join(f"{duration_text(ns)} {what}" for what, ns in parts.items())
-        expected = f"at least {duration_text(sum(parts.values()))}, which changes take to {site}: {why}"
+        breakdown = ", ".join(f"{duration_text(ns)} {purpose}" for purpose, ns in parts.items())
+        expected = (
+            f"at least {duration_text(sum(parts.values()))}, the time that changes take to "
+            f"reach {site}: {breakdown}"
+        )
         return Problem(("rpo",), duration_text(self.rpo_ns), expected)
 
     def problems(self) -> Iterable[Problem]:
         yield from self._send_problems()
         if 0 < self.delete_after_ns < self.keep_ns:
             found = f"{duration_text(self.delete_after_ns)}, while keep is {duration_text(self.keep_ns)}"
-            yield Problem(("delete_after",), found, "no less than keep")
+            yield Problem(("delete_after",), found, "at least as long as keep")
         if self.together and not _TOGETHER.fullmatch(self.together):
             yield Problem(
-                ("together",), self.together, "keys with a {name} and a * at the end: recipes/{name}/*"
+                ("together",), self.together, "a pattern with a {name} that ends in *: recipes/{name}/*"
             )
         if self.lead and self.lead not in self.at:
             yield Problem(("lead",), self.lead, f"one of {', '.join(self.at)}: a site that has these keys")
         if self.commands and not self.lead:
-            yield Problem(("commands",), "true without `lead`", "`lead`: the site that leads at first")
+            yield Problem(("commands",), "true without `lead`", "`lead`: the initial leading site")
         if self.send_by is not None:
-            for one in self.send_by.problems():
-                yield Problem(("send_by", *one.path), one.found, one.expected)
+            for problem in self.send_by.problems():
+                yield Problem(("send_by", *problem.path), problem.found, problem.expected)
             if self.lead or self.all_or_none:
-                found = f"labels beside `{'lead' if self.lead else 'all_or_none'}`"
-                yield Problem(("send_by",), found, "none: all sites of such a rule have the same keys")
+                found = f"`send_by` together with `{'lead' if self.lead else 'all_or_none'}`"
+                yield Problem(
+                    ("send_by",), found, "no `send_by`: all sites of such a rule have the same keys"
+                )
         if self.lead and self.all_or_none:
-            yield Problem(("lead",), "a site that leads", "none: with `all_or_none` all sites write")
+            yield Problem(("lead",), "a leading site", "no `lead`: with `all_or_none` all sites write")
         if self.rto_ns and self.take_over != "automatic":
-            yield Problem(("rto",), "`rto` where people take over", "take_over: automatic, which keeps it")
+            yield Problem(
+                ("rto",), "`rto` with manual failover", "take_over: automatic, which is needed to meet it"
+            )
         elif 0 < self.rto_ns < RTO_S_MIN * NS_PER_S:
             found = duration_text(self.rto_ns)
-            yield Problem(("rto",), found, f"at least {RTO_S_MIN}s: so long a lost site may lead")
+            yield Problem(
+                ("rto",), found, f"at least {RTO_S_MIN}s: a lost site can remain the leader for that long"
+            )
         if self.take_over == "automatic" and not self.lead:
-            yield Problem(("take_over",), "automatic without `lead`", "`lead`: the site that leads at first")
+            yield Problem(("take_over",), "automatic without `lead`", "`lead`: the initial leading site")
         if self.take_over == "automatic" and (not self.witness or self.witness in self.at):
             found = f"{self.witness}, which has the keys itself" if self.witness else "no `witness`"
-            expected = "a site at a third place: two sites alone cannot tell a lost site from a lost line"
+            expected = (
+                "a site at a third location: two sites alone cannot distinguish a site failure from a "
+                "network failure"
+            )
             yield Problem(("witness",) if self.witness else ("take_over",), found, expected)
         if "*" in self.match[:-1]:
             yield Problem(("match",), f"a * within {self.match}", "* at the end only, as in recipes/*")
 
 
 class SitesSection(Model):
-    """Other sites, and what this one shares with them. It needs `storage`."""
+    """The other sites, and the keys that this site shares with them. Requires `storage`."""
 
     listen: Annotated[HostPort, Host(port_low=0)] = Field(
         f"0.0.0.0:{PORT}",
@@ -329,30 +362,33 @@ class SitesSection(Model):
         description="Private key of this certificate (PEM)."
     )
     others: dict[Name, OtherSite] = Field(
-        min_length=1, max_length=SITES_MAX, description="The other sites, by their names."
+        min_length=1, max_length=SITES_MAX, description="The other sites, by name."
     )
     rules: list[SiteRule] = Field(
         [], max_length=RULES_MAX, description="Which keys go to which sites. Without rules nothing is shared."
     )
 
-    def problems_at(self, own: str) -> Iterable[Problem]:
-        """What is wrong with it at the site of that name."""
-        if own in self.others:
-            yield Problem(("others", own), f"{own}, which is this site", "other sites only")
-        sites = sorted({own, *self.others})
+    def problems_at(self, own_site: str) -> Iterable[Problem]:
+        """Yield the problems with this section from the point of view of the site `own_site`."""
+        if own_site in self.others:
+            yield Problem(("others", own_site), f"{own_site}, which is this site", "other sites only")
+        sites = sorted({own_site, *self.others})
         for at, rule in enumerate(self.rules):
             path: tuple[PathPart, ...] = ("rules", at)
-            yield from (Problem((*path, *one.path), one.found, one.expected) for one in rule.problems())
-            for place, name in enumerate(rule.at):
+            yield from (
+                Problem((*path, *problem.path), problem.found, problem.expected)
+                for problem in rule.problems()
+            )
+            for index, name in enumerate(rule.at):
                 if name not in sites:
-                    yield Problem((*path, "at", place), f"the site {name}", choice(name, sites))
-            for name, other in self.others.items() if own in rule.at else ():
+                    yield Problem((*path, "at", index), f"the site {name}", choice(name, sites))
+            for name, other in self.others.items() if own_site in rule.at else ():
                 if name in rule.at and (late := rule.rpo_problem(name, other)):
                     yield Problem((*path, *late.path), late.found, late.expected)
             for earlier in self.rules[:at] if rule.always_at else ():
                 if _overlap(earlier.match, rule.match):
-                    found = f"keys of the rule {earlier.match} among those of {rule.match}"
-                    yield Problem((*path, "always_at"), found, "none: a copy is given up as a whole")
+                    found = f"the earlier rule {earlier.match} overlapping {rule.match}"
+                    yield Problem((*path, "always_at"), found, "no overlap: a copy is evicted as a whole")
             if rule.witness and rule.witness not in sites:
                 yield Problem((*path, "witness"), f"the site {rule.witness}", choice(rule.witness, sites))
             if rule.both_changed not in {*MERGES, *sites}:
@@ -369,7 +405,7 @@ class SitesSection(Model):
                     f"(at {', '.join(earlier.at)}) matches all its keys"
                 )
                 is_same = earlier.match == rule.match
-                expected = "one rule for these keys" if is_same else f"it before {earlier.match}"
+                expected = "one rule for these keys" if is_same else f"this rule before {earlier.match}"
                 yield Problem(("rules", at, "match"), found, expected)
 
 
@@ -379,18 +415,18 @@ def site_name(site: str) -> str:
 
 
 def _covers(earlier: str, later: str) -> bool:
-    """Return whether every key of the later match also fits the earlier one."""
+    """Return whether the earlier pattern matches every key that the later one matches."""
     return earlier == later or (earlier.endswith("*") and later.startswith(earlier[:-1]))
 
 
 def _overlap(earlier: str, later: str) -> bool:
-    """Whether an earlier match takes keys from a later one, which ends in *."""
+    """Return whether an earlier pattern matches some keys of a later pattern that ends in *."""
     first, prefix = earlier.removesuffix("*"), later.removesuffix("*")
     return first.startswith(prefix) or (earlier.endswith("*") and prefix.startswith(first))
 
 
 class SitesSpec(ConnectedSites, frozen=True):
-    """The section, and what the user wrote of it as JSON: for the process that needs it."""
+    """The parsed `sites` section, and its source as JSON (`said`) for the storage process."""
 
     section: SitesSection
     said: str
@@ -404,23 +440,27 @@ def read_sites(reading: Reading) -> SitesSpec | None:
         reading.section(StorageSection),
     )
     if not reading.is_written("storage"):
-        reading.error((), "sites without storage", "`storage`, whose keys other sites have too")
+        reading.error(
+            (),
+            "`sites` without `storage`",
+            "a `storage` section, which holds the keys that are shared with other sites",
+        )
     if section is None or gateway is None:
         return None
     if gateway.site is None:
-        reading.error((), "sites at one without a name", "gateway: {site: NAME}")
+        reading.error((), "`sites` on a gateway without a site name", "gateway: {site: NAME}")
         return None
     for problem in section.problems_at(gateway.site):
         reading.error(problem.path, problem.found, problem.expected)
     for problem in section.hidden_rules():
         reading.warning(problem.path, problem.found, problem.expected)
-    for index, rule in enumerate(section.rules):  # commands ask the gateways' own store who leads
+    for index, rule in enumerate(section.rules):  # commands look up the leading site in the embedded store
         if rule.commands and gateway.site in rule.at and storage is not None and storage.engine != "embedded":
-            found = f"`commands` at a site whose keys lie in {storage.engine}"
+            found = f"`commands` at a site whose keys are stored in {storage.engine}"
             reading.error(("rules", index, "commands"), found, "engine: embedded")
-    spare = [rule.match for rule in section.rules if rule.is_spare_at(gateway.site)]
-    if spare and reading.is_written("cache"):
-        found = f"a cache at a site that may give up its copy of {spare[0]}"
+    evictable = [rule.match for rule in section.rules if rule.is_spare_at(gateway.site)]
+    if evictable and reading.is_written("cache"):
+        found = f"a cache at a site that may evict its copy of {evictable[0]}"
         expected = f"{gateway.site} in `always_at`, or no cache"
         reading.faults.add((reading.host.root.places["cache"], found, expected))
     written = msgspec.json.encode(plain(reading.node)).decode()

@@ -1,4 +1,4 @@
-"""The analyst of `analyze`, as the storage platform's process reaches it: by way of its gateway."""
+"""Call the analyst of the `analyze` feature from the storage process, through its gateway."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from gateway.core.errors import GatewayError
 from gateway.features.forecasts.api import SERIES_PATH, SeriesQuestion
 
 
-async def ask_analyst(gateway: GatewayLink, question: SeriesQuestion) -> Advice:
-    """Raises `GatewayError` where nobody can say."""
-    body = msgspec.json.encode(question)
-    reply = await gateway.ask("POST", SERIES_PATH, application="sites", body=body, within_s=question.within_s)
+async def ask_analyst(gateway: GatewayLink, request: SeriesQuestion) -> Advice:
+    """Return the analyst's advice on a time series. Raises `GatewayError` if none is available."""
+    body = msgspec.json.encode(request)
+    reply = await gateway.ask("POST", SERIES_PATH, application="sites", body=body, within_s=request.within_s)
     try:
         if reply.code != 200:
             raise GatewayError(msgspec.json.decode(reply.body, type=ProblemDetails).detail)
         return msgspec.json.decode(reply.body, type=Advice)
     except DECODE_ERRORS as error:
-        raise GatewayError(f"found an answer that is none: {error}") from error
+        raise GatewayError(f"invalid response from the analyst: {error}") from error

@@ -17,15 +17,15 @@ from gateway.core.errors import GatewayError
 _log = logging.getLogger("gateway.sites")
 
 POLL_S: Final = 5.0
-STUCK_S: Final = 150.0  # without progress; longer than the timeout for one chunk
+STUCK_S: Final = 150.0  # time without progress; longer than the timeout for one chunk
 STUCK_SMALL_S: Final = 45.0  # the same for a backlog of at most `SMALL_BYTES`
 SMALL_BYTES: Final = 64 << 10
-STALE_S: Final = 900.0  # of the oldest missing change, unless the rule has a longer `rpo`
+STALE_S: Final = 900.0  # age of the oldest missing change, unless the rule has a longer `rpo`
 WARNING_S: Final = 60.0  # lifetime of a warning from another site that is not repeated
 
 
 class Delivery(Protocol):
-    """What the policies know about sending."""
+    """The delivery state that the lag watch needs from the policies."""
 
     @property
     def arrived(self) -> Mapping[tuple[str, str], int]:
@@ -38,7 +38,7 @@ class Delivery(Protocol):
 
 
 class LagNoted(msgspec.Struct, frozen=True, array_like=True):
-    """The warnings are shown."""
+    """The acknowledgement of `CopiesBehind`."""
 
 
 class CopiesBehind(SiteRequest, frozen=True, array_like=True):
@@ -49,7 +49,10 @@ class CopiesBehind(SiteRequest, frozen=True, array_like=True):
 
 
 class LagWatch:
-    """A `Part`. Only the sender knows a backlog, so it reports to the site whose copy is behind."""
+    """A `Part` that detects lagging copies.
+
+    Only the sender knows a backlog, so it notifies the lagging site.
+    """
 
     def __init__(
         self,
@@ -63,23 +66,24 @@ class LagWatch:
         self._rpo_s: Final = {rule.match: rule.rpo_ns / 1e9 for rule in reversed(section.rules)}
         self._backlogs: Final = backlogs
         self._delivery: Final = delivery
-        self._progress: dict[tuple[str, str], tuple[int, float]] = {}  # bytes delivered, and since when
+        # bytes delivered, and when that count last changed
+        self._progress: dict[tuple[str, str], tuple[int, float]] = {}
         self._due_since_s: dict[tuple[str, str], float] = {}
         self._states: dict[tuple[str, str], str] = {}  # "stuck" or "stale", by site and rule
         self._reported: Final[dict[str, tuple[float, dict[str, str]]]] = {}  # by the site that sent them
 
     @property
     def handlers(self) -> Mapping[type[SiteRequest], Handler]:
-        """As `Part.handlers`."""
+        """The handlers for requests from other sites."""
         return {CopiesBehind: self._receive}
 
     @property
     def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
-        """As `Part.answers`."""
+        """The handlers for operator requests; this part has none."""
         return {}
 
     def troubles(self) -> Collection[str]:
-        """As `Part.troubles`. The texts contain no figures, so that each remains one alarm."""
+        """Return the current warnings. The texts contain no numbers, so that each remains one alarm."""
         warnings = [
             _warning(match, site, self._lines.own, state) for (site, match), state in self._states.items()
         ]
@@ -97,7 +101,7 @@ class LagWatch:
         return "overdue" if self._states.get((site, match)) == "stuck" else "due"
 
     async def run(self) -> None:
-        """As `Part.run`."""
+        """Poll the backlogs and report lagging copies to their sites, until cancelled."""
         while True:
             await asyncio.sleep(POLL_S)
             previous = self._states
@@ -133,7 +137,8 @@ class LagWatch:
         if self._lines.is_reached(site):
             try:
                 await self._lines.ask(site, CopiesBehind(states), within_s=POLL_S)
-            except GatewayError as error:  # such as an older version; the warning is still shown here
+            # the site may run an older version; the warning is still shown here
+            except GatewayError as error:
                 _log.debug("a site was not notified of its lag", extra={"site": site, "reason": str(error)})
 
     async def _receive(self, site: str, request: CopiesBehind) -> LagNoted:
@@ -144,7 +149,7 @@ class LagWatch:
 
 def _warning(match: str, site: str, sender: str, state: str) -> str:
     if state == "stuck":
-        problem = f"is stuck: changes from {sender} do not arrive, although the line works"
+        problem = f"is stuck: changes from {sender} are not arriving, although the network link is up"
     else:
-        problem = f"is stale: it has lacked changes from {sender} for too long"
+        problem = f"is stale: changes from {sender} have been missing for too long"
     return f"the copy of {match} at {site} {problem}; see `gateway cluster sites` at {sender}"

@@ -1,4 +1,4 @@
-"""The lines of a site's agent to all other sites: one connection to each, over the best line that works."""
+"""The site agent's connections: one to each other site, over the best network link that works."""
 
 from __future__ import annotations
 
@@ -22,86 +22,90 @@ from gateway.core.clock import Clock
 
 _log = logging.getLogger("gateway.sites")
 
-CONNECT_S: Final = 10.0  # satellite lines take seconds
+CONNECT_S: Final = 10.0  # satellite links need several seconds
 AGAIN_S: Final = 1.0
 AGAIN_S_MAX: Final = 30.0
-BETTER_S: Final = 30.0  # until a better line is tried again that did not work
-YIELD_S: Final = 3.0  # the site whose name comes later lets the other one connect first
+BETTER_S: Final = 30.0  # interval between attempts to return to a better network link
+YIELD_S: Final = 3.0  # the site whose name sorts later waits this long, so that the other connects first
 
 
 class Way(msgspec.Struct, frozen=True):
-    """One line to a site, as the configuration has it."""
+    """One configured network link to a site."""
 
     line: str
     addresses: tuple[tuple[str, int], ...]
-    price: float = 0.0  # of a gigabyte
+    price: float = 0.0  # per gigabyte
 
 
 class Neighbour:
-    """Another site: the connection to it, and why there is none."""
+    """The connection state of another site: the current connection, or the reason why there is none."""
 
-    def __init__(self, name: str, ways: Sequence[Way]) -> None:
+    def __init__(self, name: str, routes: Sequence[Way]) -> None:
         self.name: Final = name
-        self.ways: tuple[Way, ...] = tuple(sorted(ways, key=lambda way: way.price))
+        self.ways: tuple[Way, ...] = tuple(sorted(routes, key=lambda way: way.price))
         self.link: SiteLink | None = None
-        self.trouble = "it was not tried yet"
-        self.since_s = 0.0  # loop time of the last change
+        self.trouble = "no connection attempt yet"
+        self.since_s = 0.0  # event loop time of the last change
         self.changed = asyncio.Event()
 
-    def set(self, link: SiteLink | None, trouble: str = "") -> None:
-        """There is another connection, or none any more."""
-        self.link, self.trouble = link, trouble
+    def set(self, link: SiteLink | None, error: str = "") -> None:
+        """Set the current connection, or None after a disconnect, and wake the waiters."""
+        self.link, self.trouble = link, error
         self.since_s = asyncio.get_running_loop().time()
         self.changed.set()
         self.changed = asyncio.Event()
 
 
 class Lines:
-    """`SiteLines` over TLS. `run` it while this member speaks for its site."""
+    """The implementation of `SiteLines` over TLS. Start `run` while this member is the site agent."""
 
     def __init__(
         self,
-        own: str,
+        own_site: str,
         neighbours: Mapping[str, Sequence[Way]],
         *,
         clock: Clock,
         tls: ssl.SSLContext | None,
     ) -> None:
-        """`tls`: to connect with. None only in tests: anybody could pass for a site."""
-        self._own: Final = own
+        """Create the connection manager.
+
+        `tls` is the context for outgoing connections. Pass None only in tests, since any peer could then
+        impersonate a site.
+        """
+        self._own: Final = own_site
         self._clock: Final = clock
         self._tls: Final = tls
-        self.neighbours: Final = {name: Neighbour(name, ways) for name, ways in neighbours.items()}
+        self.neighbours: Final = {name: Neighbour(name, routes) for name, routes in neighbours.items()}
         self.handlers: Mapping[type[SiteRequest], Handler] = {}
         self._links: Final[set[SiteLink]] = set()
 
     @property
     def own(self) -> str:
-        """As `SiteLines.own`."""
+        """The name of this site."""
         return self._own
 
     @property
     def others(self) -> Collection[str]:
-        """As `SiteLines.others`."""
+        """The names of all other configured sites."""
         return self.neighbours.keys()
 
     def is_reached(self, site: str) -> bool:
-        """As `SiteLines.is_reached`."""
+        """Return whether the connection to a site is up."""
         neighbour = self.neighbours.get(site)
         return neighbour is not None and neighbour.link is not None and neighbour.link.is_up
 
     def figures(self, site: str) -> Figures | None:
-        """As `SiteLines.figures`."""
+        """Return the measurements of the connection to a site, or None if there is no connection."""
         link = self.neighbours[site].link if site in self.neighbours else None
         return None if link is None else link.figures()
 
     async def ask(
         self, site: str, request: SiteRequest, *, urgency: Urgency = Urgency.NORMAL, within_s: float = 30.0
     ) -> Any:
-        """As `SiteLines.ask`."""
+        """Send a request to a site, waiting for a connection if necessary. See `SiteLines.ask`."""
         neighbour = self.neighbours.get(site)
         if neighbour is None:
-            raise SiteSilent(f"there is no site {site}", may_have_happened=False)
+            raise SiteSilent(f"unknown site {site}", may_have_happened=False)
         loop = asyncio.get_running_loop()
         until_s = loop.time() + within_s
         while (link := neighbour.link) is None or not link.is_up:
@@ -110,66 +114,73 @@ class Lines:
                 async with asyncio.timeout_at(until_s):
                     await changed
             except TimeoutError:
-                text = f"{site} is not reached: {neighbour.trouble}"
+                text = f"{site} is unreachable: {neighbour.trouble}"
                 raise SiteSilent(text, may_have_happened=False) from None
         return await link.ask(request, urgency, until_s - loop.time())
 
     # Connections
 
     def accept(self, connection: Connection) -> SiteLink:
-        """Somebody connects to this member."""
+        """Create the link for an incoming connection."""
         link = self._new_link(connection=connection)
         self._links.add(link)
         return link
 
-    def _new_link(self, **where: Any) -> SiteLink:
+    def _new_link(self, **endpoint: Any) -> SiteLink:
         return SiteLink(
             own=self._own,
             clock=self._clock,
             handlers=self.handlers,
             judge=self._judge,
             lost=self._forget,
-            **where,
+            **endpoint,
         )
 
     def _judge(self, link: SiteLink, hello: Hello) -> str:
-        """Both ends keep the same one of two connections: that of the site whose name comes first."""
+        """Validate a peer's handshake. Return the rejection reason, or an empty string to accept it.
+
+        Of two duplicate connections, both ends keep the one opened by the site whose name sorts first.
+        """
         if hello.to != self._own:
             return f"this is {self._own}, not {hello.to}"
         neighbour = self.neighbours.get(hello.site)
         if neighbour is None:
-            return f"{self._own} does not know a site {hello.site}"
+            return f"site {hello.site} is not configured at {self._own}"
         connection = link.connection
         if connection is None:
-            return "" if hello.site == link.site else f"found {hello.site} there, expected {link.site}"
+            return (
+                ""
+                if hello.site == link.site
+                else f"found the site {hello.site} at that address, expected {link.site}"
+            )
         if self._tls is not None and site_name(hello.site) not in connection.peer.names:
-            found = ", ".join(connection.peer.names) or "nobody"
-            return f"found a certificate for {found}, expected {site_name(hello.site)}"
-        before = neighbour.link
-        is_ours = before is not None and before.is_up and before.connection is None
-        if is_ours and self._own < hello.site and before is not None and before.line == hello.line:
-            return "there is a connection already"
+            names = ", ".join(connection.peer.names) or "nobody"
+            return f"found a certificate for {names}, expected {site_name(hello.site)}"
+        previous = neighbour.link
+        is_outgoing = previous is not None and previous.is_up and previous.connection is None
+        if is_outgoing and self._own < hello.site and previous is not None and previous.line == hello.line:
+            return "already connected"
         link.site, link.line = hello.site, hello.line
         neighbour.set(link)
-        self._replace(before)
+        self._replace(previous)
         return ""
 
-    def _replace(self, before: SiteLink | None) -> None:
-        """What is under way on the old one ends there."""
-        if before is not None:
-            before.is_up = False
-            asyncio.get_running_loop().call_later(CONNECT_S, before.drop, "another connection took over")
+    def _replace(self, previous: SiteLink | None) -> None:
+        """Retire the previous connection, leaving time for its requests in flight to complete."""
+        if previous is not None:
+            previous.is_up = False
+            asyncio.get_running_loop().call_later(CONNECT_S, previous.drop, "replaced by another connection")
 
     def _forget(self, link: SiteLink) -> None:
         self._links.discard(link)
         neighbour = self.neighbours.get(link.site)
         if neighbour is not None and neighbour.link is link:
             reason = link.greeted.result() if link.greeted.done() else ""
-            neighbour.set(None, reason or "the line failed")
-            _log.warning("another site is not reached any more", extra={"site": link.site, "line": link.line})
+            neighbour.set(None, reason or "connection lost")
+            _log.warning("connection to another site lost", extra={"site": link.site, "line": link.line})
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Maintain the connections to all other sites until cancelled."""
         try:
             async with asyncio.TaskGroup() as tasks:
                 for neighbour in self.neighbours.values():
@@ -180,7 +191,9 @@ class Lines:
             await asyncio.gather(*(link.close() for link in list(self._links)))
 
     async def _keep(self, neighbour: Neighbour) -> None:
-        """Connect again and again, and go back to a better line once it works."""
+        """Keep a site connected: reconnect with backoff, and return to a better network link
+        once it works.
+        """
         if self._own > neighbour.name:
             await asyncio.sleep(YIELD_S)
         backoff = PlainBackoff(first_s=AGAIN_S, limit_s=AGAIN_S_MAX)
@@ -194,8 +207,8 @@ class Lines:
                 continue
             if link is not None:
                 await asyncio.sleep(BETTER_S)
-            for way in self._better(neighbour):
-                if await self._connect(neighbour, way):
+            for route in self._better(neighbour):
+                if await self._connect(neighbour, route):
                     backoff.reset()
                     break
             else:
@@ -204,47 +217,53 @@ class Lines:
 
     @staticmethod
     def _better(neighbour: Neighbour) -> tuple[Way, ...]:
-        """Lines that come before the one in use. Who was called leaves this to the caller."""
+        """Return the network links that are preferred to the one in use.
+
+        For an incoming connection there are none, because the connecting site chooses.
+        """
         link = neighbour.link
         if link is None:
             return neighbour.ways
-        lines = [way.line for way in neighbour.ways]
+        lines = [route.line for route in neighbour.ways]
         if link.connection is not None or link.line not in lines:
             return ()
         return neighbour.ways[: lines.index(link.line)]
 
-    async def _connect(self, neighbour: Neighbour, way: Way) -> bool:
-        """Over one line, to whichever gateway speaks for the site."""
-        for host, port in way.addresses:
-            link = self._new_link(to=neighbour.name, line=way.line)
+    async def _connect(self, neighbour: Neighbour, route: Way) -> bool:
+        """Try each address of one network link to find the other site's agent.
+
+        Return whether a connection is up.
+        """
+        for host, port in route.addresses:
+            link = self._new_link(to=neighbour.name, line=route.line)
             assert link.pump is not None
             opener = TcpOpener(host, port, tls=self._tls, server_name=site_name(neighbour.name))
-            refusal = "nobody waits for it any more"
+            failure = "connection attempt cancelled"
             try:
                 async with asyncio.timeout(CONNECT_S):
                     pump = link.pump
-                    await opener.open(lambda: pump)  # noqa: B023 - it is called at once
-                    refusal = await link.greeted
-            except OSError as error:  # TimeoutError, too
-                refusal = explain(error)
+                    await opener.open(lambda: pump)  # noqa: B023 - called immediately
+                    failure = await link.greeted
+            except OSError as error:  # includes TimeoutError
+                failure = explain(error)
             finally:
-                if refusal:
-                    link.drop(refusal)
-            if not refusal:
+                if failure:
+                    link.drop(failure)
+            if not failure:
                 self._links.add(link)
-                before = neighbour.link
+                previous = neighbour.link
                 neighbour.set(link)
-                self._replace(before)
-                facts = {"site": neighbour.name, "line": way.line, "address": opener.address}
-                _log.info("another site is reached", extra=facts)
+                self._replace(previous)
+                facts = {"site": neighbour.name, "line": route.line, "address": opener.address}
+                _log.info("connected to another site", extra=facts)
                 return True
             if neighbour.link is not None and neighbour.link.is_up:
-                return True  # they have called meanwhile
-            self._note(neighbour, f"{opener.address} over {way.line}: {refusal}")
+                return True  # the other site has connected in the meantime
+            self._note(neighbour, f"{opener.address} over {route.line}: {failure}")
         return False
 
     @staticmethod
-    def _note(neighbour: Neighbour, trouble: str) -> None:
-        if trouble != neighbour.trouble:
-            _log.warning("another site is not reached", extra={"site": neighbour.name, "reason": trouble})
-        neighbour.trouble = trouble
+    def _note(neighbour: Neighbour, error: str) -> None:
+        if error != neighbour.trouble:
+            _log.warning("cannot connect to another site", extra={"site": neighbour.name, "reason": error})
+        neighbour.trouble = error

@@ -1,4 +1,4 @@
-"""One connection to another site, from either end."""
+"""One connection to another site, incoming or outgoing."""
 
 from __future__ import annotations
 
@@ -36,13 +36,18 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-ANSWERING_MAX: Final = 256  # questions of the other site at once; more wait in it
-UNKNOWN_REQUEST: Final = "does not know the question"  # every version refuses with this text
+ANSWERING_MAX: Final = 256  # concurrent requests from the other site; reading pauses at this limit
+# every version rejects an unknown request with this text
+UNKNOWN_REQUEST: Final = "does not know the question"
 _ENCODER: Final = msgspec.msgpack.Encoder()
 
 
 class SiteLink:
-    """An `Owner`. `greeted` is done once both ends know each other, or with why not."""
+    """A connection to another site. Implements `Owner`.
+
+    `greeted` completes after the handshake, with an empty string on success and otherwise with the reason for
+    the failure.
+    """
 
     def __init__(
         self,
@@ -56,9 +61,11 @@ class SiteLink:
         line: str = "",
         connection: Connection | None = None,
     ) -> None:
-        """`to`, `line`: where we connect. `connection`: where the other end does.
+        """Create the link.
 
-        `judge(link, hello)`: why the other end is not welcome; empty where it is.
+        Pass `to` and `line` for an outgoing connection, or `connection` for an incoming one.
+
+        `judge(link, hello)` returns the reason for rejecting the peer, or an empty string to accept it.
         """
         loop = asyncio.get_running_loop()
         self.session: Final = LineSession()
@@ -82,20 +89,20 @@ class SiteLink:
     @property
     def _wire(self) -> Pump | Connection:
         wire = self.pump or self.connection
-        assert wire is not None  # one of both ends
+        assert wire is not None  # the link is either outgoing or incoming
         return wire
 
     def drop(self, reason: str) -> None:
-        """Close it at once."""
+        """Close the connection immediately."""
         self._wire.drop(reason)
 
     @property
     def is_idle(self) -> bool:
-        """Whether nobody waits for anything on it."""
+        """Whether no request is in flight in either direction."""
         return not (self._waiting or self._answering)
 
     def figures(self) -> Figures:
-        """What the line is like."""
+        """Return the current measurements of the connection."""
         session = self.session
         return Figures(
             line=self.line,
@@ -105,80 +112,85 @@ class SiteLink:
             waiting_bytes=session.waiting_bytes,
         )
 
-    # Questions of ours
+    # Outgoing requests
 
     async def ask(self, request: SiteRequest, urgency: Urgency, within_s: float) -> Any:
-        """As `SiteLines.ask`."""
+        """Send a request and return the response. See `SiteLines.ask`."""
         number = self.session.ask(type(request).__name__, _ENCODER.encode(request), urgency)
         waiting: asyncio.Future[Answered | str] = asyncio.get_running_loop().create_future()
         self._waiting[number] = waiting
         self._wire.wake()
         try:
             async with asyncio.timeout(within_s):
-                answer = await waiting
+                response = await waiting
         except TimeoutError:
             may_have_happened = self.session.give_up(number)
             raise SiteSilent(
-                f"{self.site} did not answer within {within_s:g} s", may_have_happened=may_have_happened
+                f"no response from {self.site} within {within_s:g} s", may_have_happened=may_have_happened
             ) from None
         except asyncio.CancelledError:
             self.session.give_up(number)
             raise
         finally:
             self._waiting.pop(number, None)
-        if isinstance(answer, str):
-            raise SiteSilent(f"the line to {self.site} failed: {answer}", may_have_happened=True)
-        if answer.kind is Kind.ANSWER:
+        if isinstance(response, str):
+            raise SiteSilent(f"connection to {self.site} lost: {response}", may_have_happened=True)
+        if response.kind is Kind.ANSWER:
             try:
-                return msgspec.msgpack.decode(answer.body, type=request.answer)
+                return msgspec.msgpack.decode(response.body, type=request.answer)
             except DECODE_ERRORS as error:
-                raise SiteRefused(f"{self.site} gave an answer that is none: {error}") from error
-        text = answer.body.decode(errors="replace")
-        if answer.kind is Kind.REFUSAL:
+                raise SiteRefused(f"invalid response from {self.site}: {error}") from error
+        text = response.body.decode(errors="replace")
+        if response.kind is Kind.REFUSAL:
             raise SiteRefused(text)
         raise SiteSilent(text, may_have_happened=True)
 
-    # Questions of the other site
+    # Incoming requests
 
-    async def _answer(self, asked: Asked) -> None:
+    async def _answer(self, incoming: Asked) -> None:
         kind, body = Kind.ANSWER, b""
         try:
-            known = self._handlers.get(asked.name)
-            if known is None:
-                raise SiteRefused(f"{self.own} {UNKNOWN_REQUEST} {asked.name}: is it of one version?")
+            registered = self._handlers.get(incoming.name)
+            if registered is None:
+                raise SiteRefused(
+                    f"{self.own} {UNKNOWN_REQUEST} {incoming.name}: do both sites run the same version?"
+                )
             try:
-                request = msgspec.msgpack.decode(asked.body, type=known[0])
+                request = msgspec.msgpack.decode(incoming.body, type=registered[0])
             except DECODE_ERRORS as error:
-                raise SiteRefused(f"{asked.name}: {error}") from error
-            body = _ENCODER.encode(await known[1](self.site, request))
+                raise SiteRefused(f"{incoming.name}: {error}") from error
+            body = _ENCODER.encode(await registered[1](self.site, request))
         except msgspec.MsgspecError as error:
-            kind, body = Kind.REFUSAL, f"{asked.name}: {error}".encode()
+            kind, body = Kind.REFUSAL, f"{incoming.name}: {error}".encode()
         except (NoAnswer, SiteSilent) as error:
             kind = Kind.UNKNOWN if error.may_have_happened else Kind.REFUSAL
             body = str(error).encode()
         except GatewayError as error:
             kind, body = Kind.REFUSAL, str(error).encode()
-        except Exception as error:  # noqa: BLE001 - the other site hears of it, and goes on
-            facts = {"site": self.site, "what": asked.name}
-            _log.error("a question of another site failed", extra=facts, exc_info=error)
-            kind, body = Kind.UNKNOWN, f"a fault of {self.own}: {type(error).__name__}: {error}".encode()
+        except Exception as error:  # noqa: BLE001 - reported to the other site
+            facts = {"site": self.site, "what": incoming.name}
+            _log.error("error while handling a request from another site", extra=facts, exc_info=error)
+            kind, body = (
+                Kind.UNKNOWN,
+                f"internal error at {self.own}: {type(error).__name__}: {error}".encode(),
+            )
         finally:
-            self._answering.pop(asked.number, None)
+            self._answering.pop(incoming.number, None)
             if len(self._answering) < ANSWERING_MAX // 2:
                 self._wire.resume_reading()
-        self.session.answer(asked, kind, body)
+        self.session.answer(incoming, kind, body)
         self._wire.wake()
 
-    # As `Owner`
+    # The `Owner` interface
 
     def link_up(self) -> None:
-        """Whoever connects speaks first."""
+        """Start the handshake. The connecting side sends its hello first."""
         self.session.set_wall(self._clock.wall_ns(), self._clock.monotonic_ns())
         if self.connection is None:
             self.session.greet(Hello(VERSION, self.own, self.site, self.line))
 
     def link_events(self, events: list[Event]) -> None:
-        """What came in."""
+        """Handle the events that were received on the connection."""
         self.session.set_wall(self._clock.wall_ns(), self._clock.monotonic_ns())
         for event in events:
             if isinstance(event, Answered):
@@ -192,20 +204,20 @@ class SiteLink:
                 if len(self._answering) >= ANSWERING_MAX:
                     self._wire.pause_reading()
             elif isinstance(event, GivenUp):
-                continue  # what has begun is ended: it can be asked again
+                continue  # let the handler finish: the request may be repeated
             elif isinstance(event, Greeted):
                 self._on_hello(event.hello)
 
     def _on_hello(self, hello: Hello) -> None:
-        refusal = hello.refusal or self._judge(self, hello)
+        rejection = hello.refusal or self._judge(self, hello)
         if self.connection is not None:
             self.site, self.line = hello.site, hello.line
-            self.session.greet(Hello(VERSION, self.own, hello.site, hello.line, refusal))
-        self.is_up = self.session.is_accepted = not refusal
+            self.session.greet(Hello(VERSION, self.own, hello.site, hello.line, rejection))
+        self.is_up = self.session.is_accepted = not rejection
         if not self.greeted.done():
-            self.greeted.set_result(refusal)
-        if refusal and self.connection is None:
-            self.drop(refusal)
+            self.greeted.set_result(rejection)
+        if rejection and self.connection is None:
+            self.drop(rejection)
 
     def link_is_valid(self) -> bool:
         """Return whether the other site has been accepted."""
@@ -216,10 +228,10 @@ class SiteLink:
         return Phase.ANSWERING if self.is_up or not self.is_idle else Phase.IDLE
 
     def link_closing(self) -> None:
-        """Nothing to say."""
+        """Do nothing: the protocol has no closing message."""
 
     def link_down(self, reason: str) -> None:
-        """Nobody knows what became of what was asked."""
+        """Fail all requests in flight, whose outcome is now unknown, and report the lost connection."""
         self.is_up = False
         for waiting in self._waiting.values():
             if not waiting.done():
@@ -229,9 +241,9 @@ class SiteLink:
         self._lost(self)
 
     async def close(self) -> None:
-        """End what others have asked, and the connection."""
+        """Cancel the handling of incoming requests and close the connection."""
         answering = list(self._answering.values())
         for task in answering:
             task.cancel()
         await asyncio.gather(*answering, return_exceptions=True)
-        self.drop("this member no longer speaks for its site")
+        self.drop("this member is no longer the site agent")

@@ -1,4 +1,4 @@
-"""Moves the lead of keys to the site whose programs write them most: the policy `latency`."""
+"""The policy `latency`: move the leadership of keys to the site whose programs write them most."""
 
 from __future__ import annotations
 
@@ -14,24 +14,27 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-LOCAL_S: Final = 0.005  # of a write that its own site confirms, about
+LOCAL_S: Final = 0.005  # approximate latency of a write that is confirmed locally
 POLICY: Final = "latency"
 
 
 class LeadPort(Protocol):
-    """Who leads, and how that changes: `Agreement`."""
+    """The interface for querying and transferring leadership. Implemented by `Agreement`."""
 
     def lead_of(self, match: str) -> str:
-        """The site that writes the keys of a rule."""
+        """Return the site that leads the keys of a rule."""
         ...
 
     async def give_lead(self, match: str, site: str) -> None:
-        """Have another site write them. Raises `GatewayError`."""
+        """Transfer the leadership of a rule to another site. Raises `GatewayError`."""
         ...
 
 
 class NearestLead:
-    """`hear` what programs write, `end_hour` each hour, `end_day` each day."""
+    """Chooses the leading site of each rule.
+
+    Call `hear` with write counts, `end_hour` hourly and `end_day` daily.
+    """
 
     def __init__(self, lines: SiteLines, rules: Sequence[SiteRule], leads: LeadPort) -> None:
         self._lines: Final = lines
@@ -48,42 +51,49 @@ class NearestLead:
         return bool(self._choices)
 
     def delays(self) -> dict[str, float]:
-        """How long a question to each other site takes, in seconds."""
+        """Return the round-trip time to each reachable site, in seconds."""
         figures = {site: self._lines.figures(site) for site in self._lines.others}
-        return {site: one.round_trip_s for site, one in figures.items() if one is not None}
+        return {site: measured.round_trip_s for site, measured in figures.items() if measured is not None}
 
     def hear(self, site: str, writes: Mapping[str, int], delays: Mapping[str, float]) -> None:
-        """What programs at a site wrote or wanted to write, by rule, and its round trips."""
+        """Record a site's attempted writes by rule, and its round-trip times to the other sites."""
         for match, count in writes.items():
             if match in self._choices:
-                found = self._writes.setdefault(match, {})
-                found[site] = found.get(site, 0.0) + count
+                by_site = self._writes.setdefault(match, {})
+                by_site[site] = by_site.get(site, 0.0) + count
         for other, delay_s in delays.items():
             self._delays[site, other] = delay_s + LOCAL_S
 
     async def end_hour(self) -> None:
-        """Look who should lead. The site that does gives the lead away."""
-        own = self._lines.own
-        self.hear(own, {}, self.delays())
-        for site in (own, *self._lines.others):
+        """Determine the best leader of each rule, and hand over the leadership if this site holds it."""
+        own_site = self._lines.own
+        self.hear(own_site, {}, self.delays())
+        for site in (own_site, *self._lines.others):
             self._delays[site, site] = LOCAL_S
         for match, choice in self._choices.items():
             best = choice.measure(self._writes.pop(match, {}), self._delays)
-            if self._leads.lead_of(match) == own != best and self._lines.is_reached(best):
+            if self._leads.lead_of(match) == own_site != best and self._lines.is_reached(best):
                 try:
                     await self._leads.give_lead(match, best)
                 except GatewayError as error:
-                    _log.info("another site could lead", extra={"site": best, "reason": str(error)})
+                    _log.info(
+                        "cannot transfer leadership to a nearer site",
+                        extra={"site": best, "reason": str(error)},
+                    )
 
     def end_day(self) -> None:
-        """Choose between the policy and each fixed site."""
+        """Choose between the policy and each fixed leading site, based on their results so far."""
         for choice in self._choices.values():
             choice.rivals.end_day()
 
     def verdicts(self, match: str) -> Collection[Verdict]:
-        """Who leads, and what clients would have waited with each choice."""
+        """Return the current leader, and how long clients would have waited with each alternative."""
         choice = self._choices.get(match)
         if choice is None:
             return ()
-        says = f"{self._leads.lead_of(match)} leads, {choice.lead} is the nearest"
-        return (Verdict(policy=POLICY, says=says, rivals=choice.rivals.totals(), unit="s that clients wait"),)
+        summary = f"{self._leads.lead_of(match)} leads, {choice.lead} is the nearest"
+        return (
+            Verdict(
+                policy=POLICY, says=summary, rivals=choice.rivals.totals(), unit="s of client waiting time"
+            ),
+        )

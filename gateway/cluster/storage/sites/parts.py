@@ -1,4 +1,4 @@
-"""What the agent of a site does, put together: each part is a module of its own."""
+"""Assemble the components of the site agent. Each one is in its own module."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from gateway.core.clock import Clock
 
 
 class AgentPorts(msgspec.Struct, frozen=True):
-    """What parts are made of."""
+    """The dependencies from which the agent's components are built."""
 
     section: SitesSection
     lines: SiteLines
@@ -32,7 +32,7 @@ class AgentPorts(msgspec.Struct, frozen=True):
 
 
 def parts_of(ports: AgentPorts) -> Sequence[Part]:
-    """All there are, in the order in which they start."""
+    """Create the agent's components, in the order in which they start."""
     store, lines, rules, clock = ports.store, ports.lines, ports.section.rules, ports.clock
     policies = Policies(store, lines, ports.section, clock=clock, analyst=ports.analyst)
     changes = Changes(

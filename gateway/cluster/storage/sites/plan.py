@@ -1,32 +1,32 @@
-"""What rules for several sites mean when one of them is lost."""
+"""Describe how each replication rule behaves when a site is lost."""
 
 from __future__ import annotations
 
 from gateway.cluster.storage.sites.config import SitesSection
 
 
-def sites_lines(section: SitesSection, own: str) -> list[str]:
-    """For `gateway plan`."""
+def sites_lines(section: SitesSection, own_site: str) -> list[str]:
+    """Return the output lines about sites for `gateway plan`."""
     others = ", ".join(sorted(section.others))
-    lines = [f"site {own}, others: {others}"]
+    lines = [f"site {own_site}, others: {others}"]
     if len(section.others) == 1:
         lines.append(
-            f"two sites cannot tell a lost site from a lost line: if {others} does not answer, nothing takes "
-            "over by itself. That takes a witness at a third place"
+            f"two sites cannot distinguish a site failure from a network failure: if {others} does not "
+            "respond, there is no automatic failover. That requires a witness at a third location"
         )
     for rule in section.rules:
-        lost = [site for site in rule.at if site != own]
-        if own not in rule.at or not lost:
+        lost = [site for site in rule.at if site != own_site]
+        if own_site not in rule.at or not lost:
             continue
         if rule.all_or_none:
-            lines.append(f"{rule.match}: cannot be written while {' or '.join(lost)} does not answer")
+            lines.append(f"{rule.match}: cannot be written while {' or '.join(lost)} does not respond")
         elif rule.lead and rule.take_over == "automatic":
             lines.append(
-                f"{rule.match}: if {rule.lead} is lost, another one goes on once {rule.witness} agrees"
+                f"{rule.match}: if {rule.lead} is lost, another site takes over once {rule.witness} agrees"
             )
         elif rule.lead:
-            people = "until somebody runs `gateway cluster take-over`"
-            lines.append(f"{rule.match}: if {rule.lead} is lost, nobody writes them {people}")
+            remedy = "until an operator runs `gateway cluster take-over`"
+            lines.append(f"{rule.match}: if {rule.lead} is lost, these keys cannot be written {remedy}")
         elif rule.send == "wait" and rule.alone == "refuse":
-            lines.append(f"{rule.match}: cannot be written while no other site answers")
+            lines.append(f"{rule.match}: cannot be written while no other site responds")
     return lines

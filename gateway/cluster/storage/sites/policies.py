@@ -1,4 +1,6 @@
-"""The part of a site's agent that measures, asks the policies, and tells the stream of changes what to do."""
+"""The site agent's component that takes measurements, evaluates the policies and directs the
+change stream.
+"""
 
 from __future__ import annotations
 
@@ -44,10 +46,10 @@ from gateway.features.forecasts.forecast import autoregressive
 _log = logging.getLogger("gateway.sites")
 
 MEMORY: Final = SITES + b"policies"
-LOOK_S: Final = 10.0  # between two looks at what is read here
+LOOK_S: Final = 10.0  # interval between samples of the local read and write counts
 HOUR_S: Final = 3600
-SHIFT_BEGINS: Final = 6  # o'clock by the local time; then every eight hours
-AHEAD_S: Final = 3600  # before a shift begins its keys are brought up to date
+SHIFT_BEGINS: Final = 6  # hour of the first shift in local time; shifts last eight hours
+AHEAD_S: Final = 3600  # a shift's keys are brought up to date this long before it starts
 BUDGET_DAYS: Final = 30
 URGENCIES: Final = {"urgent": Urgency.URGENT, "normal": Urgency.NORMAL, "bulk": Urgency.BULK}
 MEASURED: Final = frozenset({"adaptive", "predictive", "latency", "analyst"})
@@ -55,30 +57,30 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 class Heard(msgspec.Struct, frozen=True, array_like=True):
-    """It is known now."""
+    """The acknowledgement of `UseHere`."""
 
 
 class UseHere(SiteRequest, frozen=True, array_like=True):
-    """What programs did at the site that says so since it said it last, by rule."""
+    """A usage report: the reads and writes at the sending site since its last report, by rule."""
 
     answer: ClassVar = Heard
-    bytes: dict[str, int]  # read
+    bytes: dict[str, int]  # bytes read
     writes: dict[str, int]
-    delays: dict[str, float]  # round trips in seconds from there, by site
+    delays: dict[str, float]  # round-trip times in seconds from the sender, by site
 
 
 class PolicyState(msgspec.Struct, kw_only=True):
-    """What the next agent goes on with."""
+    """Policy state that is persisted so that the next site agent can resume."""
 
     rules: dict[str, dict[str, Memory]] = {}  # by rule and site
     habits: dict[str, dict[str, Habit]] = {}  # by site and rule
-    costs: dict[str, Costs] = {}  # of fetching ahead, by site
-    spent: dict[str, dict[int, float]] = {}  # by line and day
-    unused: dict[str, int] = {}  # hours, by rule
+    costs: dict[str, Costs] = {}  # costs of prefetching, by site
+    spent: dict[str, dict[int, float]] = {}  # money spent, by network link and day
+    unused: dict[str, int] = {}  # hours without use, by rule
 
 
 class Policies:
-    """A `Part`, and the `SendPolicy` of the stream."""
+    """The agent `Part` that applies the policies. It is also the change stream's `SendPolicy`."""
 
     def __init__(
         self,
@@ -99,28 +101,29 @@ class Policies:
         self._ahead: Final[dict[str, Prefetch]] = {}
         self._habits: Final[dict[str, dict[str, Habit]]] = {}
         self._spent: dict[str, dict[int, float]] = {}
-        self.backlogs: Callable[[], Iterable[Backlog]] = tuple  # of the stream: what other sites lack now
-        self._read: Final[dict[tuple[str, str], float]] = {}  # bytes in this hour, by site and rule
+        # returns the stream's backlogs: the changes that other sites lack
+        self.backlogs: Callable[[], Iterable[Backlog]] = tuple
+        self._read: Final[dict[tuple[str, str], float]] = {}  # bytes read in this hour, by site and rule
         self._read_at_s: Final[dict[tuple[str, str], float]] = {}
         self._written: Final[dict[tuple[str, str], float]] = {}
-        self._waited: dict[tuple[str, str], int] = {}  # bytes that each lacked an hour ago
+        self._waited: dict[tuple[str, str], int] = {}  # backlog sizes in bytes one hour ago
         self._untold: Final[dict[str, UseHere]] = {}
         self._nearest: NearestLead | None = None
         self.advisor: Final = Advisor(section.rules, lines.own, analyst)
         self._unused: Final = UnusedCopies(store, section.rules, lines.own)
-        self._odd: Final[dict[str, str]] = {}  # figures that cannot be
+        self._odd: Final[dict[str, str]] = {}  # warnings about implausible measurements
         self._hour = self._shift = -1
         self._has_spent = False  # since the state was last persisted
         self.arrived: Final = Counter[tuple[str, str]]()  # bytes that were delivered, by site and rule
 
     def lead_by(self, leads: LeadPort) -> None:
-        """Let the policy `latency` say who leads."""
+        """Let the policy `latency` transfer leadership through `leads`."""
         self._nearest = NearestLead(self._lines, self._section.rules, leads) or None
 
-    # As `SendPolicy`
+    # The `SendPolicy` interface
 
     def sending(self, backlog: Backlog) -> Sending | None:
-        """As `SendPolicy.sending`."""
+        """Return how to send a backlog now, or None if its keys do not go to that site."""
         decision, policies = self._decide(backlog), self._of(backlog.site, backlog.match)
         if not decision.goes:
             return None
@@ -137,7 +140,7 @@ class Policies:
         )
 
     def sent(self, backlog: Backlog, *, keys: int, size: int, delay_s: float) -> None:
-        """As `SendPolicy.sent`."""
+        """Record delivered changes for tuning and cost accounting. See `SendPolicy.sent`."""
         policies = self._of(backlog.site, backlog.match)
         if keys and delay_s >= 0:  # otherwise the clock was set back
             policies.arrived(keys, delay_s, now_s=self._now_s())
@@ -180,10 +183,10 @@ class Policies:
         return policies.decide(situation)
 
     def _offers(self, site: str, figures: Figures | None) -> list[LineOffer]:
-        """The line in use is the cheapest one that works."""
+        """Return the network links to a site as offers. The one in use is the cheapest that works."""
         other = self._section.others.get(site)
         speed = 0.0 if figures is None else figures.bytes_per_s
-        if not self._is_sound(f"speed to {site}", speed, most=1e12):
+        if not self._is_sound(f"bandwidth to {site}", speed, most=1e12):
             speed = 0.0
         return [
             LineOffer(
@@ -208,38 +211,41 @@ class Policies:
         spent = self._spent.get(f"{site}/{line}", {})
         return budget - sum([money for day, money in spent.items() if day > first])
 
-    def _is_sound(self, what: str, value: float, *, most: float) -> bool:
-        """Figures that cannot be change nothing, and are told once."""
+    def _is_sound(self, description: str, value: float, *, most: float) -> bool:
+        """Return whether a measurement is plausible. An implausible one is logged once."""
         if math.isfinite(value) and 0 <= value <= most:
             return True
-        if what not in self._odd:
-            self._odd[what] = f"found {value:g} as {what}, expected 0 to {most:g}: it is not used"
-            _log.warning("a measured figure cannot be", extra={"reason": self._odd[what]})
+        if description not in self._odd:
+            self._odd[description] = (
+                f"found {value:g} as {description}, expected 0 to {most:g}: the value is ignored"
+            )
+            _log.warning("implausible measurement ignored", extra={"reason": self._odd[description]})
         return False
 
-    # As `Part`
+    # The `Part` interface
 
     @property
     def handlers(self) -> Mapping[type[SiteRequest], Handler]:
-        """As `Part.handlers`."""
+        """The handlers for requests from other sites."""
         return {UseHere: self._hear_use}
 
     @property
     def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
-        """As `Part.answers`."""
+        """The handlers for operator requests, by path."""
         return {"explain": self._explain}
 
     def troubles(self) -> Collection[str]:
-        """As `Part.troubles`."""
-        found = [*self._odd.values(), *self.advisor.troubles()]
+        """Return warnings about implausible measurements, ignored advice and exhausted budgets."""
+        warnings = [*self._odd.values(), *self.advisor.troubles()]
         for site, other in self._section.others.items():
             for line in other.lines:
                 left = self._budget(site, line)
                 if left is not None and left <= 0:
-                    found.append(
-                        f"the budget of the line {line} to {site} is spent: only urgent changes use it"
+                    warnings.append(
+                        f"the budget of the network link {line} to {site} is exhausted: only urgent "
+                        "changes use it"
                     )
-        return [*found, *filter(None, map(self._over_budget, self.backlogs()))]
+        return [*warnings, *filter(None, map(self._over_budget, self.backlogs()))]
 
     def _over_budget(self, backlog: Backlog) -> str:
         """Return a warning if changes wait because they cost more than the rest of the budget."""
@@ -251,12 +257,12 @@ class Policies:
         if left is None or not 0 < left < cost or not self.is_paused(backlog):
             return ""
         return (
-            f"changes of {backlog.match} wait: they cost more than is left of the budget of the line "
-            f"{figures.line} to {backlog.site}; see `gateway cluster explain`"
+            f"changes to {backlog.match} are held back: they cost more than the remaining budget of the "
+            f"network link {figures.line} to {backlog.site}; see `gateway cluster explain`"
         )
 
     async def run(self) -> None:
-        """As `Part.run`."""
+        """Load the persisted state, then take measurements until cancelled."""
         await self._store.copy.reach(0)
         self._remember()
         async with asyncio.TaskGroup() as tasks:
@@ -268,8 +274,8 @@ class Policies:
         while True:
             await asyncio.sleep(LOOK_S)
             read, written = (
-                {match: count for match, count in one.items() if self._is_measured(match)}
-                for one in use.take()
+                {match: count for match, count in counts.items() if self._is_measured(match)}
+                for counts in use.take()
             )
             self._unused.note([*read, *written])
             self.advisor.note_lags(self.backlogs)
@@ -283,33 +289,35 @@ class Policies:
                 if self._nearest is not None:
                     await self._nearest.end_hour()
                 await self._keep()
-            elif self._has_spent:  # a restart must not renew the budget
+            elif self._has_spent:  # a restart must not reset the budget
                 await self._keep()
 
     def _is_measured(self, match: str) -> bool:
         return match in self._facts and bool(MEASURED & self._facts[match].policies)
 
     async def _tell(self, site: str, read: Mapping[str, int], written: Mapping[str, int]) -> None:
-        """What was done here since the last time that the site heard it."""
+        """Send a site the local usage that it has not yet acknowledged."""
         before = self._untold.pop(site, UseHere({}, {}, {}))
-        told = UseHere(
+        usage = UseHere(
             _sum(before.bytes, read),
             _sum(before.writes, written),
             {} if self._nearest is None else self._nearest.delays(),
         )
-        if not (told.bytes or told.writes):
+        if not (usage.bytes or usage.writes):
             return
-        self._untold[site] = told
+        self._untold[site] = usage
         if self._lines.is_reached(site):
             try:
-                await self._lines.ask(site, told, within_s=LOOK_S)
+                await self._lines.ask(site, usage, within_s=LOOK_S)
             except GatewayError as error:
-                _log.debug("what is read is told later", extra={"site": site, "reason": str(error)})
+                _log.debug(
+                    "cannot send the usage report, will retry", extra={"site": site, "reason": str(error)}
+                )
             else:
                 del self._untold[site]
 
-    async def _hear_use(self, site: str, told: Any) -> Heard:
-        for match, count in told.bytes.items():
+    async def _hear_use(self, site: str, usage: Any) -> Heard:
+        for match, count in usage.bytes.items():
             if match in self._facts and self._is_sound(f"bytes read at {site}", count, most=1e15):
                 key = site, match
                 self._read[key] = self._read.get(key, 0.0) + count
@@ -319,11 +327,11 @@ class Policies:
                     self._ahead[site].read(match, count)
         delays = {
             other: delay_s
-            for other, delay_s in told.delays.items()
+            for other, delay_s in usage.delays.items()
             if self._is_sound(f"round trip from {site} to {other}", delay_s, most=HOUR_S)
         }
         if self._nearest is not None:
-            self._nearest.hear(site, told.writes, delays)
+            self._nearest.hear(site, usage.writes, delays)
         return Heard()
 
     # Hours, shifts and days
@@ -338,14 +346,14 @@ class Policies:
         return int(self._wall_s() // (24 * HOUR_S))
 
     def _end_periods(self) -> bool:
-        """Whether an hour is over."""
+        """Close the hour, shift and day if they have ended. Return whether a new hour has started."""
         hour = int(self._wall_s() // HOUR_S)
         if hour == self._hour:
             return False
         is_first, self._hour = self._hour < 0, hour
         shift = shift_of(self._wall_s() + AHEAD_S)
         sizes = self._sizes()
-        waiting = {(one.site, one.match): one.size for one in self.backlogs()}
+        waiting = {(lag.site, lag.match): lag.size for lag in self.backlogs()}
         for site in self._lines.others:
             if shift != self._shift:
                 self._begin_shift(site, shift, sizes)
@@ -393,83 +401,85 @@ class Policies:
         return Prefetch(math.inf, reads, costs)
 
     def _sizes(self) -> dict[str, float]:
-        """Of all keys of each rule whose policies have to know."""
-        found: dict[str, float] = {}
+        """Return the total size of the keys of each rule whose policies use measurements."""
+        sizes: dict[str, float] = {}
         for match, facts in self._facts.items():
             if MEASURED & facts.policies:
                 first = match.removesuffix("*").encode()
                 end = first + (b"\xff" * 8 if match.endswith("*") else b"\x00")
                 copy = self._store.copy
-                found[match] = float(
+                sizes[match] = float(
                     sum([len(key) + stored_size(copy, key, item) for key, item in copy.range(first, end)])
                 )
-        return found
+        return sizes
 
-    # What the next agent goes on with
+    # State persisted for the next agent
 
     def _remember(self) -> None:
         item = self._store.copy.get(MEMORY)
         if item is None:
             return
         try:
-            kept = msgspec.msgpack.decode(item.value, type=PolicyState)
+            state = msgspec.msgpack.decode(item.value, type=PolicyState)
         except DECODE_ERRORS as error:
-            _log.warning("policies begin anew", extra={"reason": str(error)})
+            _log.warning(
+                "cannot decode the saved policy state: starting from scratch", extra={"reason": str(error)}
+            )
             return
-        self._spent = kept.spent
-        self._unused.hours.update({match: kept.unused.get(match, 0) for match in self._unused.hours})
-        self._habits.update(kept.habits)
-        for match, sites in kept.rules.items():
+        self._spent = state.spent
+        self._unused.hours.update({match: state.unused.get(match, 0) for match in self._unused.hours})
+        self._habits.update(state.habits)
+        for match, sites in state.rules.items():
             for site, memory in sites.items() if match in self._facts else ():
                 self._policies[site, match] = SitePolicies(self._facts[match], site, memory)
-        for site, costs in kept.costs.items():
+        for site, costs in state.costs.items():
             self._ahead[site] = self._new_ahead(site, costs)
 
     async def _keep(self) -> None:
-        kept = PolicyState(spent=self._spent, habits=self._habits, unused=self._unused.hours)
+        state = PolicyState(spent=self._spent, habits=self._habits, unused=self._unused.hours)
         for (site, match), policies in self._policies.items():
             if policies.rule.policies:
-                kept.rules.setdefault(match, {})[site] = policies.memory()
-        kept.costs = {site: ahead.rivals.costs for site, ahead in self._ahead.items()}
-        if not (kept.rules or kept.spent or kept.costs or kept.unused):
+                state.rules.setdefault(match, {})[site] = policies.memory()
+        state.costs = {site: ahead.rivals.costs for site, ahead in self._ahead.items()}
+        if not (state.rules or state.spent or state.costs or state.unused):
             return
         self._has_spent = False
         try:
-            await self._store.change([Put(MEMORY, _encode(kept))])
+            await self._store.change([Put(MEMORY, _encode(state))])
         except NotAgent:
             raise
         except GatewayError as error:
             self._has_spent = True
-            _log.info("what policies know is kept later", extra={"reason": str(error)})
+            _log.info("cannot save the policy state, will retry", extra={"reason": str(error)})
 
-    # People
+    # Operator requests
 
-    async def _explain(self, _method: str, body: bytes, _who: str) -> AgentAnswer:
-        """What is decided about a key, or about all that begin so."""
+    async def _explain(self, _method: str, body: bytes, _user: str) -> AgentAnswer:
+        """Return the policies' decisions for a key or key prefix."""
         prefix = msgspec.json.decode(body or b'""', type=str)
         at = self._finder.find(prefix.removesuffix("*").encode())
         if at is None:
             return AgentAnswer(code=404, fault=f"no rule matches {prefix}: such keys stay at this site")
-        match, found = self._section.rules[at].match, []
-        lacking = {one.site: one for one in self.backlogs() if one.match == match}
+        match, sites = self._section.rules[at].match, []
+        backlog_by_site = {lag.site: lag for lag in self.backlogs() if lag.match == match}
         for site in sorted(self._lines.others):
-            nothing = Backlog(site=site, match=match, keys=0, size=0, oldest_s=0.0)
-            backlog = lacking.get(site, nothing)
+            empty = Backlog(site=site, match=match, keys=0, size=0, oldest_s=0.0)
+            backlog = backlog_by_site.get(site, empty)
             decision = self._decide(backlog)
-            found.append({"site": site, "backlog": backlog, "decision": decision})
-        lead = [
+            sites.append({"site": site, "backlog": backlog, "decision": decision})
+        verdicts = [
             *(() if self._nearest is None else self._nearest.verdicts(match)),
             *self._unused.verdicts(match),
         ]
-        return AgentAnswer(msgspec.json.encode({"rule": match, "lead": lead, "sites": found}))
+        return AgentAnswer(msgspec.json.encode({"rule": match, "lead": verdicts, "sites": sites}))
 
 
-def _sum(one: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:
-    return {match: one.get(match, 0) + other.get(match, 0) for match in {**one, **other}}
+def _sum(first: Mapping[str, int], other: Mapping[str, int]) -> dict[str, int]:
+    return {match: first.get(match, 0) + other.get(match, 0) for match in {**first, **other}}
 
 
 def facts_of(rule: SiteRule) -> RuleFacts:
-    """What the policies have to know of a rule."""
+    """Return the properties of a rule that the policies need."""
     return RuleFacts(
         match=rule.match,
         sites=frozenset(rule.at),
@@ -483,7 +493,7 @@ def facts_of(rule: SiteRule) -> RuleFacts:
 
 
 def shift_of(wall_s: float) -> int:
-    """Of the week: 0 begins on Monday at six."""
+    """Return the number of the shift within the week. Shift 0 starts on Monday at 06:00 local time."""
     local = datetime.fromtimestamp(wall_s).astimezone()
     hours = local.weekday() * 24 + local.hour - SHIFT_BEGINS
     return hours // 8 % SHIFTS

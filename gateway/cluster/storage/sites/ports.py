@@ -1,4 +1,4 @@
-"""What the parts of a site's agent are made of: questions to other sites, and the store of this one."""
+"""The interfaces that the site agent's components use: requests to other sites, and this site's store."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ import msgspec
 
 from gateway.core.errors import GatewayError
 
-SITES: Final = b"\x00sites/"  # begins the keys that the agent of a site keeps
-AGENT: Final = SITES + b"agent"  # whoever holds it speaks for the site
-REQUEST_BYTES_MAX: Final = 4 << 20  # of a request, or an answer
+SITES: Final = b"\x00sites/"  # prefix of the site agent's internal keys
+AGENT: Final = SITES + b"agent"  # the member that holds this key is the site agent
+REQUEST_BYTES_MAX: Final = 4 << 20  # maximum size of a request or response
 
 
 class Urgency(enum.IntEnum):
-    """What goes first on a full line. Nothing starves."""
+    """The priority of a request on a congested network link. No priority is starved."""
 
     URGENT = 0
     NORMAL = 1
@@ -24,40 +24,43 @@ class Urgency(enum.IntEnum):
 
 
 class SiteRequest(msgspec.Struct, frozen=True, array_like=True):
-    """A question to another site. It may come twice, so whoever answers it must stand that."""
+    """A request to another site. It may be delivered twice, so its handler must be idempotent."""
 
-    answer: ClassVar[type[msgspec.Struct]]  # of what kind its answer is
+    answer: ClassVar[type[msgspec.Struct]]  # the response type
 
 
 class SiteSilent(GatewayError):
-    """There is no answer: the line failed, or it took too long."""
+    """No response from another site: the connection failed or the request timed out."""
 
     def __init__(self, reason: str, *, may_have_happened: bool) -> None:
-        """`may_have_happened`: the question had left."""
+        """Create the error. `may_have_happened` is true if the request had already been sent."""
         super().__init__(reason)
         self.may_have_happened = may_have_happened
 
 
 class SiteRefused(GatewayError):
-    """The other site has answered that it will not, and why. Nothing has happened."""
+    """The other site rejected the request, with a reason. The request had no effect."""
 
 
 Handler: TypeAlias = Callable[[str, Any], Awaitable[msgspec.Struct]]
-"""Answers a request: which site asks, and what. What it raises as `GatewayError` is told as a refusal."""
+"""A request handler, called with the requesting site and the request.
+
+A `GatewayError` is sent back as a rejection.
+"""
 
 
 class Figures(msgspec.Struct, frozen=True, kw_only=True):
-    """What is measured of the line to a site."""
+    """Measurements of the connection to a site."""
 
     line: str = ""
-    round_trip_s: float = 0.0  # 0: not known yet, as the next one
+    round_trip_s: float = 0.0  # 0 until measured; likewise `bytes_per_s`
     bytes_per_s: float = 0.0
-    clock_ahead_s: float = 0.0  # of the wall clock there
-    waiting_bytes: int = 0  # that have not left
+    clock_ahead_s: float = 0.0  # how far the other site's wall clock is ahead
+    waiting_bytes: int = 0  # queued but not yet sent
 
 
 class SiteLines(Protocol):
-    """The lines to all other sites."""
+    """The connections to all other sites."""
 
     @property
     def own(self) -> str:
@@ -66,58 +69,63 @@ class SiteLines(Protocol):
 
     @property
     def others(self) -> Collection[str]:
-        """Names of all others that the configuration has."""
+        """The names of all other configured sites."""
         ...
 
     def is_reached(self, site: str) -> bool:
-        """Whether its agent answers now."""
+        """Return whether the site's agent is currently reachable."""
         ...
 
     def figures(self, site: str) -> Figures | None:
-        """None while it is not reached."""
+        """Return the measurements of the connection to a site, or None while it is unreachable."""
         ...
 
     async def ask(
         self, site: str, request: SiteRequest, *, urgency: Urgency = Urgency.NORMAL, within_s: float = 30.0
     ) -> Any:
-        """The answer, of the kind that the request names. Raises `SiteSilent` and `SiteRefused`."""
+        """Send a request and return the response, whose type the request declares.
+
+        Raises `SiteSilent` or `SiteRefused`.
+        """
         ...
 
 
 class Backlog(msgspec.Struct, frozen=True, kw_only=True):
-    """What another site lacks of one rule."""
+    """The changes under one rule that another site has not yet received."""
 
     site: str
-    match: str  # of the rule
+    match: str  # the rule's key pattern
     keys: int
     size: int  # bytes
-    oldest_s: float  # for how long it has lacked the oldest change
+    oldest_s: float  # age of the oldest missing change
 
 
 class Sending(msgspec.Struct, frozen=True, kw_only=True):
-    """How changes go to another site now."""
+    """The current parameters for sending changes to another site."""
 
-    is_due: bool = True  # otherwise ask again some seconds later
+    is_due: bool = True  # if false, check again in a few seconds
     urgency: Urgency = Urgency.NORMAL
-    batch: int = 256  # changes in one message
-    gather_s: float = 0.0  # for which changes wait for others
+    batch: int = 256  # changes per message
+    gather_s: float = 0.0  # how long to wait for more changes to batch
     is_compressed: bool = True
 
 
 class SendPolicy(Protocol):
-    """The policies, as whoever sends changes asks them before each batch. It answers from memory."""
+    """The policies that the sender consults before each batch. The methods do no I/O."""
 
     def sending(self, backlog: Backlog) -> Sending | None:
-        """None: these keys do not go to that site."""
+        """Return how to send a backlog now, or None if its keys do not go to that site."""
         ...
 
     def sent(self, backlog: Backlog, *, keys: int, size: int, delay_s: float) -> None:
-        """Changes have arrived: how many, their bytes, and how long after they were made, in the mean."""
+        """Record delivered changes: their number, their size in bytes, and their mean delay since they were
+        made.
+        """
         ...
 
 
 class AgentAnswer(msgspec.Struct, frozen=True):
-    """To somebody at a terminal or in the console: JSON, or what was wrong with the question."""
+    """The agent's response to the CLI or the console: a JSON body, or an error code and message."""
 
     body: bytes = b"{}"
     code: int = 200
@@ -125,22 +133,28 @@ class AgentAnswer(msgspec.Struct, frozen=True):
 
 
 class Part(Protocol):
-    """One of the things that the agent of a site does."""
+    """A component of the site agent."""
 
     @property
     def handlers(self) -> Mapping[type[SiteRequest], Handler]:
-        """Questions of other sites. They come only while this member is the agent, and `run` runs."""
+        """The handlers for requests from other sites.
+
+        They are called only on the agent, while `run` is running.
+        """
         ...
 
     @property
     def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
-        """Questions of people, by path behind `/v1/sites/`: method, body, and who asks."""
+        """The handlers for operator requests, by path after `/v1/sites/`.
+
+        Each gets the method, body and user.
+        """
         ...
 
     def troubles(self) -> Collection[str]:
-        """What people should know of now: each is a warning, and an alarm."""
+        """Return the current warnings for operators. Each one also raises an alarm."""
         ...
 
     async def run(self) -> None:
-        """While this member is the agent. Cancelled when it no longer is."""
+        """Run while this member is the agent. The task is cancelled when it loses that role."""
         ...

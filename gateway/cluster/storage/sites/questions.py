@@ -1,4 +1,7 @@
-"""Questions of people at any member: the one that speaks for the site answers, and the store carries both."""
+"""Forward operator requests from any member to the site agent.
+
+Requests and responses travel through the store.
+"""
 
 from __future__ import annotations
 
@@ -24,11 +27,11 @@ _log = logging.getLogger("gateway.sites")
 QUESTIONS: Final = SITES + b"questions/"
 ANSWERS: Final = SITES + b"answers/"
 ANSWER_S: Final = 30.0
-KEPT: Final = 100  # answers that nobody has fetched
+KEPT: Final = 100  # maximum number of uncollected responses that are retained
 
 
 class PersonsQuestion(msgspec.Struct, frozen=True, array_like=True):
-    """What somebody wants, by path behind `/v1/sites/`."""
+    """An operator's request to a path under `/v1/sites/`."""
 
     path: str
     method: str
@@ -40,10 +43,10 @@ Reply = Callable[[PersonsQuestion], Awaitable[AgentAnswer]]
 _ENCODER: Final = msgspec.msgpack.Encoder()
 
 
-async def ask_agent(engine: Engine, copy: StoreCopy, question: PersonsQuestion) -> AgentAnswer:
-    """What the member says that speaks for the site. Raises `GatewayError`."""
+async def ask_agent(engine: Engine, copy: StoreCopy, request: PersonsQuestion) -> AgentAnswer:
+    """Send an operator request to the site agent and return its response. Raises `GatewayError`."""
     name = secrets.token_hex(8).encode()
-    put = await engine.change(Put(QUESTIONS + name, _ENCODER.encode(question)))
+    put = await engine.change(Put(QUESTIONS + name, _ENCODER.encode(request)))
     key = ANSWERS + name
     try:
         async with asyncio.timeout(ANSWER_S):
@@ -54,7 +57,7 @@ async def ask_agent(engine: Engine, copy: StoreCopy, question: PersonsQuestion) 
                     with contextlib.suppress(Compacted):
                         await anext(updates)
     except TimeoutError:
-        raise GatewayError(f"no member has answered for this site within {ANSWER_S:g} s") from None
+        raise GatewayError(f"no response from the site agent within {ANSWER_S:g} s") from None
     finally:
         with contextlib.suppress(GatewayError):
             await engine.change(Delete(QUESTIONS + name))
@@ -63,23 +66,27 @@ async def ask_agent(engine: Engine, copy: StoreCopy, question: PersonsQuestion) 
 
 
 async def answer_questions(store: AgentStore, reply: Reply) -> None:
-    """Until cancelled, by the member that speaks for the site. Each question once."""
-    copy, kept = store.copy, list[bytes]()
-    await store.change([Delete(ANSWERS, ANSWERS[:-1] + b"0")])  # nobody waits for those of before
+    """Handle each operator request in the store once, until cancelled. Runs on the site agent."""
+    copy, response_keys = store.copy, list[bytes]()
+    # discard stale responses of the previous agent
+    await store.change([Delete(ANSWERS, ANSWERS[:-1] + b"0")])
     async with asyncio.TaskGroup() as tasks:
         seen: set[bytes] = set()
 
-        async def answer(key: bytes, question: PersonsQuestion) -> None:
-            found = await reply(question)
+        async def respond(key: bytes, request: PersonsQuestion) -> None:
+            response = await reply(request)
             name = key[len(QUESTIONS) :]
-            kept.append(ANSWERS + name)
-            old = [Delete(kept.pop(0))] if len(kept) > KEPT else []
+            response_keys.append(ANSWERS + name)
+            old = [Delete(response_keys.pop(0))] if len(response_keys) > KEPT else []
             try:
-                await store.change([Put(ANSWERS + name, _ENCODER.encode(found)), Delete(key), *old])
+                await store.change([Put(ANSWERS + name, _ENCODER.encode(response)), Delete(key), *old])
             except NotAgent:
                 raise
             except GatewayError as error:
-                _log.warning("an answer is lost", extra={"question": question.path, "reason": str(error)})
+                _log.warning(
+                    "cannot store the response to an operator request",
+                    extra={"question": request.path, "reason": str(error)},
+                )
 
         while True:
             waiting = [key for key, _ in copy.range(QUESTIONS, QUESTIONS[:-1] + b"0")]
@@ -88,8 +95,8 @@ async def answer_questions(store: AgentStore, reply: Reply) -> None:
                 item = copy.get(key)
                 if key not in seen and item is not None:
                     seen.add(key)
-                    question = msgspec.msgpack.decode(item.value, type=PersonsQuestion)
-                    tasks.create_task(answer(key, question))
+                    request = msgspec.msgpack.decode(item.value, type=PersonsQuestion)
+                    tasks.create_task(respond(key, request))
             updates = copy.subscribe(QUESTIONS, QUESTIONS[:-1] + b"0")
             async with aclosing(updates):
                 with contextlib.suppress(Compacted):

@@ -1,4 +1,6 @@
-"""The part of a site's agent that keeps data as long as rules demand, removes it in time, and proves both."""
+"""The site agent's component that retains keys as long as the rules require, deletes them on time, and
+reports both.
+"""
 
 from __future__ import annotations
 
@@ -29,11 +31,11 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-SINCE: Final = SITES + b"since/"  # and a key that has to stay, or go
-FIRST: Final = b"\x01"  # what is below are keys of our own
-LOOK_S: Final = 60.0  # between two looks at what has come of age
-LATE_S: Final = 600.0  # how long a removal may take
-AT_ONCE: Final = 100  # keys in one transaction
+SINCE: Final = SITES + b"since/"  # followed by a key that is subject to `keep` or `delete_after`
+FIRST: Final = b"\x01"  # keys below this are internal
+LOOK_S: Final = 60.0  # interval between checks for expired locks and keys
+LATE_S: Final = 600.0  # how late a deletion may be before it counts as a violation
+AT_ONCE: Final = 100  # keys per transaction
 EXAMPLES_MAX: Final = 10
 REPORT_S: Final = 20.0
 _details: Final = msgspec.msgpack.Decoder(Details).decode
@@ -41,28 +43,28 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 class Since(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
-    """Of a key: since when it is as it is."""
+    """The record of when a key got its current value."""
 
-    ms: int  # since 1970
-    revision: int  # of the key
-    removed_ms: int = 0  # before its time
+    ms: int  # Unix time in milliseconds
+    revision: int  # the key's revision
+    removed_ms: int = 0  # when the key was deleted, if that was before its retention ended
 
 
 _since: Final = msgspec.msgpack.Decoder(Since).decode
 
 
 class RuleReport(msgspec.Struct, frozen=True, kw_only=True):
-    """What a site has of one rule."""
+    """One site's key count, size and violations for one rule."""
 
     match: str
     keys: int
-    size: int  # bytes of the values
+    size: int  # total size of the values in bytes
     violations: int
     examples: tuple[Violation, ...] = ()
 
 
 class SiteReport(msgspec.Struct, frozen=True, kw_only=True):
-    """What a site has, judged by the rules of who asks."""
+    """One site's compliance report, evaluated against the rules of the requesting site."""
 
     site: str
     revision: int
@@ -70,21 +72,21 @@ class SiteReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AskReport(SiteRequest, frozen=True, array_like=True):
-    """What is at your site?"""
+    """A request for a site's compliance report."""
 
     answer: ClassVar = SiteReport
     laws: list[Law]
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True):
-    """Of all sites."""
+    """The compliance reports of all sites."""
 
     sites: tuple[SiteReport, ...]
-    silent: dict[str, str]  # sites that did not answer, and why
+    silent: dict[str, str]  # sites that did not respond, with the reason
 
 
 class Retention:
-    """A `Part`."""
+    """The agent `Part` that enforces `keep` and `delete_after`."""
 
     def __init__(
         self, store: AgentStore, lines: SiteLines, rules: Sequence[SiteRule], *, clock: Clock
@@ -100,7 +102,9 @@ class Retention:
             store.with_locks = self._with_locks
 
     def _with_locks(self, changes: Changes) -> Changes:
-        """Lock the kept keys that the agent writes, counting from their write at whichever site."""
+        """Add locks for the retained keys that the agent writes, timed from their original
+        write at any site.
+        """
         now_ms = self._clock.wall_ns() // 1_000_000
         values = {change.key: change.value for change in changes if isinstance(change, Put)}
 
@@ -114,20 +118,20 @@ class Retention:
 
     @property
     def handlers(self) -> Mapping[type[SiteRequest], Handler]:
-        """As `Part.handlers`."""
+        """The handlers for requests from other sites."""
         return {AskReport: self._hear}
 
     @property
     def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
-        """As `Part.answers`."""
+        """The handlers for operator requests, by path."""
         return {"report": self._answer}
 
     def troubles(self) -> Collection[str]:
-        """As `Part.troubles`."""
+        """Return no warnings; this part has none."""
         return ()
 
     async def run(self) -> None:
-        """As `Part.run`."""
+        """Watch the store and enforce the retention rules until cancelled."""
         copy = self._store.copy
         await copy.reach(0)
         while self._is_needed:
@@ -138,41 +142,46 @@ class Retention:
             except NotAgent:
                 raise
             except (GatewayError, Compacted) as error:
-                _log.info("how long keys stay is looked at later", extra={"reason": str(error)})
+                _log.info("retention check failed, will retry", extra={"reason": str(error)})
                 await asyncio.sleep(1)
 
     async def _follow(self, revision: int) -> None:
         loop = asyncio.get_running_loop()
-        looked_s = loop.time()
+        checked_s = loop.time()
         changes = self._store.copy.subscribe(FIRST, LAST, from_revision=revision + 1)
         async with aclosing(changes) as updates:
             async for update in updates:
                 await self._look([change.key for change in update.changes])
-                if loop.time() - looked_s >= LOOK_S:
-                    looked_s = loop.time()
+                if loop.time() - checked_s >= LOOK_S:
+                    checked_s = loop.time()
                     first = self._store.copy.range(SINCE, end_of(SINCE))
                     await self._look([key[len(SINCE) :] for key, _ in first])
 
     async def _look(self, keys: Sequence[bytes]) -> None:
-        """Write down since when they are there, lock them, free them, or remove them."""
+        """Apply the retention rules to the keys: record their write time, and lock, unlock or delete them as
+        due.
+        """
         now_ms = self._clock.wall_ns() // 1_000_000
         steps = [step for key in keys if (step := self._step(key, now_ms))]
         for at in range(0, len(steps), AT_ONCE):
-            some = steps[at : at + AT_ONCE]
-            then = sorted((one for step in some for one in step[1]), key=lambda one: one.key)
-            done = await self._store.change(then, checks=[check for step in some for check in step[0]])
-            if done is None:  # somebody was quicker: the next look sees it
-                for checks, changes in some:
+            batch = steps[at : at + AT_ONCE]
+            operations = sorted(
+                (operation for step in batch for operation in step[1]), key=lambda operation: operation.key
+            )
+            done = await self._store.change(operations, checks=[check for step in batch for check in step[0]])
+            # a key changed concurrently: apply each step separately; the next check handles the rest
+            if done is None:
+                for checks, changes in batch:
                     await self._store.change(changes, checks=checks)
 
     def _step(self, key: bytes, now_ms: int) -> tuple[list[Check], list[Put | Delete]] | None:
-        """What is to be done about one key now."""
+        """Return the checks and operations that one key needs now, or None if it needs none."""
         law = self._compliance.law(key)
         if law is None or not (law.keep_s or law.delete_after_s):
             return None
         copy = self._store.copy
-        item, known = copy.get(key), copy.get(SINCE + key)
-        since = None if known is None else _since(known.value)
+        item, record = copy.get(key), copy.get(SINCE + key)
+        since = None if record is None else _since(record.value)
         if item is None:
             return None if since is None or since.removed_ms else self._gone(key, law, since, now_ms)
         checks = [Check(key, revision=item.changed)]
@@ -186,43 +195,45 @@ class Retention:
                 checks.append(Check(guard_of(key), revision=0))
             return checks, new
         if not self._clock.is_synchronised():
-            return None  # nothing is removed by a clock that may be wrong
+            return None  # never delete anything based on a clock that may be wrong
         age_s, guard = (now_ms - since.ms) / 1000, copy.get(guard_of(key))
         is_ours = guard is not None and guard.value.startswith(KEPT)
-        then: list[Put | Delete] = []
+        operations: list[Put | Delete] = []
         if guard is not None and is_ours and self._compliance.may_change(key, age_s):
             checks.append(Check(guard_of(key), revision=guard.changed))
-            then.append(Delete(guard_of(key)))
-        if self._compliance.must_go(key, age_s) and (guard is None or then):
+            operations.append(Delete(guard_of(key)))
+        if self._compliance.must_go(key, age_s) and (guard is None or operations):
             versions = versions_prefix(key)
-            then += [Delete(key), Delete(DETAILS + key), Delete(SINCE + key)]
-            then.append(Delete(versions, end_of(versions)))
-        return (checks, then) if then else None
+            operations += [Delete(key), Delete(DETAILS + key), Delete(SINCE + key)]
+            operations.append(Delete(versions, end_of(versions)))
+        return (checks, operations) if operations else None
 
     def _without_lease(
         self, key: bytes, item: Item, law: Law, since: Since | None, now_ms: int
     ) -> tuple[list[Check], list[Put | Delete]] | None:
-        """Detach a kept key from a lease that it got before the rule, so that the lease can end."""
+        """Detach a retained key from a lease that it got before the rule existed, so that the
+        lease can end.
+        """
         is_known = since is not None and since.revision == item.changed
         written_ms = since.ms if since is not None and is_known else self._written_ms(key, item, now_ms)
         if now_ms - written_ms >= 1000 * law.keep_s:
             return None
         guard, details = self._store.copy.get(guard_of(key)), self._store.copy.get(DETAILS + key)
         if guard is not None and not guard.value.startswith(KEPT):
-            return None  # a write of several sites is open; the next look retries
-        then: list[Put | Delete] = [Put(key, item.value)]
+            return None  # a multi-site write is in progress; the next check retries
+        operations: list[Put | Delete] = [Put(key, item.value)]
         if details is not None and details.changed == item.changed:
-            then.append(Put(DETAILS + key, details.value))
+            operations.append(Put(DETAILS + key, details.value))
         guard_revision = 0 if guard is None else guard.changed
-        return [Check(key, revision=item.changed), Check(guard_of(key), revision=guard_revision)], then
+        return [Check(key, revision=item.changed), Check(guard_of(key), revision=guard_revision)], operations
 
     def _gone(
         self, key: bytes, law: Law, since: Since, now_ms: int
     ) -> tuple[list[Check], list[Put | Delete]]:
-        """A key that is not there any more: what went before its time is remembered."""
+        """Return the step for a key that no longer exists. A premature deletion is recorded."""
         is_early = now_ms - since.ms < 1000 * law.keep_s
-        there = msgspec.structs.replace(since, removed_ms=now_ms)
-        step = Put(SINCE + key, _encode(there)) if is_early else Delete(SINCE + key)
+        removed = msgspec.structs.replace(since, removed_ms=now_ms)
+        step = Put(SINCE + key, _encode(removed)) if is_early else Delete(SINCE + key)
         return [Check(key, revision=0)], [step]
 
     def _written_ms(self, key: bytes, item: Item, now_ms: int) -> int:
@@ -232,7 +243,7 @@ class Retention:
     # Reports
 
     def report(self, laws: Sequence[Law]) -> SiteReport:
-        """What the store of this site has, judged by rules."""
+        """Return this site's compliance report, evaluated against `laws`."""
         compliance, copy = Compliance(laws), self._store.copy
         counts: dict[str, list[int]] = {law.match: [0, 0, 0] for law in laws}
         examples: dict[str, list[Violation]] = {law.match: [] for law in laws}
@@ -241,22 +252,24 @@ class Retention:
             if law is not None:
                 counts[law.match][0] += 1
                 counts[law.match][1] += stored_size(copy, key, item)
-        for one in compliance.violations(self._lines.own, self._entries(), late_s=LATE_S):
-            counts[one.match][2] += 1
-            if len(examples[one.match]) < EXAMPLES_MAX:
-                examples[one.match].append(one)
+        for violation in compliance.violations(self._lines.own, self._entries(), late_s=LATE_S):
+            counts[violation.match][2] += 1
+            if len(examples[violation.match]) < EXAMPLES_MAX:
+                examples[violation.match].append(violation)
         rules = [
-            RuleReport(match=match, keys=keys, size=size, violations=wrong, examples=tuple(examples[match]))
-            for match, (keys, size, wrong) in counts.items()
+            RuleReport(
+                match=match, keys=keys, size=size, violations=violation_count, examples=tuple(examples[match])
+            )
+            for match, (keys, size, violation_count) in counts.items()
         ]
         return SiteReport(site=self._lines.own, revision=copy.revision, rules=tuple(rules))
 
     def _entries(self) -> Iterator[Entry]:
-        """All keys that are there, and those that went before their time."""
+        """Yield all existing keys, and those that were deleted before their retention ended."""
         copy, now_ms = self._store.copy, self._clock.wall_ns() // 1_000_000
         for key, item in copy.range(FIRST):
-            known = copy.get(SINCE + key)
-            since_ms = self._written_ms(key, item, now_ms) if known is None else _since(known.value).ms
+            record = copy.get(SINCE + key)
+            since_ms = self._written_ms(key, item, now_ms) if record is None else _since(record.value).ms
             yield Entry(key, (now_ms - since_ms) / 1000)
         for name, item in copy.range(SINCE, end_of(SINCE)):
             since = _since(item.value)
@@ -264,30 +277,32 @@ class Retention:
                 age_s = (since.removed_ms - since.ms) / 1000
                 yield Entry(name[len(SINCE) :], age_s, is_removed=True)
 
-    async def _hear(self, _site: str, asked: Any) -> SiteReport:
+    async def _hear(self, _site: str, request: Any) -> SiteReport:
         await self._store.copy.catch_up()
-        return self.report(asked.laws)
+        return self.report(request.laws)
 
-    async def _answer(self, _method: str, _body: bytes, _who: str) -> AgentAnswer:
-        """Of all sites."""
-        own, silent = await self._hear("", AskReport(self._laws)), dict[str, str]()
-        found = [own]
+    async def _answer(self, _method: str, _body: bytes, _user: str) -> AgentAnswer:
+        """Collect the reports of all sites for an operator."""
+        local_report, unreachable = await self._hear("", AskReport(self._laws)), dict[str, str]()
+        reports = [local_report]
 
-        async def ask(site: str) -> None:
+        async def fetch_report(site: str) -> None:
             try:
-                found.append(await self._lines.ask(site, AskReport(self._laws), within_s=REPORT_S))
+                reports.append(await self._lines.ask(site, AskReport(self._laws), within_s=REPORT_S))
             except GatewayError as error:
-                silent[site] = str(error)
+                unreachable[site] = str(error)
 
         async with asyncio.TaskGroup() as tasks:
             for site in self._lines.others:
-                tasks.create_task(ask(site))
-        report = Report(sites=tuple(sorted(found, key=lambda one: one.site)), silent=silent)
+                tasks.create_task(fetch_report(site))
+        report = Report(
+            sites=tuple(sorted(reports, key=lambda site_report: site_report.site)), silent=unreachable
+        )
         return AgentAnswer(msgspec.json.encode(report))
 
 
 def law_of(rule: SiteRule) -> Law:
-    """What a rule demands."""
+    """Return the location and retention requirements of a rule."""
     return Law(
         match=rule.match,
         sites=frozenset(rule.at),

@@ -1,4 +1,4 @@
-"""What a rule says of a key with such details: wait for another site, later, or never."""
+"""Determine the send mode (`wait`, `later` or `never`) of a key from its rule and its labels."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
 class SendRule(Protocol):
-    """As the configuration has it: `SiteRule`."""
+    """The part of the configuration's `SiteRule` that determines the send mode."""
 
     @property
     def send(self) -> str: ...
@@ -22,7 +22,7 @@ class SendRule(Protocol):
 
 
 def send_of(rule: SendRule, details: bytes) -> str:
-    """`details`: as the store has them, or nothing."""
+    """Return the send mode of a key. `details` is the key's encoded `Details` from the store, or empty."""
     if rule.send_by is None or not details:
         return rule.send
     return choose(_details(details).labels, rule.send_by, otherwise=rule.send)

@@ -1,4 +1,4 @@
-"""Other sites, in the storage platform's process of each member: one of them speaks for the site."""
+"""Multi-site replication in each member's storage process. One member per site acts as the site agent."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ SECRET_MODE: Final = 0o600
 
 
 class SitesService:
-    """`run` it beside the server for programs."""
+    """The multi-site service. Start `run` alongside the server for applications."""
 
     def __init__(
         self,
@@ -68,7 +68,7 @@ class SitesService:
         member: str,
         files: Path,
     ) -> None:
-        """`files`: what this process keeps."""
+        """Create the service. `files` is the directory for this process's files."""
         self._settings: Final = settings
         self._section: Final = SitesSection.model_validate(json.loads(settings.said))
         self._engine: Final = engine
@@ -78,8 +78,8 @@ class SitesService:
         self._clock: Final = clock
         self._files: Final = files
         self._client: ssl.SSLContext | None = None
-        self._trouble = ""  # why other sites are not served at all
-        self._lines: Lines | None = None  # while this member speaks for the site
+        self._trouble = ""  # error that prevents all connections to other sites
+        self._lines: Lines | None = None  # set while this member is the site agent
         self._parts: Sequence[Part] = ()
         self.programs: Final = programs_engine(
             engine, copy, self._section.rules, settings.own, clock=clock, copies=copies
@@ -98,13 +98,13 @@ class SitesService:
         self._agent: Final = Agent(engine, copy, member=member, clock=clock, speak=self._speak)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Listen for other sites and compete for the agent role, until cancelled."""
         try:
             tls = _tls_files(self._settings, self._files)
             self._client, server = client_context(tls), server_context(tls)
         except ConfigError as error:
-            self._trouble = f"other sites are not reached: {error}"
-            _log.error("other sites are not reached", extra={"reason": str(error)})
+            self._trouble = f"cannot connect to other sites: {error}"
+            _log.error("cannot connect to other sites", extra={"reason": str(error)})
             return
         host, _, port = self._settings.listen.rpartition(":")
         listener = Listener(
@@ -123,9 +123,9 @@ class SitesService:
             tasks.create_task(self.use.run())
 
     def _accept(self, connection: Connection) -> Owner | str:
-        """Another site connects to this member."""
+        """Accept a connection from another site, or return the reason for rejecting it."""
         if self._lines is None:
-            return "this member does not speak for its site"
+            return "this member is not the site agent"
         return self._lines.accept(connection)
 
     async def _speak(self, store: AgentStore) -> None:
@@ -148,42 +148,44 @@ class SitesService:
         finally:
             self._lines, self._parts = None, ()
 
-    # People
+    # Operator requests
 
-    async def answer(self, ask: Ask) -> Reply:
-        """What somebody at a terminal or in the console wants, asked at any member."""
-        path = ask.path.removeprefix(PATH).strip("/")
-        question = PersonsQuestion(path, ask.method, ask.body, ask.credential)
+    async def answer(self, incoming: Ask) -> Reply:
+        """Handle a request from the CLI or the console, forwarding it to the site agent if that is another
+        member.
+        """
+        path = incoming.path.removeprefix(PATH).strip("/")
+        request = PersonsQuestion(path, incoming.method, incoming.body, incoming.credential)
         try:
-            found = (
-                await self._reply(question)
+            response = (
+                await self._reply(request)
                 if self._lines is not None
-                else await ask_agent(self._engine, self._copy, question)
+                else await ask_agent(self._engine, self._copy, request)
             )
         except GatewayError as error:
-            found = AgentAnswer(code=503, fault=str(error))
-        if found.code < 300:
-            return Reply(ask.number, found.code, found.body)
-        return refuse(ask, found.code, found.fault)
+            response = AgentAnswer(code=503, fault=str(error))
+        if response.code < 300:
+            return Reply(incoming.number, response.code, response.body)
+        return refuse(incoming, response.code, response.fault)
 
-    async def _reply(self, question: PersonsQuestion) -> AgentAnswer:
-        """By the member that speaks for the site."""
-        if not question.path:
+    async def _reply(self, request: PersonsQuestion) -> AgentAnswer:
+        """Handle an operator request on the site agent."""
+        if not request.path:
             return AgentAnswer(msgspec.json.encode(self.status()))
         for part in self._parts:
-            if handler := part.answers.get(question.path):
+            if handler := part.answers.get(request.path):
                 try:
-                    return await handler(question.method, question.body, question.by)
+                    return await handler(request.method, request.body, request.by)
                 except GatewayError as error:
                     return AgentAnswer(code=409, fault=str(error))
-        return AgentAnswer(code=404, fault=f"found {question.path}, which sites have not")
+        return AgentAnswer(code=404, fault=f"unknown path under /sites: {request.path}")
 
     def status(self) -> SitesState:
-        """As this member knows it."""
+        """Return the state of the sites as this member knows it."""
         lines = self._lines
         if lines is None:
-            own = [self._trouble] if self._trouble else []
-            return SitesState(own=self._settings.own, speaker=self._agent.speaker, troubles=tuple(own))
+            errors = [self._trouble] if self._trouble else []
+            return SitesState(own=self._settings.own, speaker=self._agent.speaker, troubles=tuple(errors))
         now_s = asyncio.get_running_loop().time()
         backlogs, policies = find_part(self._parts, Changes).backlogs(), find_part(self._parts, Policies)
         sites = []
@@ -214,27 +216,27 @@ class SitesService:
                     delivered_bytes=sum(size for (site, _), size in policies.arrived.items() if site == name),
                 )
             )
-        troubles = tuple([trouble for part in self._parts for trouble in part.troubles()])
+        warnings = tuple([warning for part in self._parts for warning in part.troubles()])
         return SitesState(
-            own=self._settings.own, speaker=self._agent.speaker, others=tuple(sites), troubles=troubles
+            own=self._settings.own, speaker=self._agent.speaker, others=tuple(sites), troubles=warnings
         )
 
 
 def ways_of(section: SitesSection) -> Mapping[str, Sequence[Way]]:
-    """The lines to each site."""
+    """Return the configured network links to each site."""
     return {
         name: [
-            Way(line, tuple([(one.host, one.port) for one in way.addresses]), way.price)
-            for line, way in other.lines.items()
+            Way(line, tuple([(address.host, address.port) for address in settings.addresses]), settings.price)
+            for line, settings in other.lines.items()
         ]
         for name, other in section.others.items()
     }
 
 
 def _tls_files(settings: SitesSettings, files: Path) -> TlsFiles:
-    """OpenSSL reads certificates from files alone."""
+    """Write the certificates and the key to files, because OpenSSL loads them only from files."""
     RealFileSystem().make_directory(files)
-    found = {}
+    paths = {}
     for name, data in (
         ("ca", settings.ca),
         ("cert", settings.certificate),
@@ -243,5 +245,5 @@ def _tls_files(settings: SitesSettings, files: Path) -> TlsFiles:
         file = files / f"sites-{name}.pem"
         file.touch(SECRET_MODE)
         file.write_bytes(data)
-        found[name] = file
-    return TlsFiles(ca=found["ca"], cert=found["cert"], key_file=found["key"])
+        paths[name] = file
+    return TlsFiles(ca=paths["ca"], cert=paths["cert"], key_file=paths["key"])

@@ -1,4 +1,4 @@
-"""Counts the hours in which nobody here used a copy that this site may give up, and says when it is time."""
+"""Count the hours for which an evictable local copy has gone unused, and mark it for eviction when due."""
 
 from __future__ import annotations
 
@@ -18,46 +18,48 @@ _log = logging.getLogger("gateway.sites")
 
 
 class UnusedCopies:
-    """`note` what programs use, `end_hour` each hour."""
+    """Tracks the use of evictable copies. Call `note` for each use and `end_hour` hourly."""
 
-    def __init__(self, store: AgentStore, rules: Sequence[SiteRule], own: str) -> None:
+    def __init__(self, store: AgentStore, rules: Sequence[SiteRule], own_site: str) -> None:
         self._store: Final = store
-        self.hours: Final = {rule.match: 0 for rule in rules if rule.is_spare_at(own)}  # by match; it is kept
+        # hours without use, by rule; persisted
+        self.hours: Final = {rule.match: 0 for rule in rules if rule.is_spare_at(own_site)}
         self._used: Final[set[str]] = set()
 
     def note(self, matches: Iterable[str]) -> None:
-        """Programs have read or written keys of these rules."""
+        """Record that programs have read or written keys of these rules."""
         self._used.update(matches)
 
     async def end_hour(self) -> None:
-        """Raises `NotAgent`."""
-        needless = []
+        """Update the counts and mark the copies that are due for eviction. Raises `NotAgent`."""
+        to_evict = []
         for match, before in self.hours.items():
-            is_used = match in self._used or self._is_given_up(match)  # whoever fetches it uses it
-            self.hours[match], is_time = count_unused(before, is_used=is_used)
-            if is_time:
-                needless.append(match)
+            # refetching an evicted copy counts as use
+            is_used = match in self._used or self._is_given_up(match)
+            self.hours[match], is_due = count_unused(before, is_used=is_used)
+            if is_due:
+                to_evict.append(match)
         self._used.clear()
         try:
-            for match in needless:
+            for match in to_evict:
                 await self._store.change([Put(NEEDLESS + _prefix_of(match), b"")])
         except NotAgent:
             raise
         except GatewayError as error:
-            _log.info("a copy that nobody needs stays", extra={"reason": str(error)})
+            _log.info("cannot mark an unused copy for eviction", extra={"reason": str(error)})
 
     def _is_given_up(self, match: str) -> bool:
         prefix = _prefix_of(match)
         return prefix in given_up(self._store.copy.range(PREFIXES, PREFIXES_END), prefix or b"\x01")
 
     def verdicts(self, match: str) -> Sequence[Verdict]:
-        """What becomes of the copy of this site."""
+        """Return an explanation of the eviction state of this site's copy."""
         if match not in self.hours:
             return ()
         if self._is_given_up(match):
-            return (Verdict(policy="adaptive", says="the copy here is given up until somebody needs it"),)
-        says = f"the copy here is given up after {UNUSED_HOURS} h without use"
-        return (Verdict(policy="adaptive", says=says, figures={"unused_h": self.hours[match]}),)
+            return (Verdict(policy="adaptive", says="the local copy is evicted until it is needed"),)
+        summary = f"the local copy will be evicted after {UNUSED_HOURS} h without use"
+        return (Verdict(policy="adaptive", says=summary, figures={"unused_h": self.hours[match]}),)
 
 
 def _prefix_of(match: str) -> bytes:

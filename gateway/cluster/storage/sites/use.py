@@ -1,4 +1,7 @@
-"""What programs read and write, by rule: each member counts, and the agent adds it up for the policies."""
+"""Count reads and writes by rule.
+
+Each member keeps its own counts, and the agent sums them for the policies.
+"""
 
 from __future__ import annotations
 
@@ -19,31 +22,35 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-READS: Final = SITES + b"reads/"  # and the member
+READS: Final = SITES + b"reads/"  # followed by the member's name
 TELL_S: Final = 10.0
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 class Counts(msgspec.Struct, frozen=True, array_like=True):
-    """Of one member since its process started."""
+    """One member's read and write counts since its process started."""
 
     run: str
-    bytes: dict[str, int]  # read, by rule; a key that is missing counts as one byte
-    writes: dict[str, int] = {}  # also those that were refused
+    bytes: dict[str, int]  # bytes read, by rule; a missing key counts as one byte
+    writes: dict[str, int] = {}  # includes rejected writes
 
 
 _counts: Final = msgspec.msgpack.Decoder(Counts).decode
 
 
 class UseCounter:
-    """Of one member. `read` and `write` are called for each key, `run` runs beside them."""
+    """One member's usage counter.
+
+    Call `read` and `write` for each key, and start `run` to publish the counts.
+    """
 
     def __init__(
         self, matches: Sequence[str], engine: Engine, *, member: str, run: str, on_demand: Sequence[str] = ()
     ) -> None:
-        """`matches`: of the rules. `run`: a name that no process of this member ever had.
+        """Create the counter.
 
-        `on_demand`: matches of the rules whose copy may be paused or given up while it is not used.
+        `matches` are the rules' key patterns. `run` is an ID that no earlier process of this member has used.
+        `on_demand` are the patterns of the rules whose copy may be paused or evicted while it is unused.
         """
         self._on_demand: Final = {match: _range_of(match) for match in on_demand}
         self._matches: Final = tuple(matches)
@@ -56,11 +63,11 @@ class UseCounter:
         self._is_new = False
 
     def read(self, key: bytes, size: int) -> None:
-        """Somebody has read a key, or would have."""
+        """Count a read of a key, even if the key does not exist."""
         self._count(self._bytes, key, max(size, 1))
 
     def write(self, key: bytes) -> None:
-        """Somebody writes or deletes a key, or wants to."""
+        """Count an attempt to write or delete a key."""
         self._count(self._writes, key, 1)
 
     def need(self, first: bytes, end: bytes) -> None:
@@ -68,8 +75,8 @@ class UseCounter:
 
         This covers lists, queries, watches and downloads, also of keys that have not arrived yet.
         """
-        for match, (begin, stop) in self._on_demand.items():
-            if begin <= first < stop or first < begin < end:
+        for match, (start, stop) in self._on_demand.items():
+            if start <= first < stop or first < start < end:
                 self._bytes[match] = self._bytes.get(match, 0) + 1
                 self._is_new = True
 
@@ -80,7 +87,7 @@ class UseCounter:
             self._is_new = True
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Publish the counts to the store periodically, until cancelled."""
         while True:
             await asyncio.sleep(TELL_S)
             if self._is_new:
@@ -91,24 +98,24 @@ class UseCounter:
                     )
                 except GatewayError as error:
                     self._is_new = True
-                    _log.debug("reads are told later", extra={"reason": str(error)})
+                    _log.debug("cannot publish the usage counts, will retry", extra={"reason": str(error)})
 
 
 class UseSums:
-    """What all members have counted since the last call of `take`."""
+    """Sums the usage that all members have counted since the last call of `take`."""
 
     def __init__(self, copy: StoreCopy) -> None:
         self._copy: Final = copy
         self._before: Final = {key: _counts(item.value) for key, item in copy.range(READS, end_of(READS))}
 
     def take(self) -> tuple[dict[str, int], dict[str, int]]:
-        """Bytes read, and writes: by rule."""
+        """Return the bytes read and the number of writes since the last call, each by rule."""
         read, written = dict[str, int](), dict[str, int]()
         for key, item in self._copy.range(READS, end_of(READS)):
             new, before = _counts(item.value), self._before.get(key)
-            known = before if before is not None and before.run == new.run else Counts(new.run, {})
-            _add(read, new.bytes, known.bytes)
-            _add(written, new.writes, known.writes)
+            baseline = before if before is not None and before.run == new.run else Counts(new.run, {})
+            _add(read, new.bytes, baseline.bytes)
+            _add(written, new.writes, baseline.writes)
             self._before[key] = new
         return read, written
 
@@ -118,7 +125,7 @@ def _range_of(match: str) -> tuple[bytes, bytes]:
     return first, end_of(first) if match.endswith("*") else first + b"\x00"
 
 
-def _add(sums: dict[str, int], new: Mapping[str, int], known: Mapping[str, int]) -> None:
+def _add(sums: dict[str, int], new: Mapping[str, int], previous: Mapping[str, int]) -> None:
     for match, count in new.items():
-        if count > known.get(match, 0):
-            sums[match] = sums.get(match, 0) + count - known.get(match, 0)
+        if count > previous.get(match, 0):
+            sums[match] = sums.get(match, 0) + count - previous.get(match, 0)

@@ -22,27 +22,33 @@ from gateway.cluster.storage.sites.changes.versions import ASK, Side
 
 
 class AgreedKeys(Arbiter):
-    """Keeps the stream away from undecided writes, and lets a person decide between different values."""
+    """The arbiter for `all_or_none` keys.
+
+    It holds back undecided writes and leaves conflicts to an operator.
+    """
 
     def __init__(self, copy: StoreCopy) -> None:
         self._copy: Final = copy
 
     def hold(self, key: bytes) -> str:
-        """As `Arbiter.hold`."""
+        """Return why the stream must hold a key back, or an empty string. See `Arbiter.hold`."""
         guard = self._copy.get(guard_of(key))
         if guard is not None and not guard.value.startswith(KEPT):
             return guard.value.decode(errors="replace")
         step = open_step(self._copy, (key,))
-        return step and f"{step} may still be undone"
+        return step and f"{step} may still be rolled back"
 
     def stamp(self, change: LocalChange) -> Version:
-        """As `Arbiter.stamp`, for keys that got no version with their write."""
+        """Return the version for a local change that got none with its write. See `Arbiter.stamp`."""
         before = Side(change.before, Content())
         version = versions.write(before, change.content, ASK, origin=change.origin, now_ms=change.now_ms)
         return msgspec.structs.replace(version, is_expiry=True) if change.is_expiry else version
 
     def merge(self, arrival: Arrival) -> Merged:
-        """As `Arbiter.merge`. Agreed writes are never concurrent, so `both_changed` does not apply."""
+        """Merge a received version with the local one. See `Arbiter.merge`.
+
+        Agreed writes are never concurrent, so `both_changed` does not apply.
+        """
         return Merged(versions.merge(arrival.mine, arrival.theirs, ASK, has_time=False))
 
 

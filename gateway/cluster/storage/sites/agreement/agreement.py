@@ -1,4 +1,6 @@
-"""The part of a site's agent by which sites agree."""
+"""The site agent's component for agreement between sites: all-or-none writes, waiting writes
+and leadership.
+"""
 
 from __future__ import annotations
 
@@ -46,13 +48,14 @@ from gateway.cluster.storage.sites.ports import AgentAnswer, Handler, SiteLines,
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.core.clock import Clock
 
-BEGIN_S: Final = 8.0  # for which writes wait until a new agent reaches other sites, instead of being refused
-COMPARING_S: Final = 8.0  # for which a write waits while a leader compares itself with other sites
+# after the agent starts, writes wait this long for other sites instead of being rejected
+BEGIN_S: Final = 8.0
+COMPARING_S: Final = 8.0  # how long a write waits while the leader compares its keys with other sites
 LOOK_S: Final = 0.1
 
 
 class Agreement:
-    """A `Part`."""
+    """The agent `Part` that assembles and runs everything in this package."""
 
     def __init__(
         self,
@@ -65,7 +68,11 @@ class Agreement:
         advised: Callable[[str], str] = lambda _match: "",
         run: str = "",
     ) -> None:
-        """`run`: a name that no agent of this site ever had. `advised`: as `Advisor.send_of`."""
+        """Create the part.
+
+        `run` is an ID that no earlier agent of this site has used. `advised` returns the advised send mode,
+        like `Advisor.send_of`.
+        """
         self._store: Final = store
         self._lines: Final = lines
         self._begun_s: Final = asyncio.get_running_loop().time()
@@ -100,7 +107,7 @@ class Agreement:
 
     @property
     def handlers(self) -> Mapping[type[SiteRequest], Handler]:
-        """As `Part.handlers`."""
+        """The handlers for requests from other sites."""
         participant = self._participant
         return {
             Prepare: participant.prepare,
@@ -118,7 +125,7 @@ class Agreement:
 
     @property
     def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
-        """As `Part.answers`."""
+        """The handlers for operator requests, by path."""
         return {
             "promises": self._people.answer,
             "leads": self._lead_answers.answer,
@@ -126,7 +133,7 @@ class Agreement:
         }
 
     def troubles(self) -> Collection[str]:
-        """As `Part.troubles`."""
+        """Return warnings about undecided writes, lagging copies, leadership and set-aside writes."""
         lags = [(lag.match, lag.site, lag.oldest_s) for lag in self._stream.backlogs()]
         return [
             *self._participant.troubles(),
@@ -137,7 +144,7 @@ class Agreement:
         ]
 
     async def run(self) -> None:
-        """As `Part.run`."""
+        """Install the guards, then run all agreement tasks until cancelled."""
         await persist(self._store.copy, self._guard)
         await persist(self._store.copy, self.leads.migrate)
         async with asyncio.TaskGroup() as tasks:
@@ -148,34 +155,38 @@ class Agreement:
             tasks.create_task(self._leases.run())
 
     def lead_of(self, match: str) -> str:
-        """The site that writes the keys of a rule."""
+        """Return the site that leads the keys of a rule."""
         return self.leads.of(self.leads.rule(match)).site
 
     async def give_lead(self, match: str, site: str) -> None:
-        """Have another site write them, once it has them all. Raises `GatewayError`."""
+        """Transfer the leadership of a rule to another site, once that site has caught up.
+
+        Raises `GatewayError`.
+        """
         await self._keeper.give(self.leads.rule(match), site)
 
-    async def _write(self, name: bytes, asked: AskedWrite) -> None:
-        now_s, keys = asyncio.get_running_loop().time, keys_in(asked.operation)
-        while now_s() < self._begun_s + BEGIN_S and not all(map(self._is_ready, keys)):  # noqa: ASYNC110 - seconds
+    async def _write(self, name: bytes, request: AskedWrite) -> None:
+        now_s, keys = asyncio.get_running_loop().time, keys_in(request.operation)
+        # seconds
+        while now_s() < self._begun_s + BEGIN_S and not all(map(self._is_ready, keys)):  # noqa: ASYNC110
             await asyncio.sleep(LOOK_S)
         until_s = now_s() + COMPARING_S
         while now_s() < until_s and self._comparing(keys):  # noqa: ASYNC110 - also depends on timeouts
             await asyncio.sleep(LOOK_S)
-        writer = self._passing if self._passing.concerns(name, asked) else self._coordinator
-        await writer.write(name, asked)
+        writer = self._passing if self._passing.concerns(name, request) else self._coordinator
+        await writer.write(name, request)
 
     def _is_ready(self, key: bytes) -> bool:
-        """Whether a new agent has heard from the sites that have a say in a key."""
-        rule, own = self._rules.of(key), self._rules.own
-        if rule is None or own not in rule.at:
+        """Return whether a newly started agent has reached the sites that a write to this key depends on."""
+        rule, own_site = self._rules.of(key), self._rules.own
+        if rule is None or own_site not in rule.at:
             return True
-        if rule.lead and self.leads.of(rule).site == own:
+        if rule.lead and self.leads.of(rule).site == own_site:
             if not self.leads.is_own(rule):
                 return False
             if not may_wait(rule):
                 return True
-        return all(self._lines.is_reached(site) for site in rule.at if site != own)
+        return all(self._lines.is_reached(site) for site in rule.at if site != own_site)
 
     def _comparing(self, keys: Iterable[bytes]) -> str:
         """Return why this site leads some of these keys but does not write them yet; usually empty."""
@@ -186,26 +197,30 @@ class Agreement:
         return ""
 
     def _unled(self, changes: Changes, since: int) -> str:
-        """Why this site does not lead some of these keys, or has not since a revision; empty if it does."""
+        """Return why this site does not lead some of these keys, or has not led them continuously since a
+        revision.
+
+        Return an empty string if it does.
+        """
         if any(change.key == COMMANDS for change in changes):
             return self.leads.command_refusal()
         rules = {rule.match: rule for key in keys_of(changes) if (rule := self._rules.of(key)) is not None}
-        refusal = next(filter(None, [self.leads.refusal(rule, since) for rule in rules.values()]), "")
-        return refusal or ("" if since else self._comparing(keys_of(changes)))
+        reason = next(filter(None, [self.leads.refusal(rule, since) for rule in rules.values()]), "")
+        return reason or ("" if since else self._comparing(keys_of(changes)))
 
     async def _guard(self) -> None:
-        """So that others ask the agent to write what is agreed with other sites."""
+        """Update the prefix guards, which route writes that need other sites' agreement through the agent."""
         copy = self._store.copy
         guards = copy.range(PREFIXES, PREFIXES_END)
-        there = {key: item.value for key, item in guards if not item.value.startswith(GIVEN_UP)}
-        wanted = RuleGuards(self._rules.all, self._rules.own).wanted(copy.get)
-        wanted |= {
+        current = {key: item.value for key, item in guards if not item.value.startswith(GIVEN_UP)}
+        desired = RuleGuards(self._rules.all, self._rules.own).wanted(copy.get)
+        desired |= {
             guard_of_prefix(prefix_of(rule)): text
             for rule in self.leads.rules
             if (text := self.leads.guard(rule))
         }
-        changes: list[Put | Delete] = [Delete(key) for key in there if key not in wanted]
-        changes += [Put(key, text) for key, text in wanted.items() if there.get(key) != text]
+        changes: list[Put | Delete] = [Delete(key) for key in current if key not in desired]
+        changes += [Put(key, text) for key, text in desired.items() if current.get(key) != text]
         if (self.leads.commanding is None) != (copy.get(COMMANDS) is None):
             changes.append(Delete(COMMANDS) if self.leads.commanding is None else Put(COMMANDS, b""))
         if changes:

@@ -1,4 +1,4 @@
-"""Finds writes that people and programs have left for the agent, and has each made once."""
+"""Pick up the write requests that operators and programs have stored for the agent, and execute each once."""
 
 from __future__ import annotations
 
@@ -27,24 +27,28 @@ from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 
 AT_ONCE: Final = 64
-KEPT_S: Final = 600.0  # that an answer waits for whoever asks again
+KEPT_S: Final = 600.0  # how long a response is retained for a client that retries
 TIDY_S: Final = 60.0
-DELETED_MAX: Final = 500  # answers in one transaction
+DELETED_MAX: Final = 500  # responses deleted per transaction
 
 
 class AskedWrites:
-    """`run` it."""
+    """The agent's processor of write requests. Start it with `run`."""
 
     def __init__(self, store: AgentStore, write: Callable[[bytes, AskedWrite], Awaitable[None]]) -> None:
-        """`write`: takes one a step further, and leaves its answer in the end."""
+        """Create the processor.
+
+        `write` advances one request by a step, and eventually stores its response.
+        """
         self._store: Final = store
         self._write: Final = write
         self._started_at: Final = store.copy.revision  # earlier requests may be from a backup
         self._under_way: Final[set[bytes]] = set()
-        self._answered: Final[dict[bytes, float]] = {}  # answers, and when they were seen first
+        # response keys, with the time at which each was first seen
+        self._answered: Final[dict[bytes, float]] = {}
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Process write requests until cancelled."""
         copy = self._store.copy
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._tidy())
@@ -62,28 +66,30 @@ class AskedWrites:
     async def _make(self, key: bytes) -> None:
         copy, name = self._store.copy, key[len(WRITES) :]
 
-        async def go_on() -> None:
+        async def advance() -> None:
             while (item := copy.get(key)) is not None:
-                asked = decode_write(item.value)
-                if item.changed <= self._started_at and asked.written is None:
-                    await self._store.change(answering(name, returned(asked)), checks=[unchanged(copy, key)])
+                request = decode_write(item.value)
+                if item.changed <= self._started_at and request.written is None:
+                    await self._store.change(
+                        answering(name, returned(request)), checks=[unchanged(copy, key)]
+                    )
                 else:
-                    await self._write(name, asked)
+                    await self._write(name, request)
 
         try:
-            await persist(copy, go_on)
+            await persist(copy, advance)
         finally:
             self._under_way.discard(key)
 
     async def _tidy(self) -> None:
-        """Take answers away that nobody has fetched."""
+        """Periodically delete the responses that no client has collected."""
         now_s, copy = asyncio.get_running_loop().time, self._store.copy
         while True:
             await asyncio.sleep(TIDY_S)
-            there = [key for key, _ in copy.range(WRITTEN, end_of(WRITTEN))]
-            for key in self._answered.keys() - there:
+            response_keys = [key for key, _ in copy.range(WRITTEN, end_of(WRITTEN))]
+            for key in self._answered.keys() - response_keys:
                 del self._answered[key]
-            for key in there:
+            for key in response_keys:
                 self._answered.setdefault(key, now_s())
             old = [key for key, seen_s in self._answered.items() if now_s() - seen_s > KEPT_S][:DELETED_MAX]
             if old:
@@ -96,15 +102,18 @@ async def wait_for_answer(
     operation: Put | Delete | Transaction,
     submit: Callable[[Transaction], Awaitable[object]],
 ) -> tuple[WriteAnswer, int]:
-    """Return the answer to a request and its revision. Calls `submit` if a new agent returns the request."""
+    """Return the response to a request and its revision.
+
+    Calls `submit` if a new agent hands the request back.
+    """
     key = WRITTEN + name
     while True:
         while (item := copy.get(key)) is None:
             async with aclosing(copy.subscribe(key, key + b"\x00")) as updates:
                 with suppress(Compacted):
                     await anext(updates)
-        answer = decode_answer(item.value)
-        if not answer.is_returned:
-            return answer, item.changed
-        await persist(copy, partial(submit, resubmitting(name, operation, answer, item.changed)))
+        response = decode_answer(item.value)
+        if not response.is_returned:
+            return response, item.changed
+        await persist(copy, partial(submit, resubmitting(name, operation, response, item.changed)))
         await persist(copy, copy.catch_up)

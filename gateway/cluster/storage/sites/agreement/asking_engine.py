@@ -1,4 +1,7 @@
-"""The store of a site with others, as programs write to it: what needs the agent is asked of it."""
+"""The engine through which programs write at a multi-site cluster.
+
+Writes that need the agent are routed to it.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,9 @@ def _random_name() -> str:
 
 
 class AskingEngine:
-    """An `Engine` over that of the site."""
+    """An `Engine` that wraps the site's engine and submits a write to the agent if only the agent may make
+    it.
+    """
 
     def __init__(
         self,
@@ -56,7 +61,11 @@ class AskingEngine:
         patience_s: float = ANSWER_S,
         new_name: Callable[[], str] = _random_name,
     ) -> None:
-        """`waits`: whether another site must have some of it. `new_name`: another one for each call."""
+        """Create the engine.
+
+        `waits` returns whether some of the changes must be confirmed by another site. `new_name` returns a
+        unique request name on each call.
+        """
         self._waits: Final = waits
         self._copies: Final = copies
         self._guards: Final = guards
@@ -68,10 +77,13 @@ class AskingEngine:
         self._new_name: Final = new_name
 
     async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
-        """As `Engine.change`. Also raises `WriteDenied` and `WriteInvalid`."""
+        """Execute a write operation.
+
+        Like `Engine.change`, but also raises `WriteDenied` and `WriteInvalid`.
+        """
         if isinstance(operation, Put | Delete | Transaction):
             return await self._write(operation, identity)
-        if isinstance(operation, Revoke) and identity is None:  # a session would remember the refusal
+        if isinstance(operation, Revoke) and identity is None:  # a session would cache the rejection
             return await revoke(self._engine, self._copy, operation, timeout_s=self._patience_s)
         return await self._engine.change(operation, identity)
 
@@ -109,69 +121,75 @@ class AskingEngine:
         return self._was_asked(name)
 
     async def _ask(self, name: bytes, operation: Put | Delete | Transaction, *, is_repeated: bool) -> Outcome:
-        """`is_repeated`: it may be asked again, by the same name."""
-        left = await self._engine.change(asking(name, operation))
+        """Submit a write to the agent and wait for its outcome.
+
+        `is_repeated` means that the client may retry under the same name.
+        """
+        submitted = await self._engine.change(asking(name, operation))
         key = WRITTEN + name
         try:
             async with asyncio.timeout(self._patience_s):
-                await self._copy.reach(left.revision)
-                if not left.is_done:
+                await self._copy.reach(submitted.revision)
+                if not submitted.is_done:
                     await self._resume(name, operation)
-                answer, revision = await wait_for_answer(self._copy, name, operation, self._engine.change)
+                response, revision = await wait_for_answer(self._copy, name, operation, self._engine.change)
         except TimeoutError:
             await self._take_back(name)
             raise AssertionError from None
-        if not is_repeated or (answer.error and answer.is_sure):  # what was refused may be tried again
-            with suppress(GatewayError):  # the agent takes it away some day
+        if not is_repeated or (response.error and response.is_sure):  # a rejected write may be retried
+            with suppress(GatewayError):  # otherwise the agent deletes it later
                 await self._engine.change(Transaction((Check(key, revision=revision),), (Delete(key),)))
-        if answer.error:
-            if not answer.is_sure:
-                raise NoAnswer(answer.error, may_have_happened=True)
-            raise error_of(answer.error, answer.refusal)
-        return Outcome(answer.revision or revision, is_done=answer.is_done, count=answer.count)
+        if response.error:
+            if not response.is_sure:
+                raise NoAnswer(response.error, may_have_happened=True)
+            raise error_of(response.error, response.refusal)
+        return Outcome(response.revision or revision, is_done=response.is_done, count=response.count)
 
     async def _resume(self, name: bytes, operation: Put | Delete | Transaction) -> None:
         """Wait again if the first attempt wrote the keys here, and timed out before another site had them."""
         item = self._copy.get(WRITTEN + name)
-        if item is not None and (answer := decode_answer(item.value)).awaited:
-            whole = operation if isinstance(operation, Transaction) else Transaction((), (operation,))
-            outcome = await self._engine.change(resuming(name, whole, answer, item.changed))
+        if item is not None and (response := decode_answer(item.value)).awaited:
+            transaction = operation if isinstance(operation, Transaction) else Transaction((), (operation,))
+            outcome = await self._engine.change(resuming(name, transaction, response, item.changed))
             await self._copy.reach(outcome.revision)
 
     async def _take_back(self, name: bytes) -> None:
-        """Raises `NoAnswer` in each case: what was not begun never will be."""
+        """Withdraw a request that timed out, unless the agent has started it. Always raises `NoAnswer`."""
         item = self._copy.get(WRITES + name)
         if item is not None and not decode_write(item.value).is_begun:
             outcome = await self._engine.change(taking_back(name, item.changed))
             if outcome.is_done:
                 text = (
-                    "no member speaks for this site now, and only its agent writes this: nothing was written"
+                    "this site currently has no agent, and only the agent can write these keys: nothing "
+                    "was written"
                 )
                 raise NoAnswer(text, may_have_happened=False)
-        raise NoAnswer("the sites have not answered yet: it may be written still", may_have_happened=True)
+        raise NoAnswer(
+            "no response from the sites yet: the write may still be applied", may_have_happened=True
+        )
 
-    # As it is
+    # Methods that are passed through unchanged
 
     async def look(self, first: bytes, end: bytes = b"", *, limit: int = FOUND_MAX) -> Found:
-        """As `Engine.look`."""
+        """Read a key or a range of keys. See `Engine.look`."""
         return await self._engine.look(first, end, limit=limit)
 
     async def confirm(self) -> int:
-        """As `Engine.confirm`."""
+        """Return the current revision. See `Engine.confirm`."""
         return await self._engine.confirm()
 
     async def probe(self) -> None:
-        """As `Engine.probe`."""
+        """Check that the store accepts writes. See `Engine.probe`."""
         await self._engine.probe()
 
     async def open_session(self) -> int:
-        """As `Engine.open_session`."""
+        """Open a write session and return its ID. See `Engine.open_session`."""
         return await self._engine.open_session()
 
     def watch(
         self, first: bytes, end: bytes, *, from_revision: int, gather: Gather | None = None
     ) -> AsyncGenerator[Update, None]:
-        """As `Engine.watch`."""
+        """Yield the changes to a range of keys. See `Engine.watch`."""
         return self._engine.watch(first, end, from_revision=from_revision, gather=gather)
 
 
@@ -179,14 +197,14 @@ def programs_engine(
     engine: Engine,
     copy: StoreCopy,
     rules: Sequence[SiteRule],
-    own: str,
+    own_site: str,
     *,
     clock: Clock,
     copies: GivenUpCopies | None = None,
     new_name: Callable[[], str] = _random_name,
 ) -> AskingEngine:
-    """Return the engine through which programs at the site `own` write under these rules."""
-    waits, guards = AgreementRules(rules, own).waits_by_label(), RuleGuards(rules, own)
+    """Return the engine through which programs at the site `own_site` write under these rules."""
+    waits, guards = AgreementRules(rules, own_site).waits_by_label(), RuleGuards(rules, own_site)
     return AskingEngine(
         engine, copy, waits=waits, copies=copies, guards=guards, clock=clock, new_name=new_name
     )

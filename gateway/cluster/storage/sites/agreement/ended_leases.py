@@ -1,8 +1,8 @@
-"""Lets a lease end that holds keys which only the agent may write.
+"""End leases that hold keys which only the agent may write.
 
-The store refuses to revoke such a lease, so the caller stores `ENDING` and retries. The agent detaches the
-guarded keys, and deletes them once `ENDING` has gone with the lease. Only the store decides that a lease is
-over: a renewal at the last moment keeps all its keys.
+The store rejects the revocation of such a lease, so the caller stores `ENDING` and retries. The agent
+detaches the guarded keys, and deletes them once `ENDING` has been deleted with the lease. Only the store
+decides that a lease has ended, so a last-moment renewal keeps all its keys.
 """
 
 from __future__ import annotations
@@ -36,16 +36,17 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-DETACHED: Final = b"\x00sites/detached/"  # and a key: the number of its lease, at the key's revision
+# followed by a key; holds its lease ID, written at the key's revision
+DETACHED: Final = b"\x00sites/detached/"
 KEYS_AT_ONCE: Final = 40  # with three operations each, every version of the store accepts them
-SCAN_STEP: Final = 1000  # keys that are read before other tasks have their turn
+SCAN_STEP: Final = 1000  # keys to scan before yielding to other tasks
 RETRY_S: Final = 0.1
 
 Step: TypeAlias = tuple[list[Check], list[Put | Delete]]
 
 
 class EndedLeases:
-    """The agent's side. `run` it."""
+    """The agent's side of ending a lease: detaches and deletes its guarded keys. Start it with `run`."""
 
     def __init__(
         self,
@@ -70,7 +71,9 @@ class EndedLeases:
                 except NotAgent:
                     raise
                 except GatewayError as error:
-                    _log.info("the keys of a lease are deleted later", extra={"reason": str(error)})
+                    _log.info(
+                        "cannot delete the keys of an ended lease, will retry", extra={"reason": str(error)}
+                    )
             # An empty update arrives every two seconds, which retries whatever is left.
             async with aclosing(copy.subscribe(ENDING, end_of(ENDING), from_revision=seen + 1)) as updates:
                 with suppress(Compacted):
@@ -82,34 +85,36 @@ class EndedLeases:
         if not requests:
             return
         leased = await self._guarded_keys(requests)
-        await self._stream.catch_up()  # records must note the lease, so that a deletion counts as an expiry
+        # records must include the lease, so that a deletion counts as an expiry
+        await self._stream.catch_up()
         locked = {item.lease for key, item in leased.items() if copy.get(guard_of(key)) is not None}
         await self._apply(
             [self._detaching(key, item) for key, item in leased.items() if item.lease not in locked]
         )
-        for lease in sorted(requests.keys() - locked):  # a caller that is still refused asks again
+        # a caller that is still rejected submits a new request
+        for lease in sorted(requests.keys() - locked):
             key = ending_key(lease)
             await self._store.change(
                 [Put(key, b"", lease)], checks=[Check(key, revision=requests[lease].changed)]
             )
 
     async def _guarded_keys(self, leases: Container[int]) -> dict[bytes, Item]:
-        items, found = self._store.copy.snapshot(), {}
+        items, leased = self._store.copy.snapshot(), {}
         for guard, _ in items.range(PREFIXES, PREFIXES_END):
             prefix = guard[len(PREFIXES) :]
             for count, (key, item) in enumerate(items.range(prefix or b"\x01", end_of(prefix)), 1):
                 if item.lease in leases:
-                    found[key] = item
+                    leased[key] = item
                 if count % SCAN_STEP == 0:
                     await asyncio.sleep(0)
-        return found
+        return leased
 
     def _detaching(self, key: bytes, item: Item) -> Step:
-        then: list[Put | Delete] = [Put(key, item.value), Put(DETACHED + key, b"%d" % item.lease)]
+        operations: list[Put | Delete] = [Put(key, item.value), Put(DETACHED + key, b"%d" % item.lease)]
         details = self._store.copy.get(DETAILS + key)
         if details is not None and details.changed == item.changed:
-            then.append(Put(DETAILS + key, details.value))
-        return [Check(key, revision=item.changed)], then
+            operations.append(Put(DETAILS + key, details.value))
+        return [Check(key, revision=item.changed)], operations
 
     async def _delete(self) -> None:
         copy = self._store.copy
@@ -118,23 +123,26 @@ class EndedLeases:
             for name, mark in copy.range(DETACHED, end_of(DETACHED))
             if copy.get(ending_key(int(mark.value))) is None
         ]
-        for at in range(0, len(ended), KEYS_AT_ONCE):  # decide just before each write: the lead may move
+        # decide just before each write, because the leader may change
+        for at in range(0, len(ended), KEYS_AT_ONCE):
             steps = [self._deleting(key, mark) for key, mark in ended[at : at + KEYS_AT_ONCE]]
             await self._apply([step for step in steps if step is not None])
 
     def _deleting(self, key: bytes, mark: Item) -> Step | None:
-        """Return what deletes a key or leaves it for good; None if that cannot be decided now."""
-        copy, own, rule = self._store.copy, self._rules.own, self._rules.of(key)
+        """Return the step that deletes a detached key or keeps it permanently, or None if that cannot be
+        decided yet.
+        """
+        copy, own_site, rule = self._store.copy, self._rules.own, self._rules.of(key)
         item, guard = copy.get(key), copy.get(guard_of(key))
-        leaving: Step = [Check(DETACHED + key, revision=mark.changed)], [Delete(DETACHED + key)]
+        keep_step: Step = [Check(DETACHED + key, revision=mark.changed)], [Delete(DETACHED + key)]
         if item is None or item.changed != mark.changed:
-            return leaving
+            return keep_step
         if guard is not None:
-            return leaving if guard.value.startswith(KEPT) else None
+            return keep_step if guard.value.startswith(KEPT) else None
         checks = [Check(key, revision=item.changed)]
-        if rule is not None and rule.lead and own in rule.at:
-            if self._leads.of(rule).site != own:
-                return leaving
+        if rule is not None and rule.lead and own_site in rule.at:
+            if self._leads.of(rule).site != own_site:
+                return keep_step
             if self._leads.hand_over_refusal(rule):
                 return None
             checks.append(unchanged(copy, LEADS + rule.match.encode()))
@@ -143,7 +151,7 @@ class EndedLeases:
     async def _apply(self, steps: Sequence[Step]) -> None:
         for batch in _batches(steps):
             await self._store.change(
-                [change for _, then in batch for change in then],
+                [change for _, operations in batch for change in operations],
                 checks=[check for checks, _ in batch for check in checks],
             )
 
@@ -162,7 +170,7 @@ def _batches(steps: Sequence[Step]) -> Iterator[list[Step]]:
 
 
 async def revoke(engine: Engine, copy: StoreCopy, operation: Revoke, *, timeout_s: float) -> Outcome:
-    """Revoke a lease, and wait until the agent has deleted its guarded keys. Raises as `Engine.change`."""
+    """Revoke a lease, and wait until the agent has deleted its guarded keys. Raises like `Engine.change`."""
     outcome, number = await _try_revoke(engine, operation), b"%d" % operation.lease
     if outcome is not None and copy.get(ending_key(operation.lease)) is None and not _is_marked(copy, number):
         return outcome
@@ -178,7 +186,7 @@ async def revoke(engine: Engine, copy: StoreCopy, operation: Revoke, *, timeout_
             while _is_marked(copy, number):  # noqa: ASYNC110 - usually one round
                 await asyncio.sleep(RETRY_S)
     except TimeoutError:
-        text = "the agent of this site has not deleted the keys of the lease yet"
+        text = "timed out waiting for the site agent to delete the keys of the lease"
         raise NoAnswer(text, may_have_happened=True) from None
     return msgspec.structs.replace(outcome, revision=max(outcome.revision, copy.revision))
 
@@ -188,7 +196,7 @@ def _is_marked(copy: StoreCopy, lease: bytes) -> bool:
 
 
 async def _try_revoke(engine: Engine, operation: Revoke) -> Outcome | None:
-    """Return None if the lease holds a key that only the agent may write."""
+    """Try to revoke a lease. Return None if it holds a key that only the agent may write."""
     try:
         return await engine.change(operation)
     except GatewayError as error:

@@ -1,4 +1,4 @@
-"""Who leads, as people see it, and how they change it."""
+"""The operator endpoint that shows and changes the leading site of each rule."""
 
 from __future__ import annotations
 
@@ -21,32 +21,36 @@ from gateway.core.errors import GatewayError
 _log = logging.getLogger("gateway.sites")
 
 ANSWER_S: Final = 30.0
-CONFIRM: Final = 428  # "precondition required": somebody has to say that he knows
+CONFIRM: Final = 428  # HTTP 428 Precondition Required: the operator must confirm the action
 _encode: Final = msgspec.json.Encoder().encode
 
 
 class LeadAnswers:
-    """Answers `/v1/sites/leads`."""
+    """The handler of `/v1/sites/leads`."""
 
-    def __init__(self, lines: SiteLines, leads: Leads, keeper: LeadKeeper, set_aside: SetAsideWrites) -> None:
+    def __init__(
+        self, lines: SiteLines, leads: Leads, lead_keeper: LeadKeeper, set_aside: SetAsideWrites
+    ) -> None:
         self._lines: Final = lines
         self._leads: Final = leads
-        self._keeper: Final = keeper
+        self._keeper: Final = lead_keeper
         self._set_aside: Final = set_aside
 
     async def answer(self, method: str, body: bytes, by: str) -> AgentAnswer:
-        """GET: all; POST: change one. Raises `GatewayError`."""
+        """List the leaders (GET) or change one (POST). Raises `GatewayError`."""
         if method == "POST":
             try:
-                wanted = msgspec.json.decode(body, type=LeadChange)
+                change = msgspec.json.decode(body, type=LeadChange)
             except DECODE_ERRORS as error:
                 return AgentAnswer(code=400, fault=str(error))
-            rule = self._leads.rule(wanted.match)
-            _log.warning("somebody changes who leads", extra={"keys": rule.match, "do": wanted.do, "by": by})
-            if wanted.do == "give-back":
+            rule = self._leads.rule(change.match)
+            _log.warning(
+                "change of the leading site requested", extra={"keys": rule.match, "do": change.do, "by": by}
+            )
+            if change.do == "give-back":
                 await self._give_back(rule)
-            elif fault := await self._take_over(rule, is_confirmed=wanted.is_confirmed):
-                return AgentAnswer(code=CONFIRM, fault=fault)
+            elif warning := await self._take_over(rule, is_confirmed=change.is_confirmed):
+                return AgentAnswer(code=CONFIRM, fault=warning)
             await self._leads.wait_until_ready(rule)
         return AgentAnswer(_encode(self._view()))
 
@@ -76,7 +80,7 @@ class LeadAnswers:
     async def _give_back(self, rule: SiteRule) -> None:
         leader = self._leads.of(rule).site
         if leader == rule.lead:
-            raise GatewayError(f"{rule.lead} leads {rule.match} already")
+            raise GatewayError(f"{rule.lead} already leads {rule.match}")
         if leader != self._lines.own:
             raise GatewayError(
                 f"{leader} leads {rule.match}: run `give-back` at {leader}, or `take-over` at {rule.lead}"
@@ -84,32 +88,39 @@ class LeadAnswers:
         await self._keeper.give(rule, rule.lead)
 
     async def _take_over(self, rule: SiteRule, *, is_confirmed: bool) -> str:
-        """What has to be confirmed before; empty where it is done."""
-        lead, own = self._leads.of(rule), self._lines.own
-        if lead.site == own:
-            raise GatewayError(f"this site leads {rule.match} already")
+        """Make this site the leader.
+
+        Return a warning that the operator must confirm first, or an empty string if done.
+        """
+        lead, own_site = self._leads.of(rule), self._lines.own
+        if lead.site == own_site:
+            raise GatewayError(f"this site already leads {rule.match}")
         if self._lines.is_reached(lead.site):
             self._keeper.check_release(rule, lead.site)
             try:
-                found: Lead = await self._lines.ask(lead.site, HandOver(rule.match), within_s=ANSWER_S)
+                new_lead: Lead = await self._lines.ask(lead.site, HandOver(rule.match), within_s=ANSWER_S)
             except SiteSilent:
-                raise GatewayError(f"{lead.site} has not answered: see who leads, and try again") from None
-            await self._leads.learn(rule, lead.site, found)
+                raise GatewayError(
+                    f"no response from {lead.site}: check which site leads, and try again"
+                ) from None
+            await self._leads.learn(rule, lead.site, new_lead)
             return ""
         if rule.take_over == "automatic":
             await self._leads.renew(rule, is_wanted=True)
             if not self._leads.is_own(rule):
-                text = f"{rule.witness} has not given the lead of {rule.match} to this site"
-                raise GatewayError(f"{text}: {lead.site} may lead still, or {rule.witness} does not answer")
+                text = f"{rule.witness} has not granted the leadership of {rule.match} to this site"
+                raise GatewayError(
+                    f"{text}: {lead.site} may still be the leader, or {rule.witness} does not respond"
+                )
             return ""
         if not is_confirmed:
-            lost = "this site never had all of these keys"
+            lost = "this site has never had a complete copy of these keys"
             if self._leads.standing(rule).is_whole:
                 missing, age_s = self._keeper.lag(rule)
-                when = f"in the last {age_s + 1:.0f} s"
-                if missing is None:  # this agent has never heard how far the copy is
-                    when += ", and for an unknown time before,"
-                lost = f"what {lead.site} wrote {when} may not be here"
-            return f"{lead.site} does not answer, and {lost}"
-        await self._leads.adopt(rule, Lead(lead.epoch + 1, own), is_taken=True)
+                period = f"in the last {age_s + 1:.0f} s"
+                if missing is None:  # this agent has never learned how far the copy lags
+                    period += ", and for an unknown time before that,"
+                lost = f"writes made at {lead.site} {period} may be missing here"
+            return f"{lead.site} does not respond, and {lost}"
+        await self._leads.adopt(rule, Lead(lead.epoch + 1, own_site), is_taken=True)
         return ""

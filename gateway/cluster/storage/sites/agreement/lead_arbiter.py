@@ -1,7 +1,8 @@
-"""How the stream of changes treats keys that one site leads.
+"""The change stream's conflict resolution for keys that have a leading site.
 
-A version replaces those that it has seen. Of two that have not seen each other, the one from the later epoch
-wins unchanged. So a site can tell that the winner's writer never saw its content, and sets that aside.
+A version replaces those that it has seen. Of two concurrent versions, the one from the later epoch wins
+unchanged. A site can therefore detect that the winner's writer never saw its content, and sets that content
+aside.
 """
 
 from __future__ import annotations
@@ -24,10 +25,10 @@ from gateway.cluster.storage.sites.changes.versions import Side
 from gateway.cluster.storage.sites.config import SiteRule
 from gateway.core.clock import Clock
 
-COPIED: Final = -1  # the epoch of what the previous release copied; its number is the copy's cursor
-UNLED: Final = 0  # the epoch of what no leader wrote: under another rule, or an expiry at a copy
-COPY: Final = "~copy"  # ends the origin of content that had no version at a copy
-OLD: Final = "~old"  # the same at a leader
+COPIED: Final = -1  # epoch of content copied by the previous release; its number is the copy's cursor
+UNLED: Final = 0  # epoch of changes made without a leader: under another rule, or an expiry at a copy
+COPY: Final = "~copy"  # origin suffix for content that had no version at a copy
+OLD: Final = "~old"  # origin suffix for content that had no version at a leader
 
 
 class LeadArbiter(Arbiter):
@@ -43,7 +44,7 @@ class LeadArbiter(Arbiter):
         self._clock: Final = clock
 
     def stamp(self, change: LocalChange) -> Version:
-        """As `Arbiter.stamp`."""
+        """Return the version for a local change, with its leadership epoch. See `Arbiter.stamp`."""
         rule = self._leads.rule(change.rule.match)
         lead, match = self._leads.of(rule), rule.match.encode()
         if lead.site == self._own:
@@ -61,35 +62,41 @@ class LeadArbiter(Arbiter):
         return replace(version, epoch=epoch, is_expiry=change.is_expiry)
 
     def _undated(self, change: LocalChange, before: Version, epoch: int, revision: int) -> Version:
-        """Stamp what an agent finds at its start. That may be from a backup, so later writes must beat it."""
+        """Stamp content that the agent finds at startup.
+
+        It may be from a backup, so later writes must win over it.
+        """
         origin = self._own + (COPY if epoch == COPIED else OLD)
         version = versions.decide(before, change.content, origin=origin, now_ms=revision)
         return replace(version, epoch=epoch, is_expiry=change.is_expiry)
 
     def merge(self, arrival: Arrival) -> Merged:
-        """As `Arbiter.merge`."""
-        mine, theirs = arrival.mine, arrival.theirs
-        has_seen_theirs = versions.covers(mine.version, theirs.version)
-        has_seen_mine = versions.covers(theirs.version, mine.version)
-        if not theirs.version.paths or (has_seen_theirs and not has_seen_mine):
-            return Merged(mine)
+        """Merge a received version with the local one. See `Arbiter.merge`."""
+        local, remote = arrival.mine, arrival.theirs
+        has_seen_remote = versions.covers(local.version, remote.version)
+        has_seen_local = versions.covers(remote.version, local.version)
+        if not remote.version.paths or (has_seen_remote and not has_seen_local):
+            return Merged(local)
         rule = self._leads.rule(arrival.rule.match)
-        is_different = mine.content != theirs.content
+        is_different = local.content != remote.content
         if is_different and not self._admits(rule, arrival):
-            return Merged(self._overruling(rule, mine, theirs.version), send_back=True)
-        if has_seen_mine and not has_seen_theirs:
-            return Merged(theirs)
-        if mine.version.paths and _rank(mine) >= _rank(theirs):
-            return Merged(mine, send_back=is_different)
-        if not is_different or not self._is_worth_keeping(rule, mine, theirs):
-            return Merged(theirs)
-        author = "" if mine.version.epoch == COPIED else site_of(mine.version.last.site)
+            return Merged(self._overruling(rule, local, remote.version), send_back=True)
+        if has_seen_local and not has_seen_remote:
+            return Merged(remote)
+        if local.version.paths and _rank(local) >= _rank(remote):
+            return Merged(local, send_back=is_different)
+        if not is_different or not self._is_worth_keeping(rule, local, remote):
+            return Merged(remote)
+        author = "" if local.version.epoch == COPIED else site_of(local.version.last.site)
         now_ms = self._clock.wall_ns() // 1_000_000
-        write = SetAside(arrival.key, mine.content.value, mine.content.details, author, now_ms)
-        return Merged(theirs, also=setting_aside(write))
+        write = SetAside(arrival.key, local.content.value, local.content.details, author, now_ms)
+        return Merged(remote, also=setting_aside(write))
 
     def _admits(self, rule: SiteRule, arrival: Arrival) -> bool:
-        """Whether a version may compete with the one here. Raises `Postponed` if the leader must decide."""
+        """Return whether a received version may compete with the local one.
+
+        Raises `Postponed` if the leader must decide.
+        """
         lead, version, sender = self._leads.of(rule), arrival.theirs.version, arrival.site
         author = site_of(version.last.site)
         if (
@@ -101,36 +108,37 @@ class LeadArbiter(Arbiter):
         if lead.site != self._own:
             raise Postponed(f"{lead.site} leads this key, and has not accepted this change yet")
         peers, standing = self._leads.peers(rule), self._leads.standing(rule)
-        if peers[sender].agreed_s is None:  # it would take our acknowledgement as a write's confirmation
-            raise Postponed(f"{sender} has not confirmed yet that {self._own} leads this key")
+        # the sender would treat the acknowledgement as confirmation of its write
+        if peers[sender].agreed_s is None:
+            raise Postponed(f"{sender} has not yet confirmed that {self._own} leads this key")
         if version.epoch == COPIED:
             # If this store is newer than the copy, a key that it lacks was deleted.
             return version.last.number > standing.unversioned_upto
         if version.epoch == UNLED or author == self._own or not standing.is_whole:
             return True
-        # A deposed leader wrote it. It counts if a third site, or this one before a restore, may have
-        # confirmed it.
+        # A deposed leader wrote this version. It is accepted if a third site, or this site before a restore,
+        # may have confirmed it.
         if may_wait(rule):
             return version.epoch <= standing.unsure_epoch or any(
                 peer.may_have_confirmed(version.epoch) for site, peer in peers.items() if site != author
             )
         return sender != author and sender in self._leads.awaited(rule)
 
-    def _overruling(self, rule: SiteRule, mine: Side, rejected: Version) -> Side:
-        """Return the content here, or its absence, with a version that beats a rejected one."""
-        if mine.version.epoch > rejected.epoch and not versions.covers(rejected, mine.version):
-            return mine
+    def _overruling(self, rule: SiteRule, local: Side, rejected: Version) -> Side:
+        """Return the local content, or its deletion, with a version that wins over the rejected one."""
+        if local.version.epoch > rejected.epoch and not versions.covers(rejected, local.version):
+            return local
         now_ms = max(self._clock.wall_ns() // 1_000_000, rejected.last.number + 1)
-        version = versions.decide(mine.version, mine.content, origin=self._stream.origin, now_ms=now_ms)
-        return Side(replace(version, epoch=self._leads.of(rule).epoch), mine.content)
+        version = versions.decide(local.version, local.content, origin=self._stream.origin, now_ms=now_ms)
+        return Side(replace(version, epoch=self._leads.of(rule).epoch), local.content)
 
-    def _is_worth_keeping(self, rule: SiteRule, mine: Side, winner: Side) -> bool:
-        """Whether content that loses must be set aside. May raise `Postponed`."""
-        if not mine.version.paths or mine.version.is_expiry:
+    def _is_worth_keeping(self, rule: SiteRule, local: Side, winner: Side) -> bool:
+        """Return whether the losing local content must be set aside. May raise `Postponed`."""
+        if not local.version.paths or local.version.is_expiry:
             return False
-        if mine.content.value is None:
-            return site_of(mine.version.last.site) == self._own and mine.version.epoch > UNLED
-        if mine.version.epoch != COPIED:
+        if local.content.value is None:
+            return site_of(local.version.last.site) == self._own and local.version.epoch > UNLED
+        if local.version.epoch != COPIED:
             return True
         if winner.content.value is None and not any(name.endswith(OLD) for name in winner.version.seen):
             return True  # the leader lacks the key, and has no record of deleting it
@@ -141,14 +149,15 @@ class LeadArbiter(Arbiter):
             return False
         progress = self._leads.peers(rule)[site].progress
         if progress is None:
-            raise Postponed(f"{site} has not said yet whether its store is newer than the copy here")
-        return mine.version.last.number > progress.standing.unversioned_upto
+            raise Postponed(f"{site} has not yet reported whether its store is newer than the local copy")
+        return local.version.last.number > progress.standing.unversioned_upto
 
 
 def _rank(side: Side) -> tuple[int, bool, int, str, bytes]:
-    """Order versions that have not seen each other, in the same way at every site.
+    """Return a sort key that orders concurrent versions in the same way at every site.
 
-    Within an epoch an expiry loses: a restored leader ends the leases of its backup after the lost writes.
+    Within an epoch an expiry loses, because a restored leader ends the leases of its backup after the lost
+    writes.
     """
     last = side.version.last
     return side.version.epoch, not side.version.is_expiry, last.number, last.site, digest_of(side.content)

@@ -1,6 +1,6 @@
-"""Keeps the lead of each rule going: asks the other sites how far they are, renews it, and hands it over.
+"""Maintain the leadership of each rule: poll the other sites' progress, renew the lease, and hand it over.
 
-The keys themselves travel by the stream of changes.
+The keys themselves are replicated by the change stream.
 """
 
 from __future__ import annotations
@@ -31,29 +31,30 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-EVERY_S: Final = 5.0  # between two requests to a site, and between two renewals
+EVERY_S: Final = 5.0  # interval between requests to a site, and between renewals
 AGAIN_S: Final = 1.0
-SOON_S: Final = 0.05  # the first pause while this site catches up; it doubles up to `AGAIN_S`
-HURRY_S: Final = 2.0  # without progress, until policies no longer hold back keys that writes wait for
-HURRIED_MAX: Final = 64  # keys at once
+SOON_S: Final = 0.05  # initial delay while this site catches up; it doubles up to `AGAIN_S`
+HURRY_S: Final = 2.0  # after this long without progress, keys that writes wait for bypass the policies
+HURRIED_MAX: Final = 64  # keys sent concurrently
 HAND_OVER_S: Final = 20.0
-SILENT_S: Final = 10.0  # of the leader, until the witness is asked for its lead
-STALE_S: Final = 60.0  # age of a copy that is a warning
+SILENT_S: Final = 10.0  # the witness is asked for the leadership after the leader is silent this long
+STALE_S: Final = 60.0  # a copy older than this raises a warning
 
 
 class LeadKeeper:
-    """`run` it."""
+    """The background tasks that maintain leadership. Start them with `run`."""
 
     def __init__(self, lines: SiteLines, leads: Leads, stream: ChangeStream) -> None:
         self._lines: Final = lines
         self._leads: Final = leads
         self._stream: Final = stream
         self._now_s: Final = asyncio.get_running_loop().time
-        self._heard_s: Final = {rule.match: self._now_s() for rule in leads.rules}  # from the leader
-        self._current_s: Final = dict(self._heard_s)  # the copy has all that was written before
+        # time of the last response from the leader
+        self._heard_s: Final = {rule.match: self._now_s() for rule in leads.rules}
+        self._current_s: Final = dict(self._heard_s)  # the copy has every write made before this time
 
     async def run(self) -> None:
-        """Until cancelled. Raises `NotAgent`."""
+        """Poll the other sites and renew leases until cancelled. Raises `NotAgent`."""
         async with asyncio.TaskGroup() as tasks:
             for rule in self._leads.rules:
                 for site in self._leads.peers(rule):
@@ -62,7 +63,10 @@ class LeadKeeper:
                     tasks.create_task(self._repeat(rule, partial(self._renew, rule)))
 
     async def _repeat(self, rule: SiteRule, step: Callable[[], Awaitable[float]]) -> None:
-        """`step` returns the pause before its next call. A change of the lead ends the pause."""
+        """Call `step` repeatedly.
+
+        It returns the delay before its next call; a change of leader cuts the delay short.
+        """
         while True:
             lead = self._leads.of(rule)
             try:
@@ -70,7 +74,10 @@ class LeadKeeper:
             except NotAgent:
                 raise
             except GatewayError as error:
-                _log.info("a step of the lead is retried", extra={"keys": rule.match, "reason": str(error)})
+                _log.info(
+                    "leadership maintenance failed, will retry",
+                    extra={"keys": rule.match, "reason": str(error)},
+                )
                 pause_s = AGAIN_S
             await self._leads.wait_for_change(rule, lead, pause_s)
 
@@ -91,7 +98,7 @@ class LeadKeeper:
             await self._ask(rule, site, peer)
         except SiteSilent:
             peer.is_silent = True
-        except SiteRefused:  # it has another rule, which the stream reports
+        except SiteRefused:  # the site has a different rule, which the stream reports
             peer.is_silent, peer.is_paused = False, True
         await leads.note_whole(rule)
         await leads.store_guard(rule)
@@ -101,14 +108,15 @@ class LeadKeeper:
 
     async def _ask(self, rule: SiteRule, site: str, peer: Peer) -> None:
         lead, level = self._leads.of(rule), self._stream.level(site)
-        ask = partial(self._lines.ask, site, urgency=Urgency.URGENT, within_s=ASK_S)
-        # Until this agent has greeted the site, its answer may be about a store that this site has lost.
+        send_request = partial(self._lines.ask, site, urgency=Urgency.URGENT, within_s=ASK_S)
+        # Before this agent's handshake with the site, its response may refer to a store that this site has
+        # lost.
         if not level or not (peer.is_caught_up or self._stream.is_compared(site)):
-            found: Lead = await ask(Announce(rule.match, lead))
+            remote_lead: Lead = await send_request(Announce(rule.match, lead))
         else:
             is_stalled = self._now_s() - (peer.moved_s or 0.0) > HURRY_S
             is_urgent = is_stalled and site in self._leads.awaited(rule)
-            progress: Progress = await ask(AskProgress(rule.match, lead, peer.target, is_urgent))
+            progress: Progress = await send_request(AskProgress(rule.match, lead, peer.target, is_urgent))
             if peer.progress is None or peer.progress.missing != progress.missing:
                 peer.moved_s = self._now_s()
             peer.progress = progress
@@ -116,33 +124,36 @@ class LeadKeeper:
             peer.is_caught_up |= progress.has_all
             if progress.lead.site == site and progress.missing is not None:
                 self._current_s[rule.match] = self._now_s() - progress.behind_s
-            found = progress.lead
+            remote_lead = progress.lead
         peer.is_silent, peer.is_paused = False, level == 0 or bool(self._stream.why_paused(site, rule.match))
-        await self._leads.learn(rule, site, found)
-        if found.site == site:
+        await self._leads.learn(rule, site, remote_lead)
+        if remote_lead.site == site:
             self._heard_s[rule.match] = self._now_s()
 
     async def report(self, sender: str, request: AskProgress) -> Progress:
-        """Answer `AskProgress`. Raises `GatewayError`."""
+        """Handle an `AskProgress` request. Raises `GatewayError`."""
         rule = self._leads.rule(request.match)
         await self._leads.learn(rule, sender, request.lead)
-        place = await self._stream.catch_up()
+        position = await self._stream.catch_up()
         if request.is_urgent:
             with suppress(TimeoutError):
                 async with asyncio.timeout(HURRY_S):
                     await self._hurry(rule, sender)
-        lacking = [lag for lag in self._stream.backlogs() if (lag.site, lag.match) == (sender, rule.match)]
+        backlogs = [lag for lag in self._stream.backlogs() if (lag.site, lag.match) == (sender, rule.match)]
         return Progress(
             self._leads.of(rule),
             self._leads.standing(rule),
-            place,
-            has_all=self._stream.has_all(sender, rule.match, request.place or place),
-            missing=sum(lag.keys for lag in lacking) if self._stream.is_compared(sender) else None,
-            behind_s=max([0.0, *[lag.oldest_s for lag in lacking]]),
+            position,
+            has_all=self._stream.has_all(sender, rule.match, request.place or position),
+            missing=sum(lag.keys for lag in backlogs) if self._stream.is_compared(sender) else None,
+            behind_s=max([0.0, *[lag.oldest_s for lag in backlogs]]),
         )
 
     async def _hurry(self, rule: SiteRule, site: str) -> None:
-        """Send what a site lacks, whatever the policies say. The stream retries and reports what fails."""
+        """Send the keys that a site lacks, bypassing the policies.
+
+        The stream retries and reports any failures.
+        """
         stream = self._stream
         keys = [key for key, _ in stream.lacking(site, rule.match)]
 
@@ -154,7 +165,9 @@ class LeadKeeper:
             await asyncio.gather(*map(send, keys[first : first + HURRIED_MAX]))
 
     async def refuse_pull(self, sender: str, request: Pull) -> NoReturn:
-        """Refuse a copy of the previous release: it would delete every key that this site lacks."""
+        """Reject a pull from a site on the previous release, which would delete every key that this site
+        lacks.
+        """
         raise GatewayError(f"{request.match} is paused: upgrade {sender} to the release of {self._lines.own}")
 
     def check_release(self, rule: SiteRule, site: str) -> None:
@@ -165,11 +178,13 @@ class LeadKeeper:
     # The age of copies
 
     def silent_s(self, rule: SiteRule) -> float:
-        """Return the time since the leader last answered."""
+        """Return the seconds since the leader last responded."""
         return self._now_s() - self._heard_s[rule.match]
 
     def lag(self, rule: SiteRule) -> tuple[int | None, float]:
-        """Return how many keys the copy here lacks (None: unknown), and for how long it may lack changes."""
+        """Return how many keys the local copy lacks (None if unknown), and how many seconds it
+        may be behind.
+        """
         peer = self._leads.peers(rule).get(self._leads.of(rule).site)
         if peer is None:
             return 0, 0.0
@@ -186,49 +201,55 @@ class LeadKeeper:
                     f'same rule, then run `gateway cluster give-back "{rule.match}"` at {leader}'
                 )
             if age_s > STALE_S and not self._stream.why_paused(leader, rule.match):
-                why = f"it lacks changes of {missing} keys" if missing else "it may lack changes"
-                yield f"{rule.match}: the copy here is stale: {why} from {leader}"
+                detail = f"it lacks changes to {missing} keys" if missing else "it may lack changes"
+                yield f"{rule.match}: the local copy is stale: {detail} from {leader}"
             for site, peer in self._leads.peers(rule).items() if leader == self._lines.own else ():
                 if not peer.is_caught_up and peer.progress is not None and peer.progress.missing:
                     yield f"{rule.match}: this site leads, but still lacks keys that {site} has"
         led = {rule.match for rule in self._leads.rules if self._leads.of(rule).site == self._lines.own}
         for lag in self._stream.backlogs() if led else ():
             if lag.match in led and lag.oldest_s > STALE_S and self._lines.is_reached(lag.site):
-                yield f"{lag.match}: the copy at {lag.site} is behind by {lag.keys} keys, although it answers"
+                yield (
+                    f"{lag.match}: the copy at {lag.site} is {lag.keys} keys behind, although the site is "
+                    "reachable"
+                )
 
-    # Changes of the lead
+    # Changes of leadership
 
     async def _renew(self, rule: SiteRule) -> float:
         leads = self._leads
         if leads.is_own(rule):
             self._heard_s[rule.match] = self._now_s()
-        is_missed, asked_s = self.silent_s(rule) > SILENT_S, self._now_s()
-        if is_missed or leads.of(rule).site == self._lines.own:
-            await leads.renew(rule, is_wanted=is_missed)
-        if leads.is_own(rule):  # after a timeout, a whole pause would outlast the lease
-            return EVERY_S if self._now_s() < asked_s + ASK_S - SOON_S else SOON_S
-        return AGAIN_S / 4 if leads.of(rule).site == self._lines.own and not is_missed else AGAIN_S
+        is_leader_silent, requested_s = self.silent_s(rule) > SILENT_S, self._now_s()
+        if is_leader_silent or leads.of(rule).site == self._lines.own:
+            await leads.renew(rule, is_wanted=is_leader_silent)
+        if leads.is_own(rule):  # after a timeout, a full interval would outlast the lease
+            return EVERY_S if self._now_s() < requested_s + ASK_S - SOON_S else SOON_S
+        return AGAIN_S / 4 if leads.of(rule).site == self._lines.own and not is_leader_silent else AGAIN_S
 
     async def hand_over(self, sender: str, request: HandOver) -> Lead:
-        """Give the lead to the site that asks. Raises `GatewayError`."""
+        """Hand the leadership over to the requesting site. Raises `GatewayError`."""
         return await self.give(self._leads.rule(request.match), sender)
 
     async def give(self, rule: SiteRule, site: str) -> Lead:
-        """Stop writing these keys, and let another site lead once it has them all. Raises `GatewayError`."""
+        """Stop writing a rule's keys, and transfer the leadership once `site` has caught up.
+
+        Raises `GatewayError`.
+        """
         leads = self._leads
         if leads.of(rule).site != self._lines.own:
             raise GatewayError(f"{leads.of(rule).site} leads {rule.match}")
         if site not in leads.peers(rule):
             raise GatewayError(f"found {site}, expected another site that has {rule.match}")
         self.check_release(rule, site)
-        if refusal := leads.hand_over_refusal(rule):
-            raise GatewayError(refusal)
+        if reason := leads.hand_over_refusal(rule):
+            raise GatewayError(reason)
         before = leads.of(rule)
         try:
             await leads.stop(rule, site)
             async with asyncio.timeout(HAND_OVER_S):
-                place = await self._stream.catch_up()
-                while not self._stream.has_all(site, rule.match, place):
+                position = await self._stream.catch_up()
+                while not self._stream.has_all(site, rule.match, position):
                     await self._hurry(rule, site)
                     await asyncio.sleep(SOON_S * 4)
             if not is_same(leads.of(rule), before):
@@ -237,6 +258,6 @@ class LeadKeeper:
             await leads.announce(rule, site)
             return lead
         except TimeoutError:
-            raise GatewayError(f"{site} does not have everything yet: {rule.match} stays here") from None
+            raise GatewayError(f"{site} has not caught up yet: this site still leads {rule.match}") from None
         finally:
             await leads.go_on(rule)

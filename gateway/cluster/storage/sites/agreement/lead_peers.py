@@ -1,4 +1,4 @@
-"""What a site has learned from the other sites of a rule since its agent started or the lead changed."""
+"""The state of a rule's other sites, as learned since the agent started or the leader last changed."""
 
 from __future__ import annotations
 
@@ -13,30 +13,32 @@ from gateway.cluster.storage.sites.agreement.lead_records import Progress, Stand
 from gateway.cluster.storage.sites.config import SiteRule
 from gateway.cluster.storage.sites.ports import SiteLines
 
-CONNECT_S: Final = 3.0  # that a new agent gives the lines to come up before it writes
+CONNECT_S: Final = 3.0  # how long a new agent waits for connections before it accepts writes
 CONNECT_NEW_S: Final = 7.0  # the same if this site never had a complete copy
-COMPARE_S: Final = 60.0  # that writes wait for a comparison
-STALL_S: Final = 20.0  # that writes wait while no missing key arrives
+COMPARE_S: Final = 60.0  # how long writes wait for a comparison
+STALL_S: Final = 20.0  # how long writes wait if no missing key arrives
 
 
 class Peer(msgspec.Struct):
-    """Another site, under one lead."""
+    """The state of another site under the current leadership."""
 
-    agreed_s: float | None = None  # when it last confirmed this lead
-    progress: Progress | None = None  # its last answer
-    moved_s: float | None = None  # when it was first asked, or the number of missing keys last changed
-    target: int = 0  # the place up to which this site needs its changes
-    is_caught_up: bool = False  # this site has them
+    agreed_s: float | None = None  # when it last confirmed the current leader
+    progress: Progress | None = None  # its last response
+    moved_s: float | None = None  # when it was first polled, or the number of missing keys last changed
+    target: int = 0  # the stream position up to which this site needs its changes
+    is_caught_up: bool = False  # this site has all its changes up to `target`
     is_silent: bool = False  # the last request timed out
-    is_paused: bool = False  # it runs the previous release, or has another rule
+    is_paused: bool = False  # it runs the previous release, or has a different rule
 
     def may_have_confirmed(self, epoch: int) -> bool:
-        """Whether it may have confirmed a write of an earlier epoch that this site has not received."""
+        """Return whether the peer may have confirmed a write of an earlier epoch that this site has not
+        received.
+        """
         return not self.is_caught_up or self.progress is None or epoch <= self.progress.standing.unsure_epoch
 
 
 class Peers:
-    """Holds no task: `LeadKeeper` fills it in."""
+    """The `Peer` records of all rules. It runs no task: `LeadKeeper` updates the records."""
 
     def __init__(self, lines: SiteLines) -> None:
         self._lines: Final = lines
@@ -45,12 +47,12 @@ class Peers:
         self._known: Final[dict[str, tuple[Lead, dict[str, Peer]]]] = {}  # by match
 
     def of(self, rule: SiteRule, lead: Lead) -> dict[str, Peer]:
-        """Return the other sites by name. What was learned under an earlier lead is forgotten."""
-        known = self._known.get(rule.match)
-        if known is None or not is_same(known[0], lead):
+        """Return the other sites by name. Their state is reset when the leadership changes."""
+        cached = self._known.get(rule.match)
+        if cached is None or not is_same(cached[0], lead):
             others = [site for site in rule.at if site != self._lines.own]
-            known = self._known[rule.match] = lead, {site: Peer() for site in others}
-        return known[1]
+            cached = self._known[rule.match] = lead, {site: Peer() for site in others}
+        return cached[1]
 
     def awaited(self, rule: SiteRule, lead: Lead, standing: Standing) -> list[str]:
         """Return the sites whose keys this site, as the leader, needs before it accepts writes."""
@@ -62,17 +64,17 @@ class Peers:
         for site, peer in self.of(rule, lead).items():
             if peer.is_caught_up or peer.is_paused:
                 continue
-            # A silent site could confirm a write a moment later, although it holds a newer value.
+            # An unresponsive site could confirm a write a moment later, although it holds a newer value.
             matters = is_strict and not (is_complete and site == standing.previous)
-            is_there = self._lines.is_reached(site) and (matters or not peer.is_silent)
+            is_reachable = self._lines.is_reached(site) and (matters or not peer.is_silent)
             is_counted = peer.progress is not None and peer.progress.missing is not None
-            patience_s = STALL_S if is_counted else COMPARE_S
-            is_moving = peer.moved_s is None or now_s < peer.moved_s + patience_s
-            if is_connecting or (is_there and is_moving):
+            timeout_s = STALL_S if is_counted else COMPARE_S
+            is_moving = peer.moved_s is None or now_s < peer.moved_s + timeout_s
+            if is_connecting or (is_reachable and is_moving):
                 awaited.append(site)
         return awaited
 
 
 def may_wait(rule: SiteRule) -> bool:
-    """Whether writes under a rule can be confirmed because another site has them."""
+    """Return whether writes under a rule may have to wait for another site's confirmation."""
     return WAIT in {rule.send, *rule.send_by_analyst}

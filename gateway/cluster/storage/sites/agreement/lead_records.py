@@ -1,7 +1,7 @@
-"""What sites store and exchange about the lead of a rule.
+"""The records that sites store and exchange about the leadership of a rule.
 
-Each change of the lead starts a new epoch, and the higher epoch wins. Only manual take-overs can give two
-sites the same epoch; then the name decides.
+Each change of leader starts a new epoch, and the higher epoch wins. Only manual take-overs can give two sites
+the same epoch; then the site name decides.
 """
 
 from __future__ import annotations
@@ -14,17 +14,19 @@ from gateway.cluster.rule_guards import Lead
 from gateway.cluster.storage.sites.agreement.records import AGREEMENT
 from gateway.cluster.storage.sites.ports import SiteRequest
 
-WITNESSED: Final = AGREEMENT + b"witnessed/"  # and a match: to whom this site gave the lead, as the witness
-STANDINGS: Final = AGREEMENT + b"standings/"  # and a match: a `Standing`
+# followed by a rule's match; holds the leadership that this site granted as the witness
+WITNESSED: Final = AGREEMENT + b"witnessed/"
+STANDINGS: Final = AGREEMENT + b"standings/"  # followed by a rule's match; holds a `Standing`
 
 # Written by the previous release, in which copies pulled keys without versions.
-FOLLOWED: Final = AGREEMENT + b"followed/"  # and a match: a `Cursor`
-DEPOSED: Final = AGREEMENT + b"deposed/"  # and a match: the `Lead` that replaced this site's
-BESIDE: Final = AGREEMENT + b"beside/"  # and a key: a value that was set aside
+FOLLOWED: Final = AGREEMENT + b"followed/"  # followed by a rule's match; holds a `Cursor`
+# followed by a rule's match; holds the `Lead` that replaced this site's
+DEPOSED: Final = AGREEMENT + b"deposed/"
+BESIDE: Final = AGREEMENT + b"beside/"  # followed by a key; holds a value that was set aside
 
 
 class Standing(msgspec.Struct, frozen=True, array_like=True):
-    """What a site remembers about its copy of a rule's keys."""
+    """A site's persistent state about its copy of a rule's keys."""
 
     is_whole: bool = False  # it has had a complete copy, so it may reject the writes of a deposed leader
     led_epoch: int = 0  # the last epoch in which this site led and was replaced
@@ -33,7 +35,7 @@ class Standing(msgspec.Struct, frozen=True, array_like=True):
     unversioned_upto: int = 0
     # This site may have confirmed writes up to this epoch, and then lost them in a restore.
     unsure_epoch: int = 0
-    configured: str = ""  # the rule's `lead` when the lead last changed or matched it; empty if unknown
+    configured: str = ""  # the rule's `lead` when the leader last changed or matched it; empty if unknown
 
 
 class Cursor(msgspec.Struct, frozen=True, array_like=True):
@@ -44,7 +46,10 @@ class Cursor(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Announce(SiteRequest, frozen=True, array_like=True):
-    """Who leads, as far as the sender knows. The answer is what the receiver knows afterwards."""
+    """Announces the leader that the sender knows.
+
+    The response is the leader that the receiver knows afterwards.
+    """
 
     answer: ClassVar = Lead
     match: str
@@ -52,13 +57,13 @@ class Announce(SiteRequest, frozen=True, array_like=True):
 
 
 class Progress(msgspec.Struct, frozen=True, array_like=True):
-    """What the asking site lacks of the keys that the answering site has."""
+    """The response to `AskProgress`: how far the requesting site lags behind the responding site."""
 
     lead: Lead
     standing: Standing
-    place: int  # of the newest change at the answering site
-    has_all: bool  # up to the place in the request
-    missing: int | None  # keys; None until the two sites are compared
+    place: int  # stream position of the newest change at the responding site
+    has_all: bool  # the requester has all changes up to the position in the request
+    missing: int | None  # number of keys; None until the two sites have been compared
     behind_s: float  # age of the oldest missing change
 
 
@@ -69,54 +74,57 @@ class AskProgress(SiteRequest, frozen=True, array_like=True):
     match: str
     lead: Lead
     place: int
-    is_urgent: bool  # writes wait for the missing keys: send them whatever the policies say
+    is_urgent: bool  # writes are waiting for the missing keys: send them regardless of the policies
 
 
 class Grant(msgspec.Struct, frozen=True, array_like=True):
-    """The witness's answer. It begins like a `Lead`, which the previous release sends and expects."""
+    """The witness's response. Its first fields match `Lead`, which the previous release sends and expects."""
 
     epoch: int
     site: str
     after: int = 0
-    is_taken: bool = False  # this very request took the lead from a silent site
+    is_taken: bool = False  # this request took the leadership from an unresponsive site
 
     @property
     def lead(self) -> Lead:
-        """Who leads."""
+        """The granted leadership as a `Lead`."""
         return Lead(self.epoch, self.site, self.after)
 
 
 class Renew(SiteRequest, frozen=True, array_like=True):
-    """To the witness: extend the sender's lead. The answer says who leads; epoch 0 means not yet known."""
+    """A request to the witness to extend the sender's leadership.
+
+    The response names the leader; epoch 0 means that it is not known yet.
+    """
 
     answer: ClassVar = Grant
     match: str
     epoch: int
-    is_wanted: bool = False  # the sender does not lead, and the leader is silent
-    to: str = ""  # the site to which the sender hands the lead over
+    is_wanted: bool = False  # the sender wants to take over because the leader is unresponsive
+    to: str = ""  # the site to which the sender hands over the leadership
     is_undisputed: bool = False  # all other sites have just confirmed that the sender leads
 
 
 class HandOver(SiteRequest, frozen=True, array_like=True):
-    """To the leader: give the lead to the sender, once that has everything."""
+    """A request to the leader to hand over to the sender, once the sender has caught up."""
 
     answer: ClassVar = Lead
     match: str
 
 
 class Pull(SiteRequest, frozen=True, array_like=True):
-    """Sent by copies that run the previous release. It is always refused."""
+    """A request from copies that run the previous release. It is always rejected."""
 
     answer: ClassVar = Lead
     match: str
 
 
 class CompareLed(Pull, frozen=True, array_like=True):
-    """Refused like `Pull`."""
+    """A comparison request from the previous release. It is rejected like `Pull`."""
 
 
 def is_same(first: Lead, second: Lead) -> bool:
-    """Whether both name the same site in the same epoch."""
+    """Return whether both leads name the same site in the same epoch."""
     return (first.epoch, first.site) == (second.epoch, second.site)
 
 

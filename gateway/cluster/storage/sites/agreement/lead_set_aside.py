@@ -26,17 +26,17 @@ from gateway.pipeline.translate.payload import rfc3339
 
 _log = logging.getLogger("gateway.sites")
 
-LISTED_BYTES_MAX: Final = 768 << 10  # of JSON: an answer may travel as one value of the store
+LISTED_BYTES_MAX: Final = 768 << 10  # size of the JSON; a response may have to fit in one store value
 PREVIEW_CHARACTERS: Final = 200
-WORK_S: Final = 20.0  # for one request; the client repeats it for the remaining keys
+WORK_S: Final = 20.0  # time limit for one request; the client repeats it for the remaining keys
 AT_ONCE: Final = 16
-FAILURES_MAX: Final = 100  # that an answer names
-NAMED_MAX: Final = 3  # keys in a warning
+FAILURES_MAX: Final = 100  # maximum number of failures listed in a response
+NAMED_MAX: Final = 3  # maximum number of keys named in a warning
 _encode: Final = msgspec.json.Encoder().encode
 
 
 class SetAsideWrites:
-    """Answers `/v1/sites/set-aside`."""
+    """The handler of `/v1/sites/set-aside`."""
 
     def __init__(self, store: AgentStore, passing: PassingOn, *, own: str) -> None:
         self._store: Final = store
@@ -44,7 +44,10 @@ class SetAsideWrites:
         self._own: Final = own
 
     def _stored(self) -> Iterator[tuple[bytes, SetAside]]:
-        """Those of the previous release have a value only."""
+        """Yield each set-aside write with its store key.
+
+        Those from the previous release have only a value.
+        """
         for name, item in self._store.copy.range(BESIDE, end_of(BESIDE)):
             yield name, SetAside(name[len(BESIDE) :], item.value, site=self._own)
         yield from set_aside_in(self._store.copy)
@@ -57,20 +60,20 @@ class SetAsideWrites:
         return sum(1 for _ in chain(*ranges))
 
     def troubles(self) -> Iterator[str]:
-        """Yield a warning that names the first keys."""
+        """Yield a warning that names the first few set-aside keys, if there are any."""
         if names := sorted({_text(write.key) for _, write in islice(self._stored(), NAMED_MAX)}):
             count = self._count()
-            what = (
+            subject = (
                 "a write that the leading site does not have is"
                 if count == 1
                 else (f"{count} writes that the leading site does not have are")
             )
             more = ", …" if count > NAMED_MAX else ""
-            yield f"{what} set aside ({', '.join(names)}{more}): see `gateway cluster leads`"
+            yield f"{subject} set aside ({', '.join(names)}{more}): see `gateway cluster leads`"
 
     def listed_in(self, view: LeadsView) -> LeadsView:
-        """Return the view with as many writes as fit an answer."""
-        stored, listed, beside = self._sorted(), list[SetAsideView](), dict[str, str]()
+        """Return the view with as many set-aside writes as fit in a response."""
+        stored, listed, values = self._sorted(), list[SetAsideView](), dict[str, str]()
         left = LISTED_BYTES_MAX
         for _, write in stored:
             entry, value = _view_of(write), _text(write.value or b"")
@@ -81,34 +84,40 @@ class SetAsideWrites:
                 break
             listed.append(entry)
             if write.value is not None:
-                beside[entry.key] = value
+                values[entry.key] = value
         return msgspec.structs.replace(
-            view, beside=beside, set_aside=tuple(listed), set_aside_count=len(stored)
+            view, beside=values, set_aside=tuple(listed), set_aside_count=len(stored)
         )
 
     async def answer(self, method: str, body: bytes, by: str) -> AgentAnswer:
-        """POST: recover or dismiss the writes of one key, or all. Raises `GatewayError`."""
+        """Handle a POST that recovers or dismisses the set-aside writes of one key or of all.
+
+        Raises `GatewayError`.
+        """
         if method != "POST":
             return AgentAnswer(code=405, fault=f"found {method}, expected POST; /v1/sites/leads has the list")
         try:
-            wanted = msgspec.json.decode(body, type=SetAsideChange)
+            change = msgspec.json.decode(body, type=SetAsideChange)
         except DECODE_ERRORS as error:
             return AgentAnswer(code=400, fault=str(error))
-        if bool(wanted.key) == wanted.is_all:
+        if bool(change.key) == change.is_all:
             return AgentAnswer(code=400, fault="expected either `key` or `is_all`")
         by_key: dict[bytes, list[tuple[bytes, SetAside]]] = {}
         for name, write in self._sorted():
-            if wanted.is_all or _text(write.key) == wanted.key:
+            if change.is_all or _text(write.key) == change.key:
                 by_key.setdefault(write.key, []).append((name, write))
-        if wanted.key and not by_key:
-            return AgentAnswer(code=404, fault=f"no write of {wanted.key} is set aside at this site")
-        _log.warning("set-aside writes are settled", extra={"do": wanted.do, "keys": len(by_key), "by": by})
+        if change.key and not by_key:
+            return AgentAnswer(code=404, fault=f"no write of {change.key} is set aside at this site")
+        _log.warning(
+            "recovering or dismissing set-aside writes",
+            extra={"do": change.do, "keys": len(by_key), "by": by},
+        )
         waiting, done, failed = iter(by_key.items()), list[bytes](), dict[str, str]()
 
         async def work() -> None:
             for key, writes in waiting:
                 try:
-                    if wanted.do == "recover":
+                    if change.do == "recover":
                         _, newest = writes[-1]
                         await self._passing.recover(key, Content(newest.value, newest.details))
                     for name, _ in writes:

@@ -1,4 +1,4 @@
-"""Who leads the keys of each rule with a leader, as this site knows it."""
+"""This site's view of which site leads each rule that has a leader."""
 
 from __future__ import annotations
 
@@ -43,14 +43,18 @@ from gateway.core.errors import GatewayError
 _log = logging.getLogger("gateway.sites")
 
 ASK_S: Final = 5.0
-READY_S: Final = 3.0  # that a change of the lead waits until the new leader accepts writes
+READY_S: Final = 3.0  # how long a change of leader waits for the new leader to accept writes
 LOOK_S: Final = 0.05
-COMMAND_S: Final = 4.0  # from the answer that this site leads until a command has left
+COMMAND_S: Final = 4.0  # maximum time from confirming that this site leads until a command has been sent
 _HANDED_OVER: Final = "is about to lead these keys: try again"
 
 
 class Leads:
-    """What is `adopt`ed counts at once: only the agent writes keys that another site leads."""
+    """The leadership state of all rules.
+
+    A leadership passed to `adopt` takes effect at once, because only the agent writes keys that another site
+    leads.
+    """
 
     def __init__(
         self,
@@ -61,43 +65,49 @@ class Leads:
         *,
         clock: Clock,
     ) -> None:
-        """Create it before the stream runs: it notes whether the store ever had an agent."""
+        """Create the state.
+
+        Do this before the stream runs, because it checks whether the store ever had an agent.
+        """
         self._stream: Final = stream
         self._peers: Final = Peers(lines)
         self._lines: Final = lines
         self._store: Final = store
         self._rules: Final = rules
         self._clock: Final = clock
-        self._until_ns: Final[dict[str, int]] = {}  # by match: so long the witness lends it for certain
-        self._turns: Final[dict[str, int]] = {}  # by match: so that no late answer counts
-        self._heirs: Final[dict[str, str]] = {}  # by match: the site to which the lead is being handed over
+        # by rule: until when the witness's lease is certain to last
+        self._until_ns: Final[dict[str, int]] = {}
+        # by rule: a counter that invalidates late responses from the witness
+        self._turns: Final[dict[str, int]] = {}
+        # by rule: the site to which the leadership is being handed over
+        self._heirs: Final[dict[str, str]] = {}
         self._changed = asyncio.Event()
-        self.is_loaded = False  # whether all that was written before this agent started has a version
+        self.is_loaded = False  # whether everything written before this agent started has a version
         self.rules: Final[Sequence[SiteRule]] = [
             rule for rule in rules.all if rule.lead and rules.own in rule.at
         ]
         self._first_standings: Final = {rule.match: self._first_standing(rule) for rule in self.rules}
 
     def rule(self, match: str) -> SiteRule:
-        """Raises `GatewayError` where there is none."""
+        """Return the rule with this `match`. Raises `GatewayError` if it has no leader or does not exist."""
         for rule in self.rules:
             if rule.match == match:
                 return rule
-        known = ", ".join(rule.match for rule in self.rules) or "rules with `lead`, of which there are none"
-        raise GatewayError(f"found {match}, expected one of {known}")
+        matches = ", ".join(rule.match for rule in self.rules) or "the rules with `lead`, but there are none"
+        raise GatewayError(f"found {match}, expected one of {matches}")
 
     def of(self, rule: SiteRule) -> Lead:
-        """Who leads it."""
+        """Return the current leadership of a rule."""
         return lead_of(rule, self._store.copy.get)
 
     def is_overridden(self, rule: SiteRule) -> bool:
-        """Whether the rule's `lead` was changed, but another site still leads."""
+        """Return whether the rule's `lead` was changed but another site still leads."""
         lead = self.of(rule)
         is_changed = lead.epoch == 1 or self.standing(rule).configured not in {"", rule.lead}
         return is_changed and lead.site != rule.lead
 
     def is_own(self, rule: SiteRule) -> bool:
-        """Whether this site writes these keys now."""
+        """Return whether this site currently leads the rule, with a valid lease if it needs one."""
         if self.of(rule).site != self._rules.own:
             return False
         if rule.take_over != "automatic":
@@ -105,7 +115,11 @@ class Leads:
         return self._clock.monotonic_ns() < self._until_ns.get(rule.match, 0)
 
     def refusal(self, rule: SiteRule, since: int = 0) -> str:
-        """Why this site does not write these keys, or has not since a revision; empty where it does."""
+        """Return why this site may not write a rule's keys, or has not led them continuously since a
+        revision.
+
+        Return an empty string if it may.
+        """
         if not rule.lead:
             return ""
         if self.is_own(rule):
@@ -113,7 +127,7 @@ class Leads:
                 return stopped
             item = self._store.copy.get(LEADS + rule.match.encode())
             is_unbroken = not since or item is None or item.changed < since
-            return "" if is_unbroken else "another site led meanwhile"
+            return "" if is_unbroken else "another site has been the leader in the meantime"
         lead = self.of(rule)
         if lead.site != self._rules.own:
             return f"{lead.site} leads these keys"
@@ -121,11 +135,13 @@ class Leads:
 
     @property
     def commanding(self) -> SiteRule | None:
-        """The rule whose leader commands devices, if that matters: the first one that says so."""
+        """The first rule with `commands: true`, whose leader sends commands to devices, or None."""
         return next((rule for rule in self.rules if rule.commands), None)
 
     def command_refusal(self) -> str:
-        """Why this site does not command devices now; empty where it does, for `COMMAND_S` at least."""
+        """Return why this site may not send commands to devices, or an empty string if it may for at least
+        `COMMAND_S`.
+        """
         rule = self.commanding
         if rule is None:
             return ""
@@ -139,7 +155,7 @@ class Leads:
     # Other sites
 
     def peers(self, rule: SiteRule) -> dict[str, Peer]:
-        """Return what is known of the rule's other sites under the present lead."""
+        """Return the state of the rule's other sites under the current leadership."""
         return self._peers.of(rule, self.of(rule))
 
     def awaited(self, rule: SiteRule) -> list[str]:
@@ -150,7 +166,7 @@ class Leads:
         return self._peers.awaited(rule, lead, self.standing(rule))
 
     async def learn(self, rule: SiteRule, site: str, lead: Lead) -> None:
-        """Note who leads according to another site. Raises `GatewayError`."""
+        """Record the leadership that another site reports. Raises `GatewayError`."""
         if site not in self.peers(rule):
             raise GatewayError(f"found {site}, expected another site that has {rule.match}")
         await self.adopt(rule, lead)
@@ -158,15 +174,15 @@ class Leads:
             self.peers(rule)[site].agreed_s = asyncio.get_running_loop().time()
 
     async def hear(self, sender: str, request: Announce) -> Lead:
-        """Answer `Announce`."""
+        """Handle an `Announce` request."""
         rule = self.rule(request.match)
         await self.learn(rule, sender, request.lead)
-        if sender == self.standing(rule).previous:  # it may be completing a hand-over
+        if sender == self.standing(rule).previous:  # the previous leader may be completing a hand-over
             await self.wait_until_ready(rule)
         return self.of(rule)
 
     async def wait_until_ready(self, rule: SiteRule) -> None:
-        """If this site leads, wait a moment until it accepts writes. Raises as `AgentStore.change`."""
+        """If this site leads, wait briefly until it accepts writes. Raises like `AgentStore.change`."""
         now_s = asyncio.get_running_loop().time
         until_s = now_s() + READY_S
         while self.awaited(rule) and now_s() < until_s:  # noqa: ASYNC110 - also depends on timeouts
@@ -174,23 +190,23 @@ class Leads:
         await self.store_guard(rule)
 
     async def announce(self, rule: SiteRule, site: str) -> None:
-        """Exchange who leads with another site, if that answers."""
+        """Exchange the known leadership with another site, if it responds."""
         try:
             request = Announce(rule.match, self.of(rule))
-            found: Lead = await self._lines.ask(site, request, within_s=ASK_S)
+            remote_lead: Lead = await self._lines.ask(site, request, within_s=ASK_S)
         except (SiteSilent, SiteRefused):
             return
-        await self.learn(rule, site, found)
+        await self.learn(rule, site, remote_lead)
 
-    # The copy here
+    # The local copy
 
     def standing(self, rule: SiteRule) -> Standing:
-        """Return what this site remembers about its copy."""
+        """Return this site's persistent state about its copy of a rule's keys."""
         item = self._store.copy.get(STANDINGS + rule.match.encode())
         return self._first_standings[rule.match] if item is None else decode_standing(item.value)
 
     def _first_standing(self, rule: SiteRule) -> Standing:
-        """Derive it from what the previous release stored, if anything."""
+        """Derive a rule's initial `Standing` from what the previous release stored, if anything."""
         copy, match, lead = self._store.copy, rule.match.encode(), self.of(rule)
         if (followed := copy.get(FOLLOWED + match)) is not None:
             return Standing(is_whole=True, unversioned_upto=decode_cursor(followed.value).after)
@@ -201,16 +217,19 @@ class Leads:
         return Standing()
 
     async def migrate(self) -> None:
-        """Store the first standings, and drop those of former rules. Raises as `AgentStore.change`."""
+        """Store the initial `Standing` of each rule, and delete those of former rules.
+
+        Raises like `AgentStore.change`.
+        """
         copy = self._store.copy
-        wanted = {STANDINGS + rule.match.encode() for rule in self.rules}
+        current_keys = {STANDINGS + rule.match.encode() for rule in self.rules}
         for rule in self.rules:
             key, standing = STANDINGS + rule.match.encode(), self.standing(rule)
             if not standing.configured or self.of(rule).site == rule.lead:
                 standing = replace(standing, configured=rule.lead)
             if copy.get(key) is None or standing != self.standing(rule):
                 await self._store.change([Put(key, encode(standing))], checks=[unchanged(copy, key)])
-        old = [key for key, _ in copy.range(STANDINGS, end_of(STANDINGS)) if key not in wanted]
+        old = [key for key, _ in copy.range(STANDINGS, end_of(STANDINGS)) if key not in current_keys]
         old += [key for prefix in (FOLLOWED, DEPOSED) for key, _ in copy.range(prefix, end_of(prefix))]
         if self.rules:
             await self._stream.catch_up()  # the arbiter reads these to give the old keys their versions
@@ -219,47 +238,47 @@ class Leads:
             await self._store.change([Delete(key) for key in old])
 
     async def note_whole(self, rule: SiteRule) -> None:
-        """Remember it once this site has a complete copy. Raises as `AgentStore.change`."""
+        """Record that this site has a complete copy, once it does. Raises like `AgentStore.change`."""
         copy, match = self._store.copy, rule.match.encode()
         lead, standing, peers = self.of(rule), self.standing(rule), self.peers(rule)
         is_whole = all(peer.is_caught_up for peer in peers.values())
         if (leader := peers.get(lead.site)) is not None and leader.is_caught_up and leader.progress:
             is_whole |= leader.progress.standing.is_whole or lead.epoch == 1
         if is_whole and not standing.is_whole:
-            then = [Put(STANDINGS + match, encode(replace(standing, is_whole=True)))]
-            await self._store.change(then, checks=[unchanged(copy, LEADS + match)])
+            operations = [Put(STANDINGS + match, encode(replace(standing, is_whole=True)))]
+            await self._store.change(operations, checks=[unchanged(copy, LEADS + match)])
 
     # Guards
 
     def guard(self, rule: SiteRule, lead: Lead | None = None) -> bytes:
-        """Return the text of the guard of these keys, now or under a new lead; empty for no guard."""
-        own = self._rules.own
+        """Return the guard text for a rule's keys, now or under a new `lead`. Empty means no guard."""
+        own_site = self._rules.own
         for other in self._rules.all:
             if prefix_of(other) != prefix_of(rule):  # `a` and `a*` share a guard
                 continue
             is_new = lead is not None and other is rule
             leader = lead.site if lead is not None and is_new else self.of(other).site
-            if leader == own and other.match in self._heirs:
+            if leader == own_site and other.match in self._heirs:
                 return f"{AGENT_WRITES}, and {self._heirs[other.match]} {_HANDED_OVER}".encode()
-            if text := guard_text(other, own, leader):
+            if text := guard_text(other, own_site, leader):
                 return text
-            if leader == own and (is_new or self.awaited(other)):
+            if leader == own_site and (is_new or self.awaited(other)):
                 return COMPARING
         return b""
 
     async def store_guard(self, rule: SiteRule) -> None:
-        """Bring the guard of these keys up to date. Raises as `AgentStore.change`."""
+        """Bring the guard of a rule's keys up to date. Raises like `AgentStore.change`."""
         copy, key = self._store.copy, guard_of_prefix(prefix_of(rule))
         while (text := self.guard(rule)) != (b"" if (item := copy.get(key)) is None else item.value):
             checks = [unchanged(copy, key), unchanged(copy, LEADS + rule.match.encode())]
             await self._store.change([Put(key, text) if text else Delete(key)], checks=checks)
 
-    # Changes
+    # Changes of leadership
 
     async def adopt(self, rule: SiteRule, lead: Lead, *, is_taken: bool = False) -> None:
-        """Store a lead if it is newer than the one known here. Raises as `AgentStore.change`.
+        """Store a leadership if it is newer than the known one. Raises like `AgentStore.change`.
 
-        `is_taken`: this site has just taken it from the leader that it followed.
+        `is_taken` means that this site has just taken over from the leader that it followed.
         """
         copy, match = self._store.copy, rule.match.encode()
         if lead.is_newer(self.of(rule)):
@@ -269,31 +288,31 @@ class Leads:
             self._end_lease(rule)
             standing = self._standing_under(rule, lead, is_taken=is_taken)
             guard, text = guard_of_prefix(prefix_of(rule)), self.guard(rule, lead)
-            then: list[Put | Delete] = [
+            operations: list[Put | Delete] = [
                 Put(LEADS + match, encode(lead)),
                 Put(guard, text) if text else Delete(guard),
                 Put(STANDINGS + match, encode(standing)),
             ]
-            if await self._store.change(then, checks=[unchanged(copy, LEADS + match)]) is not None:
+            if await self._store.change(operations, checks=[unchanged(copy, LEADS + match)]) is not None:
                 facts = {"keys": rule.match, "site": lead.site, "epoch": lead.epoch}
-                _log.warning("another site leads", extra=facts)
+                _log.warning("leading site changed", extra=facts)
                 self._changed.set()
                 self._changed = asyncio.Event()
                 return
 
     def _standing_under(self, rule: SiteRule, lead: Lead, *, is_taken: bool) -> Standing:
-        """Return the standing to store with a new lead."""
-        before, own = self.of(rule), self._rules.own
+        """Return the `Standing` to store with a new leadership."""
+        before, own_site = self.of(rule), self._rules.own
         leader, has_skipped = self.peers(rule).get(before.site), lead.epoch > before.epoch + 1
         standing = replace(self.standing(rule), previous=before.site, configured=rule.lead)
-        if before.site == own:
+        if before.site == own_site:
             standing = replace(standing, led_epoch=before.epoch)
         # An agent cannot tell a restart from a restore until it has caught up with the leader.
-        if has_skipped or (before.site != own and not (leader is not None and leader.is_caught_up)):
+        if has_skipped or (before.site != own_site and not (leader is not None and leader.is_caught_up)):
             standing = replace(standing, unsure_epoch=max(before.epoch, lead.epoch - 1))
         # A restored site also learns that it leads, but lacks what was written since its backup.
         has_followed = leader is not None and (is_taken or leader.agreed_s is not None)
-        if lead.site == own and (has_skipped or not has_followed):
+        if lead.site == own_site and (has_skipped or not has_followed):
             standing = replace(standing, is_whole=False)
         return standing
 
@@ -307,9 +326,9 @@ class Leads:
     # The lease
 
     async def renew(self, rule: SiteRule, *, is_wanted: bool = False) -> None:
-        """Ask the witness for the lead, or to keep it."""
-        before, asked_ns = self.of(rule), self._clock.monotonic_ns()
-        turn = self._turns.get(rule.match, 0)
+        """Request the leadership from the witness, or renew it."""
+        before, requested_ns = self.of(rule), self._clock.monotonic_ns()
+        generation = self._turns.get(rule.match, 0)
         since_s = asyncio.get_running_loop().time() - ASK_S
         is_undisputed = before.site == self._rules.own and all(
             peer.agreed_s is not None and peer.agreed_s > since_s for peer in self.peers(rule).values()
@@ -319,42 +338,44 @@ class Leads:
             grant: Grant = await self._lines.ask(rule.witness, request, within_s=ASK_S)
         except (SiteSilent, SiteRefused):
             return
-        if self._turns.get(rule.match, 0) != turn:
+        if self._turns.get(rule.match, 0) != generation:
             return
-        found = grant.lead
-        if found.site != self._rules.own:
-            if found.is_newer(before):  # that site knows what it had when it began
+        granted = grant.lead
+        if granted.site != self._rules.own:
+            if granted.is_newer(before):  # the new leader knows which changes it had when it took over
                 self._end_lease(rule)
-                await self.announce(rule, found.site)
+                await self.announce(rule, granted.site)
             return
-        await self.adopt(rule, found, is_taken=grant.is_taken)
-        if is_same(self.of(rule), found):
-            self._until_ns[rule.match] = asked_ns + int(LEASE_S * (1 - DRIFT) * 1e9)
+        await self.adopt(rule, granted, is_taken=grant.is_taken)
+        if is_same(self.of(rule), granted):
+            self._until_ns[rule.match] = requested_ns + int(LEASE_S * (1 - DRIFT) * 1e9)
 
     async def give(self, rule: SiteRule, site: str) -> Lead:
-        """Give the lead to a site that has everything. Call `stop` first. Raises `GatewayError`."""
+        """Transfer the leadership to a site that has caught up. Call `stop` first. Raises `GatewayError`."""
         lead = Lead(self.of(rule).epoch + 1, site)
         if rule.take_over == "automatic":
-            self._end_lease(rule)  # nobody knows who leads if there is no answer
+            self._end_lease(rule)  # without a response, the leader is unknown
             request = Renew(rule.match, lead.epoch, to=site)
             grant: Grant = await self._lines.ask(rule.witness, request, within_s=ASK_S)
             if grant.site != site:
-                raise GatewayError(f"{rule.witness} says that {grant.site or 'nobody'} leads {rule.match}")
+                raise GatewayError(f"{rule.witness} reports that {grant.site or 'nobody'} leads {rule.match}")
             lead = grant.lead
         await self.adopt(rule, lead)
         return lead
 
     def hand_over_refusal(self, rule: SiteRule) -> str:
-        """Return the refusal for writes and further hand-overs during a hand-over; otherwise empty."""
+        """Return the reason for rejecting writes and further hand-overs during a hand-over, otherwise an
+        empty string.
+        """
         return f"{self._heirs[rule.match]} {_HANDED_OVER}" if rule.match in self._heirs else ""
 
-    async def stop(self, rule: SiteRule, heir: str) -> None:
-        """Refuse all writes of these keys until `go_on`. Raises as `AgentStore.change`."""
-        self._heirs[rule.match] = heir
+    async def stop(self, rule: SiteRule, successor: str) -> None:
+        """Reject all writes to a rule's keys until `go_on` is called. Raises like `AgentStore.change`."""
+        self._heirs[rule.match] = successor
         await self.store_guard(rule)
 
     async def go_on(self, rule: SiteRule) -> None:
-        """End a `stop`."""
+        """Accept writes again after `stop`."""
         self._heirs.pop(rule.match, None)
         await persist(self._store.copy, lambda: self.store_guard(rule))
 

@@ -1,4 +1,4 @@
-"""What sites say to each other about writes at all of them or at none."""
+"""The messages that sites exchange for all-or-none writes."""
 
 from __future__ import annotations
 
@@ -12,49 +12,56 @@ from gateway.cluster.storage.sites.ports import SiteRequest
 
 
 class DecisionStored(msgspec.Struct, frozen=True, array_like=True):
-    """It is in the store. `is_known`: the site knew what this is about."""
+    """The acknowledgement of a decision. `is_known` is false if the site had no record of the write."""
 
     is_known: bool = True
 
 
 class Promised(msgspec.Struct, frozen=True, array_like=True):
-    """It is in the store, or cannot be yet: `locked` says by whom."""
+    """The response to `Prepare`.
+
+    The promise is stored unless `locked` gives the reason why it cannot be made yet.
+    """
 
     locked: str = ""
-    newer: Versions = {}  # of this site, which the coordinator has not seen
+    newer: Versions = {}  # this site's versions that the coordinator has not seen
 
 
 class State(enum.IntEnum):
-    """How a write stands, as far as a site knows."""
+    """The state of an all-or-none write, as far as a site knows."""
 
     OPEN = 0  # not decided yet
     DONE = 1
     DROPPED = 2
-    OVER = 3  # every site has heard the decision, whatever it was
+    OVER = 3  # every site has received the decision, whichever it was
     UNKNOWN = 4
 
 
 class States(msgspec.Struct, frozen=True, array_like=True):
-    """One for each that was asked for, in order."""
+    """The response to `AskStates`: one state per requested write, in order."""
 
     states: tuple[State, ...]
-    committed: tuple[str, ...] = ()  # writes in steps that are OVER, and that are known to have succeeded
+    committed: tuple[str, ...] = ()  # stepwise writes that are OVER and are known to have succeeded
 
 
 class Prepare(SiteRequest, frozen=True, array_like=True):
-    """Promise to make these changes, or to drop them, as you are told. Refused where that cannot be."""
+    """A request for a promise to apply or discard these changes as the coordinator decides.
+
+    It is rejected if the site cannot make that promise.
+    """
 
     answer: ClassVar = Promised
     name: str
     sites: tuple[str, ...]
     changes: Changes
-    is_step: bool = False  # make them now, and undo them if you are told so
+    is_step: bool = False  # apply the changes now, and roll them back if the write is aborted
     versions: Versions = msgspec.field(default_factory=dict)
-    seen: Seen = msgspec.field(default_factory=dict)  # of the written and checked keys, before the write
+    # versions that the coordinator had seen of the written and checked keys
+    seen: Seen = msgspec.field(default_factory=dict)
 
 
 class DecideWrite(SiteRequest, frozen=True, array_like=True):
-    """Do what you promised, or drop it."""
+    """The coordinator's decision: apply the promised write, or discard it."""
 
     answer: ClassVar = DecisionStored
     name: str
@@ -62,7 +69,7 @@ class DecideWrite(SiteRequest, frozen=True, array_like=True):
 
 
 class AskStates(SiteRequest, frozen=True, array_like=True):
-    """What became of writes that this site coordinates, or promised too."""
+    """A request for the states of writes that the receiving site coordinates or has also promised."""
 
     answer: ClassVar = States
     names: tuple[str, ...]

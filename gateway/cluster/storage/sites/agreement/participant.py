@@ -1,4 +1,7 @@
-"""What a site promises to another one: its keys are locked until it hears the decision."""
+"""The participant in all-or-none writes.
+
+A promise to another site locks its keys until the decision arrives.
+"""
 
 from __future__ import annotations
 
@@ -65,14 +68,14 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-ASK_S: Final = 5.0  # between two questions what became of promises
-PATIENCE_S: Final = 15.0  # for their answers
-NAMES_MAX: Final = 1000  # in one question
-LATE_S: Final = 30.0  # from when on people hear of a promise that is not decided
+ASK_S: Final = 5.0  # interval between queries for the outcome of open promises
+PATIENCE_S: Final = 15.0  # timeout of such a query
+NAMES_MAX: Final = 1000  # maximum number of writes per query
+LATE_S: Final = 30.0  # an undecided promise raises a warning after this long
 
 
 class Participant:
-    """`run` it."""
+    """Stores this site's promises and applies the coordinators' decisions. Start it with `run`."""
 
     def __init__(
         self,
@@ -85,7 +88,10 @@ class Participant:
         own_state: Callable[[str], State],
         is_committed: Callable[[str], bool] = lambda _name: False,
     ) -> None:
-        """`own_state` and `is_committed`: of a write that this site coordinates."""
+        """Create the participant.
+
+        `own_state` and `is_committed` look up a write that this site coordinates.
+        """
         self._lines: Final = lines
         self._store: Final = store
         self._rules: Final = rules
@@ -95,50 +101,54 @@ class Participant:
         self._stream: Final = stream
         stream.register(ALL_OR_NONE, AgreedKeys(store.copy))
 
-    # What there is
+    # Current state
 
     def promises(self) -> Iterator[tuple[str, Promise]]:
-        """Those that are not decided, by name."""
+        """Yield the name and record of each undecided promise."""
         for key, item in self._store.copy.range(PROMISES, end_of(PROMISES)):
             yield key[len(PROMISES) :].decode(), decode_promise(item.value)
 
     def conflicts(self) -> Iterator[tuple[str, Conflict]]:
-        """What people settled otherwise than the coordinator."""
+        """Yield the writes that an operator settled contrary to the coordinator's decision."""
         for key, item in self._store.copy.range(CONFLICTS, end_of(CONFLICTS)):
             yield key[len(CONFLICTS) :].decode(), decode_conflict(item.value)
 
     def troubles(self) -> Collection[str]:
-        """As `Part.troubles`."""
+        """Return warnings about overdue promises and conflicting manual decisions."""
         now_ms = self._clock.wall_ns() // 1_000_000
         late = [
-            f"{_names(keys_of(promise.changes))}: locked until {promise.coordinator} says what became of "
-            f"{name}; gateway cluster settle decides by hand"
+            f"{_names(keys_of(promise.changes))}: locked until {promise.coordinator} reports the outcome "
+            f"of {name}; use gateway cluster settle to decide manually"
             for name, promise in self.promises()
             if promise.changes and now_ms - promise.since_ms > LATE_S * 1000
         ]
         return late + [
-            f"{_names(conflict.keys)}: {conflict.by} decided {name} otherwise than its coordinator, so "
-            f"{'all sites get the write' if conflict.versions else 'the sites may differ'}: check these keys "
-            "and write them again"
+            f"{_names(conflict.keys)}: {conflict.by} settled {name} contrary to its coordinator's decision, "
+            f"so {'all sites get the write' if conflict.versions else 'the sites may differ'}: check these "
+            "keys and write them again"
             for name, conflict in self.conflicts()
         ]
 
-    # Questions of other sites
+    # Requests from other sites
 
     async def prepare(self, sender: str, request: Prepare) -> Promised:
-        """Raises `GatewayError` where it cannot be."""
+        """Handle a `Prepare` request: lock the keys and store the promise.
+
+        Raises `GatewayError` to reject it.
+        """
         copy, name = self._store.copy, request.name.encode()
         keys = keys_of(request.changes)
         for key in keys:
             rule = self._rules.of(key)
             if rule is None or not rule.all_or_none or {sender, self._rules.own} - {*rule.at}:
                 raise GatewayError(
-                    f"found {name_of(key)}, which the rules of {self._rules.own} do not share so with "
-                    f"{sender}: {OTHER_RULES}"
+                    f"found {name_of(key)}, which the rules of {self._rules.own} do not share as all-or-none "
+                    f"with {sender}: {OTHER_RULES}"
                 )
         if request.versions and not await self._stream.has_content(contents_of(request.changes).values()):
-            return Promised(f"{self._rules.own} lacks the content of a file")  # lost since it was sent
-        with suppress(Compacted):  # then the stream reads all keys again by itself
+            # the content was lost after it was sent
+            return Promised(f"{self._rules.own} lacks the content of a file")
+        with suppress(Compacted):  # the stream then reloads all keys automatically
             await self._stream.catch_up()
         now_ms = self._clock.wall_ns() // 1_000_000
         promise = Promise(sender, request.sites, request.changes, now_ms, versions=request.versions)
@@ -148,21 +158,21 @@ class Participant:
         if copy.get(PROMISES + name):
             return Promised()
         if copy.get(DECISIONS + name):
-            raise GatewayError(f"{request.name} is decided")
+            raise GatewayError(f"{request.name} is already decided")
         check_not_kept(copy, keys)
         if locked is not None:
             return Promised(locked.value.decode(errors="replace"))
         if step := open_step(copy, keys):
-            return Promised(f"{step} may still be undone")
+            return Promised(f"{step} may still be rolled back")
         if newer := self._newer(request):
             return Promised(f"{_names(tuple(newer))} has a version that {sender} has not received yet", newer)
         if request.is_step:
             return await self._take_step(name, msgspec.structs.replace(promise, changes=()), request.changes)
         checks += [unchanged(copy, key) for key in keys]  # the stream may be about to apply a newer version
-        then = [Put(PROMISES + name, encode(promise)), *[Put(guard_of(key), lock) for key in keys]]
+        operations = [Put(PROMISES + name, encode(promise)), *[Put(guard_of(key), lock) for key in keys]]
         checks += [unchanged(copy, PROMISES + name), unchanged(copy, DECISIONS + name)]
-        if await self._store.change(then, checks=checks) is None:
-            return Promised("somebody changed it in the same instant")
+        if await self._store.change(operations, checks=checks) is None:
+            return Promised("a concurrent write changed the keys")
         return Promised()
 
     def _newer(self, request: Prepare) -> Versions:
@@ -175,32 +185,35 @@ class Participant:
         for key in sorted({*request.versions, *request.seen}):
             if not self._rules.others_of(key):
                 continue
-            mine = recorded(self._stream, key)
-            is_unseen = key in request.seen and not covers(Version(request.seen[key]), mine)
-            if is_unseen or (key in request.versions and not is_after(request.versions[key], mine)):
-                newer[key] = mine
+            local_version = recorded(self._stream, key)
+            is_unseen = key in request.seen and not covers(Version(request.seen[key]), local_version)
+            if is_unseen or (key in request.versions and not is_after(request.versions[key], local_version)):
+                newer[key] = local_version
         return newer
 
     async def _take_step(self, name: bytes, promise: Promise, changes: Changes) -> Promised:
-        """Make the changes now. Raises `GatewayError` where a key is locked."""
+        """Apply a step of a stepwise write now, and store how to undo it.
+
+        Raises `GatewayError` if a key is locked.
+        """
         copy = self._store.copy
         undo = tuple([change for key in keys_of(changes) for change in _restoring(copy, key)])
         removed = tuple([change.key for change in changes if isinstance(change, Delete)])
-        taken = msgspec.structs.replace(promise, undo=undo, removed=removed)
-        then = [*changes, Put(PROMISES + name, encode(taken))]
+        with_undo = msgspec.structs.replace(promise, undo=undo, removed=removed)
+        operations = [*changes, Put(PROMISES + name, encode(with_undo))]
         checks = [unchanged(copy, change.key) for change in changes]
         checks += [unchanged(copy, PROMISES + name), unchanged(copy, DECISIONS + name)]
-        is_done = await self._store.change(then, checks=checks) is not None
-        return Promised("" if is_done else "somebody changed it in the same instant")
+        is_done = await self._store.change(operations, checks=checks) is not None
+        return Promised("" if is_done else "a concurrent write changed the keys")
 
     async def decide(self, _sender: str, request: DecideWrite) -> DecisionStored:
-        """Raises `NoAnswer`: then it is told again."""
-        while (found := await self._settle(request.name, is_done=request.is_done, by="")) is None:
+        """Handle a `DecideWrite` request. If this raises `NoAnswer`, the coordinator resends the decision."""
+        while (is_known := await self._settle(request.name, is_done=request.is_done, by="")) is None:
             pass
-        return DecisionStored(found)
+        return DecisionStored(is_known)
 
     async def states(self, _sender: str, request: AskStates) -> States:
-        """As far as it is known here."""
+        """Handle an `AskStates` request with the states known at this site."""
         states = tuple(map(self._state_of, request.names))
         over = [name for name, state in zip(request.names, states, strict=True) if state is State.OVER]
         return States(states, tuple(filter(self._is_committed, over)))
@@ -214,13 +227,16 @@ class Participant:
     # Decisions
 
     async def _settle(self, name: str, *, is_done: bool, by: str) -> bool | None:
-        """Whether it was known here. None where something changed meanwhile: try again."""
+        """Apply a decision and return whether the write was known here.
+
+        Return None if a concurrent change interfered, in which case the caller must retry.
+        """
         copy, key = self._store.copy, name.encode()
         item, decided = copy.get(PROMISES + key), copy.get(DECISIONS + key)
         checks = [unchanged(copy, PROMISES + key), unchanged(copy, DECISIONS + key)]
         if item is None:
             if decided is None:
-                if is_done:  # the store is from a backup, or all is over
+                if is_done:  # the store is from a backup, or the write is already finished
                     return False
                 put = Put(DECISIONS + key, encode(Decision(False, name.rsplit("-", 2)[0])))
                 return None if await self._store.change([put], checks=checks) is None else True
@@ -233,12 +249,17 @@ class Participant:
                 is_done, promise.coordinator, by, keys or keys_of(promise.undo), promise.versions
             )
         changes = promise.changes if is_done else tuple(self._undoing(promise, item.changed))
-        then = [*changes, *unlocking(keys), Delete(PROMISES + key), Put(DECISIONS + key, encode(decision))]
+        operations = [
+            *changes,
+            *unlocking(keys),
+            Delete(PROMISES + key),
+            Put(DECISIONS + key, encode(decision)),
+        ]
         checks += [unchanged(copy, guard_of(locked)) for locked in keys]
         if not is_done:
-            then += self._freeing(keys_of(changes), checks)
+            operations += self._freeing(keys_of(changes), checks)
         versions = self._versions_of(promise) if is_done else {}
-        return None if await self._stream.commit(then, versions, checks=checks) is None else True
+        return None if await self._stream.commit(operations, versions, checks=checks) is None else True
 
     def _versions_of(self, promise: Promise) -> Versions:
         """Return the versions to record. A key that was changed since its step is a change of this site."""
@@ -256,41 +277,46 @@ class Participant:
                 checks.append(Check(guard_of(key), revision=guard.changed))
                 yield from (Delete(guard_of(key)), Delete(SINCE + key))
 
-    def _undoing(self, promise: Promise, taken: int) -> Iterator[Put | Delete]:
-        """What takes a step back. What somebody has changed since the revision of the step stays."""
+    def _undoing(self, promise: Promise, step_revision: int) -> Iterator[Put | Delete]:
+        """Yield the operations that roll back a step.
+
+        Keys that were changed after the step are left as they are.
+        """
         for change in promise.undo:
             key = subject_of(change.key)
             item = self._store.copy.get(key)
-            if key in promise.removed if item is None else item.changed == taken:
+            if key in promise.removed if item is None else item.changed == step_revision:
                 yield change
 
     async def _compare(self, name: str, decision: Decision, *, is_done: bool) -> bool | None:
-        """What somebody settled by hand, with what the coordinator says."""
+        """Compare a manual decision with the coordinator's, and record a conflict if they differ."""
         if decision.is_done == is_done or not decision.by:
             return True
         copy, key = self._store.copy, name.encode()
         conflict = Conflict(decision.is_done, decision.by, decision.keys, decision.versions)
-        then = [
+        operations = [
             Put(CONFLICTS + key, encode(conflict)),
             Put(DECISIONS + key, encode(Decision(is_done, decision.coordinator))),
         ]
-        _log.warning("a write was settled otherwise than its coordinator decided", extra={"write": name})
-        outcome = await self._store.change(then, checks=[unchanged(copy, DECISIONS + key)])
+        _log.warning(
+            "a write was settled manually contrary to its coordinator's decision", extra={"write": name}
+        )
+        outcome = await self._store.change(operations, checks=[unchanged(copy, DECISIONS + key)])
         return None if outcome is None else True
 
     async def settle(self, name: str, *, is_done: bool, by: str) -> None:
-        """By hand. Raises `GatewayError` where this site has not promised it."""
+        """Decide a promised write manually. Raises `GatewayError` if this site has no such promise."""
         copy = self._store.copy
         while True:
             if copy.get(PROMISES + name.encode()) is None:
-                raise GatewayError(f"found no promise {name} that waits here")
+                raise GatewayError(f"no undecided promise {name} at this site")
             if await self._settle(name, is_done=is_done, by=by) is not None:
                 return
 
-    # What nobody tells
+    # Polling for missed decisions
 
     async def run(self) -> None:
-        """Ask what became of promises, until cancelled."""
+        """Periodically query the outcome of promises, until cancelled."""
         while True:
             await asyncio.sleep(ASK_S)
             names: dict[str, list[str]] = {}
@@ -300,35 +326,40 @@ class Participant:
             for key, item in copy.range(DECISIONS, end_of(DECISIONS)):
                 name = key[len(DECISIONS) :].decode()
                 names.setdefault(decode_decision(item.value).coordinator, []).append(name)
-            await asyncio.gather(*[self._ask(site, some[:NAMES_MAX]) for site, some in names.items()])
+            await asyncio.gather(*[self._ask(site, writes[:NAMES_MAX]) for site, writes in names.items()])
             await persist(copy, self._forget_conflicts)
 
     async def _ask(self, coordinator: str, names: list[str]) -> None:
         try:
-            found = await self._lines.ask(coordinator, AskStates(tuple(names)), within_s=PATIENCE_S)
+            response = await self._lines.ask(coordinator, AskStates(tuple(names)), within_s=PATIENCE_S)
         except (SiteSilent, SiteRefused):
-            found = States((State.UNKNOWN,) * len(names))
-        for name, state in zip(names, found.states, strict=False):
+            response = States((State.UNKNOWN,) * len(names))
+        for name, state in zip(names, response.states, strict=False):
             promise = self._store.copy.get(PROMISES + name.encode())
             if state is State.UNKNOWN and promise is not None:
                 state = await self._ask_others(name, decode_promise(promise.value))
-            elif name in found.committed and promise is not None and decode_promise(promise.value).versions:
+            elif (
+                name in response.committed and promise is not None and decode_promise(promise.value).versions
+            ):
                 state = State.DONE  # the store is from a backup that was made before the decision arrived
             await persist(self._store.copy, partial(self._hear, name, state))
 
     async def _ask_others(self, name: str, promise: Promise) -> State:
-        """One that knows the decision counts for all. Without one, nobody decides."""
+        """Query the other participants for the decision.
 
-        async def ask(site: str) -> State:
+        One that knows it suffices; otherwise it stays unknown.
+        """
+
+        async def query(site: str) -> State:
             try:
-                found: States = await self._lines.ask(site, AskStates((name,)), within_s=PATIENCE_S)
+                response: States = await self._lines.ask(site, AskStates((name,)), within_s=PATIENCE_S)
             except (SiteSilent, SiteRefused):
                 return State.UNKNOWN
-            return found.states[0]
+            return response.states[0]
 
         others = [site for site in promise.sites if site not in {self._lines.own, promise.coordinator}]
-        known = {State.DONE, State.DROPPED} & {*await asyncio.gather(*map(ask, others))}
-        return known.pop() if len(known) == 1 else State.UNKNOWN
+        decisions = {State.DONE, State.DROPPED} & {*await asyncio.gather(*map(query, others))}
+        return decisions.pop() if len(decisions) == 1 else State.UNKNOWN
 
     async def _hear(self, name: str, state: State) -> None:
         copy, key = self._store.copy, name.encode()
@@ -341,18 +372,21 @@ class Participant:
                 await self._settle(name, is_done=False, by="")
                 return
             keys = () if item is None else keys_of(decode_promise(item.value).changes)
-            checks = [unchanged(copy, PROMISES + key), *[unchanged(copy, guard_of(one)) for one in keys]]
-            then = [*unlocking(keys), Delete(PROMISES + key), Delete(DECISIONS + key)]
-            await self._store.change(then, checks=checks)
+            checks = [
+                unchanged(copy, PROMISES + key),
+                *[unchanged(copy, guard_of(locked_key)) for locked_key in keys],
+            ]
+            operations = [*unlocking(keys), Delete(PROMISES + key), Delete(DECISIONS + key)]
+            await self._store.change(operations, checks=checks)
 
     async def _forget_conflicts(self) -> None:
-        """Forget the conflicts whose keys have all been written again."""
+        """Delete the conflicts whose keys have all been written again."""
         copy = self._store.copy
 
         def is_rewritten(key: bytes, conflict: Conflict, revision: int) -> bool:
             if key in conflict.versions:
-                mine = recorded(self._stream, key)
-                return bool(mine.paths) and is_after(mine, conflict.versions[key])
+                local_version = recorded(self._stream, key)
+                return bool(local_version.paths) and is_after(local_version, conflict.versions[key])
             return (now := copy.get(key)) is not None and now.changed > revision
 
         over = []
@@ -374,7 +408,7 @@ def _restoring(copy: StoreCopy, key: bytes) -> Changes:
 
 
 def _lock(coordinator: str, name: str) -> bytes:
-    return f"{coordinator} writes it at all its sites or at none ({name})".encode()
+    return f"{coordinator} has an all-or-none write in progress ({name})".encode()
 
 
 def _names(keys: tuple[bytes, ...]) -> str:

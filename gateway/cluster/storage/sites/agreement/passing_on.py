@@ -1,6 +1,7 @@
-"""Writes of keys that another site leads: they go there, and are answered once the copy here has them.
+"""Forward writes to the site that leads their keys, and confirm them once the local copy has them.
 
-Revisions are those of one site. So a condition on one becomes a condition on what the key holds.
+Revisions are specific to one site, so a condition on a revision is translated into a condition on the key's
+content.
 """
 
 from __future__ import annotations
@@ -48,29 +49,35 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-LEADER_S: Final = 15.0  # for its answer: it may wait for another site itself
-ATTEMPT_S: Final = 5.0  # until the request is repeated: its agent may have changed
-COPY_S: Final = 8.0  # until the copy here has the write
+LEADER_S: Final = 15.0  # timeout for the leader's response; the leader may itself wait for another site
+# per attempt; the request is then repeated, because the leader's agent may have changed
+ATTEMPT_S: Final = 5.0
+COPY_S: Final = 8.0  # timeout for the write to reach the forwarding site's copy
 AGAIN_S: Final = 0.2
-REPEAT_MS: Final = 120_000  # for which a write is sent again: the leader remembers its answer for longer
-_NEVER: Final = Check(b"\x00sites/nothing", value=b"")  # holds in no store
+REPEAT_MS: Final = 120_000  # how long a write may be resent; the leader retains its response for longer
+_NEVER: Final = Check(b"\x00sites/nothing", value=b"")  # a condition that is false in every store
 
 
 class Passed(msgspec.Struct, frozen=True, array_like=True):
-    """What became of it. `is_copied`: the asking site has its keys as they were then, or newer."""
+    """The response to a forwarded write.
+
+    `is_copied` means that the sender has these versions of the keys, or newer.
+    """
 
     answer: WriteAnswer
     is_copied: bool = False
-    lacks_content: bool = False  # of a file or object: send it, and repeat the request
+    lacks_content: bool = False  # the leader lacks a file or object: send it and repeat the request
 
 
-_WITHOUT_CONTENT: Final = Passed(WriteAnswer(is_done=False, error="it lacks the content"), lacks_content=True)
+_WITHOUT_CONTENT: Final = Passed(
+    WriteAnswer(is_done=False, error="the content is missing there"), lacks_content=True
+)
 
 
 class PassOn(SiteRequest, frozen=True, array_like=True):
-    """To the leader: write this, once for each `name`.
+    """A write that is forwarded to the leader, which applies it once per `name`.
 
-    `digests`: of what the keys held at the asking site whose revisions its conditions name.
+    `digests` has the content digest, at the forwarding site, of each key with a revision condition.
     """
 
     answer: ClassVar = Passed
@@ -78,11 +85,11 @@ class PassOn(SiteRequest, frozen=True, array_like=True):
     operation: Transaction
     digests: dict[bytes, bytes]
     cursor: Cursor | None = None  # only the previous release sends one
-    origin: str = ""  # only if it may have been sent before: the leader's origin at that time
+    origin: str = ""  # set only if the write may have been sent before: the leader's origin at that time
 
 
 class Recover(SiteRequest, frozen=True, array_like=True):
-    """To the leader: write content that was set aside, once for each `name`. Its chunks were sent first."""
+    """A request to the leader to write set-aside content, once per `name`. The chunks are sent beforehand."""
 
     answer: ClassVar = Passed
     name: str
@@ -92,7 +99,7 @@ class Recover(SiteRequest, frozen=True, array_like=True):
 
 
 class PassingOn:
-    """`write` at a site with a copy, `hear` at the one that leads."""
+    """Write forwarding. A site with a copy calls `write`; the leader handles the request in `hear`."""
 
     def __init__(
         self,
@@ -100,18 +107,18 @@ class PassingOn:
         store: AgentStore,
         rules: AgreementRules,
         leads: Leads,
-        keeper: LeadKeeper,
+        lead_keeper: LeadKeeper,
         stream: ChangeStream,
         *,
         clock: Clock,
         run: str,
     ) -> None:
-        """`run`: a name that no other agent of this site ever had."""
+        """Create the forwarder. `run` is an ID that no other agent of this site has used."""
         self._lines: Final = lines
         self._store: Final = store
         self._rules: Final = rules
         self._leads: Final = leads
-        self._keeper: Final = keeper
+        self._keeper: Final = lead_keeper
         self._stream: Final = stream
         self._clock: Final = clock
         self._run: Final = run
@@ -125,16 +132,22 @@ class PassingOn:
 
     # At the site with a copy
 
-    def concerns(self, name: bytes, asked: AskedWrite) -> bool:
-        """Whether it is for another site. What was passed on to this one goes no further."""
-        if asked.written is not None or name.startswith(PASSED):
-            return False
-        changes = (*asked.operation.then, *asked.operation.otherwise)
-        return asked.passed is not None or any(map(self._led_elsewhere, keys_of(changes)))
+    def concerns(self, name: bytes, request: AskedWrite) -> bool:
+        """Return whether a write must be forwarded.
 
-    async def write(self, name: bytes, asked: AskedWrite) -> None:
-        """Until it has its answer, or was taken back. Raises as `AgentStore.change`."""
-        copy, operation, passed = self._store.copy, asked.operation, asked.passed
+        A write that was forwarded to this site is not forwarded again.
+        """
+        if request.written is not None or name.startswith(PASSED):
+            return False
+        changes = (*request.operation.then, *request.operation.otherwise)
+        return request.passed is not None or any(map(self._led_elsewhere, keys_of(changes)))
+
+    async def write(self, name: bytes, request: AskedWrite) -> None:
+        """Forward a write request and store its response, unless it is withdrawn.
+
+        Raises like `AgentStore.change`.
+        """
+        copy, operation, passed = self._store.copy, request.operation, request.passed
         now_ms = self._clock.wall_ns() // 1_000_000
         try:
             if passed is None:
@@ -144,50 +157,66 @@ class PassingOn:
                     site, f"{self._run}/{self._number}", now_ms, self._stream.origin_of(site)
                 )
         except GatewayError as error:
-            answer = WriteAnswer.refusing(error, "nothing was written: ")
+            response = WriteAnswer.refusing(error, "nothing was written: ")
         else:
-            if asked.passed is None:
-                begun = Put(WRITES + name, encode(AskedWrite(operation, passed=passed)))
-                if await self._store.change([begun], checks=[unchanged(copy, WRITES + name)]) is None:
+            if request.passed is None:
+                mark_forwarded = Put(WRITES + name, encode(AskedWrite(operation, passed=passed)))
+                if (
+                    await self._store.change([mark_forwarded], checks=[unchanged(copy, WRITES + name)])
+                    is None
+                ):
                     return
-            left, rule = copy.get(WRITES + name), self._rules.of(keys_in(operation)[0])
-            if left is None or rule is None or not 0 <= now_ms - passed.since_ms < REPEAT_MS:
-                answer = _unsure(f"it may have gone to {passed.site}, which leads these keys")
+            stored, rule = copy.get(WRITES + name), self._rules.of(keys_in(operation)[0])
+            if stored is None or rule is None or not 0 <= now_ms - passed.since_ms < REPEAT_MS:
+                response = _unsure(
+                    f"the write may have been forwarded to {passed.site}, which leads these keys"
+                )
             else:
-                is_sent = asked.passed is not None
-                answer = await self._pass_on(passed, operation, since=left.changed, is_sent=is_sent)
+                is_sent = request.passed is not None
+                response = await self._pass_on(passed, operation, since=stored.changed, is_sent=is_sent)
 
-        async def leave() -> None:
+        async def store_response() -> None:
             if copy.get(WRITES + name) is not None:
-                await self._store.change(answering(name, answer), checks=[unchanged(copy, WRITES + name)])
+                await self._store.change(answering(name, response), checks=[unchanged(copy, WRITES + name)])
 
-        await persist(copy, leave)
+        await persist(copy, store_response)
 
     def _leader_of(self, operation: Transaction) -> str:
-        """The site that leads all its keys. Raises `GatewayError` where it cannot be passed on."""
+        """Return the site that leads all keys of a write.
+
+        Raises `GatewayError` if the write cannot be forwarded.
+        """
         keys = keys_in(operation)
         rule = next(filter(None, map(self._led_elsewhere, keys)))
         site = self._leads.of(rule).site
         for change in (*operation.then, *operation.otherwise):
             if isinstance(change, Delete) and change.end:
-                raise WriteInvalid(f"found a range of keys, or an object, of {rule.match}: ask at {site}")
+                raise WriteInvalid(
+                    f"found a range of keys, or an object, under {rule.match}: send this write to {site}"
+                )
             check_portable(change)
         for key in keys:
             if self._rules.of(key) is not rule:
-                found = f"{key.decode(errors='backslashreplace')} beside keys of {rule.match}"
-                raise WriteInvalid(f"found {found}, which {site} leads: expected one write for each rule")
+                mixed = f"{key.decode(errors='backslashreplace')} together with keys of {rule.match}"
+                raise WriteInvalid(
+                    f"found {mixed}, which {site} leads: expected a separate write for each rule"
+                )
         self._check_leader(rule, site)
         return site
 
     def _check_leader(self, rule: SiteRule, site: str) -> None:
         if not self._lines.is_reached(site):
-            raise GatewayError(f"{site} leads these keys, and does not answer")
+            raise GatewayError(f"{site} leads these keys and does not respond")
         self._keeper.check_release(rule, site)
 
     async def _pass_on(
         self, to: PassedWrite, operation: Transaction, *, since: int, is_sent: bool
     ) -> WriteAnswer:
-        """`since`: the revision at which it was begun. `is_sent`: an agent before may have sent it."""
+        """Forward a write to the leader and return its response.
+
+        `since` is the revision at which forwarding started. `is_sent` means that an earlier agent may already
+        have sent it.
+        """
         copy, digests = self._store.copy, dict[bytes, bytes]()
 
         def portable(check: Check) -> Check:
@@ -198,29 +227,31 @@ class PassingOn:
             digests[check.key] = self.digest(check.key)
             return check
 
-        there = _with_checks(operation, portable)
-        site, request = to.site, PassOn(to.name, there, digests)
+        forwarded = _with_checks(operation, portable)
+        site, request = to.site, PassOn(to.name, forwarded, digests)
         values = _values_of(operation)
         try:
-            await self._stream.bring_content(site, values)  # of files
+            await self._stream.bring_content(site, values)  # the content of files
         except GatewayError as error:
             text = f"the file did not reach {site}, which leads these keys: {error}"
             return (
                 _unsure(text) if is_sent else WriteAnswer(is_done=False, error=f"nothing was written: {text}")
             )
         passed = await self._ask(site, request, values, origin=to.origin or site, is_sent=is_sent)
-        answer = passed.answer
-        if answer.error:
+        response = passed.answer
+        if response.error:
             return WriteAnswer(
                 is_done=False,
-                error=f"at {site}: {answer.error}",
-                is_sure=answer.is_sure,
-                refusal=answer.refusal,
+                error=f"at {site}: {response.error}",
+                is_sure=response.is_sure,
+                refusal=response.refusal,
             )
-        then = operation.then if answer.is_done else operation.otherwise
-        if then and not passed.is_copied:
-            return _unsure(f"it is written at {site}, but the copy of this site does not have it yet")
-        return WriteAnswer(answer.is_done, answer.count, revision=self._revision_of(then, after=since))
+        operations = operation.then if response.is_done else operation.otherwise
+        if operations and not passed.is_copied:
+            return _unsure(f"the write was applied at {site}, but this site's copy does not have it yet")
+        return WriteAnswer(
+            response.is_done, response.count, revision=self._revision_of(operations, after=since)
+        )
 
     async def _ask(
         self,
@@ -231,9 +262,11 @@ class PassingOn:
         origin: str,
         is_sent: bool,
     ) -> Passed:
-        """Again where the line fails: another member may speak for that site in a moment."""
+        """Send a request to the leader, retrying after connection failures, since its agent may be failing
+        over.
+        """
         now_s = asyncio.get_running_loop().time
-        until_s, reason = now_s() + LEADER_S, "it does not answer"
+        until_s, reason = now_s() + LEADER_S, "no response"
         is_retry = False
         while (left_s := until_s - now_s()) > 0:
             try:
@@ -263,7 +296,7 @@ class PassingOn:
         return Passed(WriteAnswer(is_done=False, error=text, is_sure=not is_sent))
 
     def digest(self, key: bytes) -> bytes:
-        """Return the digest of what a key holds here; empty if there is no such key."""
+        """Return the digest of a key's local content, or empty bytes if the key does not exist."""
         item, details = self._store.copy.get(key), self._store.copy.get(DETAILS + key)
         if item is None:
             return b""
@@ -271,37 +304,42 @@ class PassingOn:
         return digest_of(Content(item.value, details.value if details and is_current else b""))
 
     async def recover(self, key: bytes, content: Content) -> None:
-        """Write content that was set aside, through the site that leads now. Raises `GatewayError`."""
+        """Write set-aside content through the current leader. Raises `GatewayError`."""
         request, rule = Recover(secrets.token_hex(8), key, content), self._led_elsewhere(key)
         if rule is None:
-            answer = await self._submit(self._rules.own, request, self._recovering(request))
+            response = await self._submit(self._rules.own, request, self._recovering(request))
         else:
             site = self._leads.of(rule).site
             self._check_leader(rule, site)
             await self._stream.bring_content(site, [content])
             origin = self._stream.origin_of(site)
-            answer = (await self._ask(site, request, [content], origin=origin, is_sent=False)).answer
-        if answer.error:
-            raise error_of(answer.error, answer.refusal)
-        if not answer.is_done:
-            raise GatewayError("an object was locked under this key meanwhile")
+            response = (await self._ask(site, request, [content], origin=origin, is_sent=False)).answer
+        if response.error:
+            raise error_of(response.error, response.refusal)
+        if not response.is_done:
+            raise GatewayError("an object was locked under this key in the meantime")
 
-    def _revision_of(self, then: Changes, *, after: int) -> int:
-        """At which the copy got just this; 0 where somebody had replaced it before it came."""
+    def _revision_of(self, operations: Changes, *, after: int) -> int:
+        """Return the revision at which the local copy received these changes, or 0 if they were overwritten
+        first.
+        """
         copy = self._store.copy
-        wanted = {(one.key, one.value if isinstance(one, Put) else None) for one in then}
-        puts = {one for one in wanted if one[1] is not None}
+        expected = {
+            (operation.key, operation.value if isinstance(operation, Put) else None)
+            for operation in operations
+        }
+        puts = {pair for pair in expected if pair[1] is not None}
         for revision in range(after + 1, copy.revision + 1):
             changes = copy.changes_at(revision) or ()
-            found = {(one.key, None if one.item is None else one.item.value) for one in changes}
-            if puts <= found and wanted & found:
+            applied = {(change.key, None if change.item is None else change.item.value) for change in changes}
+            if puts <= applied and expected & applied:
                 return revision
         return 0
 
-    # At the site that leads
+    # At the leading site
 
     async def hear(self, sender: str, request: PassOn) -> Passed:
-        """As a write of a program here. Raises `GatewayError`."""
+        """Handle a forwarded write like a write by a local program. Raises `GatewayError`."""
         copy, keys = self._store.copy, keys_in(request.operation)
         if request.cursor is not None:
             raise GatewayError(f"these keys are paused: upgrade {sender} to the release of {self._rules.own}")
@@ -318,22 +356,24 @@ class PassingOn:
             is_same = item is not None and self.digest(check.key) == request.digests.get(check.key)
             return Check(check.key, item.changed, check.value) if item is not None and is_same else _NEVER
 
-        answer = await self._submit(sender, request, _with_checks(request.operation, local))
-        return Passed(answer, is_copied=not answer.error and await self._copy_to(sender, keys))
+        response = await self._submit(sender, request, _with_checks(request.operation, local))
+        return Passed(response, is_copied=not response.error and await self._copy_to(sender, keys))
 
     async def hear_recovery(self, sender: str, request: Recover) -> Passed:
-        """Answer `Recover`. Raises `GatewayError`."""
+        """Handle a `Recover` request. Raises `GatewayError`."""
         self._check_sender(sender, [request.key])
         if not await self._stream.has_content([request.content]):
             return _WITHOUT_CONTENT
-        answer = await self._submit(sender, request, self._recovering(request))
-        return Passed(answer, is_copied=not answer.error and await self._copy_to(sender, [request.key]))
+        response = await self._submit(sender, request, self._recovering(request))
+        return Passed(response, is_copied=not response.error and await self._copy_to(sender, [request.key]))
 
     def _check_sender(self, sender: str, keys: Collection[bytes]) -> None:
         for key in keys:
             rule = self._rules.of(key)
             if rule is None or not rule.lead or not {sender, self._rules.own} <= {*rule.at}:
-                raise GatewayError(f"no rule lets {sender} write {key.decode(errors='backslashreplace')}")
+                raise GatewayError(
+                    f"no rule allows {sender} to write {key.decode(errors='backslashreplace')}"
+                )
 
     def _recovering(self, request: Recover) -> Transaction:
         """Return the write that restores a key. Raises `WriteDenied` if it holds a locked object."""
@@ -341,18 +381,18 @@ class PassingOn:
         lock = copy.get(LOCKS + key)
         is_locked = lock is not None and int(lock.value) > self._clock.wall_ns() // 1_000_000
         if is_locked and self.digest(key) != digest_of(content):
-            raise WriteDenied("the key holds an object that is locked")
+            raise WriteDenied("the key holds a locked object")
         until_ms = locked_until_ms(content)
-        then = (
+        operations = (
             Delete(key) if content.value is None else Put(key, content.value),
             Put(DETAILS + key, content.details) if content.details else Delete(DETAILS + key),
             Put(LOCKS + key, b"%d" % until_ms) if until_ms else Delete(LOCKS + key),
         )
-        return Transaction((unchanged(copy, LOCKS + key),), then)
+        return Transaction((unchanged(copy, LOCKS + key),), operations)
 
     async def _copy_to(self, site: str, keys: Collection[bytes]) -> bool:
-        """Send keys to a site now. Return whether it has stored them as they are, or newer."""
-        stream, places = self._stream, dict[bytes, int]()
+        """Send keys to a site now. Return whether it has stored their current or newer versions."""
+        stream, positions = self._stream, dict[bytes, int]()
         with suppress(TimeoutError):
             async with asyncio.timeout(COPY_S):
                 while True:
@@ -360,21 +400,24 @@ class PassingOn:
                         await stream.catch_up()
                         for key in keys:
                             if (entry := stream.entry(key)) is not None:
-                                places.setdefault(key, entry.record.place)
+                                positions.setdefault(key, entry.record.place)
                                 await stream.send_now(site, key)
                     except GatewayError as error:
-                        _log.info("a forwarded write is copied later", extra={"reason": str(error)})
+                        _log.info(
+                            "cannot yet copy a forwarded write back to its sender",
+                            extra={"reason": str(error)},
+                        )
                     else:
-                        is_recorded = all(key in places or not self.digest(key) for key in keys)
+                        is_recorded = all(key in positions or not self.digest(key) for key in keys)
                         if is_recorded and all(
-                            stream.holds(site, key, place) for key, place in places.items()
+                            stream.holds(site, key, position) for key, position in positions.items()
                         ):
                             return True
                     await asyncio.sleep(AGAIN_S)
         return False
 
     async def _submit(self, sender: str, request: PassOn | Recover, operation: Transaction) -> WriteAnswer:
-        """Have this site's agent make a write, once for each name. Raises `GatewayError`."""
+        """Submit a write to this site's agent, at most once per request name. Raises `GatewayError`."""
         copy, name = self._store.copy, PASSED + f"{sender}/{request.name}".encode()
 
         async def submit(change: Transaction) -> None:
@@ -385,12 +428,12 @@ class PassingOn:
         try:
             async with asyncio.timeout(LEADER_S):
                 await persist(copy, lambda: submit(asking(name, operation)))
-                answer, _ = await wait_for_answer(copy, name, operation, submit)
+                response, _ = await wait_for_answer(copy, name, operation, submit)
         except MaybeApplied as error:
             return _unsure(str(error))
         except (NotAgent, TimeoutError):
-            raise NoAnswer(f"{self._rules.own} may write it still", may_have_happened=True) from None
-        return answer
+            raise NoAnswer(f"{self._rules.own} may still apply the write", may_have_happened=True) from None
+        return response
 
 
 def _unsure(reason: str) -> WriteAnswer:
@@ -402,17 +445,17 @@ def _values_of(operation: Transaction) -> list[Content]:
 
 
 def _with_checks(operation: Transaction, replace: Callable[[Check], Check]) -> Transaction:
-    """The same with other conditions."""
+    """Return a copy of the transaction with `replace` applied to each of its conditions."""
     checks, then_needs, otherwise_needs = (
-        tuple(map(replace, some))
-        for some in (operation.checks, operation.then_needs, operation.otherwise_needs)
+        tuple(map(replace, group))
+        for group in (operation.checks, operation.then_needs, operation.otherwise_needs)
     )
     return Transaction(checks, operation.then, operation.otherwise, then_needs, otherwise_needs)
 
 
 def _check_keys(operation: Transaction, keys: Collection[bytes]) -> None:
-    """Raises `GatewayError` where it changes more than these keys and their details."""
+    """Raise `GatewayError` if the transaction changes anything other than these keys and their details."""
     for change in (*operation.then, *operation.otherwise):
         if subject_of(change.key) not in keys or (isinstance(change, Delete) and change.end):
-            raise GatewayError("found a change of other keys than those of the rule")
+            raise GatewayError("found a change to keys outside the rule")
         check_portable(change)

@@ -1,4 +1,4 @@
-"""What people see of writes that wait for other sites, and decide by hand."""
+"""The operator endpoint that lists undecided all-or-none writes and settles them manually."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ _encode: Final = msgspec.json.Encoder().encode
 
 
 class PromisesAnswer:
-    """Answers `/v1/sites/promises`."""
+    """The handler of `/v1/sites/promises`."""
 
     def __init__(self, participant: Participant) -> None:
         self._participant: Final = participant
 
     async def answer(self, method: str, body: bytes, by: str) -> AgentAnswer:
-        """GET: all; POST: settle one. Raises `GatewayError`."""
+        """List the promises and conflicts (GET) or settle one promise (POST). Raises `GatewayError`."""
         if method == "POST":
             try:
-                wanted = msgspec.json.decode(body, type=Settlement)
+                settlement = msgspec.json.decode(body, type=Settlement)
             except DECODE_ERRORS as error:
                 return AgentAnswer(code=400, fault=str(error))
             if not by:
-                raise GatewayError("found nobody's name, expected who decides")
-            await self._participant.settle(wanted.name, is_done=wanted.do == "write", by=by)
+                raise GatewayError("found no user name, expected the name of the user who decides")
+            await self._participant.settle(settlement.name, is_done=settlement.do == "write", by=by)
         return AgentAnswer(_encode(self._view()))
 
     def _view(self) -> PromisesView:
@@ -40,11 +40,11 @@ class PromisesAnswer:
                 [
                     PromiseView(
                         name=name,
-                        coordinator=one.coordinator,
-                        keys=_names(keys_of(one.changes)),
-                        since_ms=one.since_ms,
+                        coordinator=promise.coordinator,
+                        keys=_names(keys_of(promise.changes)),
+                        since_ms=promise.since_ms,
                     )
-                    for name, one in self._participant.promises()
+                    for name, promise in self._participant.promises()
                 ]
             ),
             conflicts=tuple(
@@ -52,11 +52,11 @@ class PromisesAnswer:
                     ConflictView(
                         name=name,
                         coordinator=name.rsplit("-", 2)[0],
-                        keys=_names(one.keys),
-                        was_written=one.was_done,
-                        by=one.by,
+                        keys=_names(conflict.keys),
+                        was_written=conflict.was_done,
+                        by=conflict.by,
                     )
-                    for name, one in self._participant.conflicts()
+                    for name, conflict in self._participant.conflicts()
                 ]
             ),
         )

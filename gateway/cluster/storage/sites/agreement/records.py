@@ -1,6 +1,6 @@
-"""What a site remembers of writes that are made at all sites or at none.
+"""The records that a site stores about all-or-none writes.
 
-A write has a name: that of the site that coordinates it, of a run of that site's agent, and a number.
+A write's name consists of the coordinating site, the run ID of that site's agent, and a number.
 """
 
 from __future__ import annotations
@@ -18,72 +18,77 @@ from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 
 AGREEMENT: Final = SITES + b"agreement/"
-BEGUN: Final = AGREEMENT + b"begun/"  # and a name: what this site coordinates, until all have the decision
-PROMISES: Final = AGREEMENT + b"promises/"  # and a name: what this site does if it is told so
-DECISIONS: Final = AGREEMENT + b"decisions/"  # and a name: what became of a promise, while others may ask
-CONFLICTS: Final = AGREEMENT + b"conflicts/"  # and a name: somebody decided otherwise than the coordinator
-RUNS: Final = AGREEMENT + b"runs/"  # and a run: the last number that it used
-COMMITTED: Final = AGREEMENT + b"committed/"  # and a run: its `Committed`
-RANGES_KEPT: Final = 64  # in each `Committed`
-OTHER_RULES: Final = "expected the same rules at all sites"  # ends the refusal of a site with other rules
-KEYS_MAX: Final = 120  # at once: each takes up to four places in a transaction
+# followed by a write's name; a write coordinated here, until all sites have the decision
+BEGUN: Final = AGREEMENT + b"begun/"
+# followed by a write's name; the changes that this site has promised
+PROMISES: Final = AGREEMENT + b"promises/"
+# followed by a write's name; a promise's outcome, kept while other sites may query it
+DECISIONS: Final = AGREEMENT + b"decisions/"
+# followed by a write's name; a manual decision that contradicts the coordinator's
+CONFLICTS: Final = AGREEMENT + b"conflicts/"
+RUNS: Final = AGREEMENT + b"runs/"  # followed by a run ID; the last write number that the run used
+COMMITTED: Final = AGREEMENT + b"committed/"  # followed by a run ID; its `Committed` record
+RANGES_KEPT: Final = 64  # maximum number of ranges in each `Committed`
+# suffix of the rejection from a site with different rules
+OTHER_RULES: Final = "expected the same rules at all sites"
+KEYS_MAX: Final = 120  # per write; each key needs up to four operations in a transaction
 
 Changes: TypeAlias = tuple[Put | Delete, ...]
-Versions: TypeAlias = dict[bytes, Version]  # that all sites store with a write; older releases send none
-Seen: TypeAlias = dict[bytes, dict[str, int]]  # by key, as `Version.seen`
+Versions: TypeAlias = dict[bytes, Version]  # stored by all sites with a write; older releases send none
+Seen: TypeAlias = dict[bytes, dict[str, int]]  # by key, in the form of `Version.seen`
 
 
 class Begun(msgspec.Struct, frozen=True, array_like=True):
-    """A write of which other sites were asked. Nobody hears of a decision before it is here."""
+    """The coordinator's record of a write in progress. A decision is stored here before it is announced."""
 
-    shares: dict[str, Changes]  # of the other sites
-    keys: tuple[bytes, ...]  # locked here
+    shares: dict[str, Changes]  # the changes for each other site
+    keys: tuple[bytes, ...]  # the keys that are locked at this site
     since_ms: int
     is_decided: bool = False
-    is_done: bool = False  # the decision
-    is_stepwise: bool = False  # the others have written it already, and undo it where it is dropped
-    is_versioned: bool = False  # the stream brings it to a site that has lost its promise
+    is_done: bool = False  # the decision: True to commit, False to abort
+    is_stepwise: bool = False  # the other sites apply it at once, and roll it back if it is aborted
+    is_versioned: bool = False  # the stream delivers the write to a site that has lost its promise
 
 
 class Promise(msgspec.Struct, frozen=True, array_like=True):
-    """This site does it, or drops it, as the coordinator decides."""
+    """A participant's promise to apply or discard a write as the coordinator decides."""
 
     coordinator: str
-    sites: tuple[str, ...]  # all that were asked
+    sites: tuple[str, ...]  # all participating sites
     changes: Changes
     since_ms: int
-    undo: Changes = ()  # of a step that was taken already: what drops it
+    undo: Changes = ()  # the operations that roll back a step that was already applied
     removed: tuple[bytes, ...] = ()  # keys that the step has deleted
     versions: Versions = {}
 
 
 class Decision(msgspec.Struct, frozen=True, array_like=True):
-    """What became of a promise."""
+    """The outcome of a promised write."""
 
     is_done: bool
     coordinator: str
-    by: str = ""  # the person who decided; empty for the coordinator
-    keys: tuple[bytes, ...] = ()  # where a person did
-    versions: Versions = {}  # likewise
+    by: str = ""  # the operator who decided; empty for the coordinator
+    keys: tuple[bytes, ...] = ()  # set only for an operator's decision
+    versions: Versions = {}  # set only for an operator's decision
 
 
 class Conflict(msgspec.Struct, frozen=True, array_like=True):
-    """Somebody had settled a promise by hand, and the coordinator had decided otherwise."""
+    """The record of a promise that an operator settled contrary to the coordinator's decision."""
 
-    was_done: bool  # at this site
+    was_done: bool  # whether the write was applied at this site
     by: str
     keys: tuple[bytes, ...]
-    versions: Versions = {}  # of the write
+    versions: Versions = {}  # the write's versions
 
 
 class RunRecord(msgspec.Struct, frozen=True, array_like=True):
-    """Of one agent."""
+    """The last write number that one run of an agent has used."""
 
     last: int
 
 
 class Committed(msgspec.Struct, frozen=True, array_like=True):
-    """The numbers of a run's latest successful writes in steps, for sites whose backup holds an open step."""
+    """The numbers of a run's latest successful stepwise writes, for sites whose backup holds an open step."""
 
     ranges: tuple[tuple[int, int], ...] = ()  # first and last number, in order
 
@@ -91,7 +96,7 @@ class Committed(msgspec.Struct, frozen=True, array_like=True):
         return any(first <= number <= last for first, last in self.ranges)
 
     def adding(self, number: int) -> Committed:
-        """Return the record with one more number. The oldest ranges are forgotten."""
+        """Return a copy of the record with one more number. The oldest ranges are dropped."""
         ranges: list[tuple[int, int]] = []
         for first, last in sorted([*self.ranges, (number, number)]):
             if ranges and first <= ranges[-1][1] + 1:
@@ -111,18 +116,18 @@ decode_run: Final = msgspec.msgpack.Decoder(RunRecord).decode
 
 
 def subject_of(key: bytes) -> bytes:
-    """The key that people know: details go where their key goes."""
+    """Return the user key to which a store key belongs. A details key maps to the key that it describes."""
     return key.removeprefix(DETAILS)
 
 
 def keys_of(changes: Changes) -> tuple[bytes, ...]:
-    """Those that people know, each once, in order."""
+    """Return the distinct user keys that the changes affect, sorted."""
     subjects = {subject_of(change.key) for change in changes}
     return tuple(sorted(key for key in subjects if not key.startswith(OWN)))
 
 
 def keys_in(operation: Put | Delete | Transaction) -> tuple[bytes, ...]:
-    """Those that people know, and that it changes or has conditions on."""
+    """Return the user keys that an operation changes or has conditions on."""
     if not isinstance(operation, Transaction):
         return keys_of((operation,))
     checks = (*operation.checks, *operation.then_needs, *operation.otherwise_needs)
@@ -130,7 +135,7 @@ def keys_in(operation: Put | Delete | Transaction) -> tuple[bytes, ...]:
 
 
 def name_of(key: bytes) -> str:
-    """Return a key as messages show it."""
+    """Return a key formatted for messages."""
     return key.decode(errors="backslashreplace")
 
 
@@ -143,18 +148,20 @@ def content_of(copy: StoreCopy, key: bytes) -> Content:
 
 
 def unlocking(keys: tuple[bytes, ...]) -> Changes:
-    """Takes the guards away."""
+    """Return the operations that delete the guards of the keys."""
     return tuple([Delete(guard_of(key)) for key in keys])
 
 
 def split_name(name: str) -> tuple[str, str, int]:
-    """Site, run and number. Raises `ValueError`."""
+    """Split a write's name into site, run ID and number. Raises `ValueError`."""
     site, run, number = name.rsplit("-", 2)
     return site, run, int(number)
 
 
 def open_step(copy: StoreCopy, keys: tuple[bytes, ...]) -> str:
-    """The name of a write that may still be undone at one of these keys; empty for none."""
+    """Return the name of a stepwise write that may still be rolled back on one of the keys, or an empty
+    string.
+    """
     for name, item in copy.range(PROMISES, end_of(PROMISES)):
         if not {*keys}.isdisjoint(keys_of(decode_promise(item.value).undo)):
             return name[len(PROMISES) :].decode()

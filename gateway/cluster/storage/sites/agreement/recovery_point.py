@@ -1,4 +1,4 @@
-"""Warns before other sites lack more than the recovery point of a rule allows."""
+"""Warn before another site's lag exceeds the recovery point objective (`rpo`) of a rule."""
 
 from __future__ import annotations
 
@@ -9,14 +9,17 @@ from gateway.cluster.storage.sites.config import SiteRule
 from gateway.config.values import duration_text
 from gateway.core.clock import NS_PER_S
 
-WARN_AT: Final = 0.5  # of the time that is allowed
+WARN_AT: Final = 0.5  # fraction of the `rpo` at which the warning starts
 
 
 def late(rules: Sequence[SiteRule], lags: Iterable[tuple[str, str, float]]) -> Iterator[str]:
-    """For people. `lags`: what a rule matches, a site, and for how many seconds it may lack a change."""
+    """Yield a warning for each lag that approaches its `rpo`.
+
+    `lags` holds (rule match, site, lag in seconds).
+    """
     allowed = {rule.match: rule.rpo_ns for rule in rules if rule.rpo_ns}
     for match, site, lag_s in lags:
-        most_ns = allowed.get(match)
-        if most_ns and lag_s * NS_PER_S > WARN_AT * most_ns:
-            since, most = duration_text(int(lag_s) * NS_PER_S), duration_text(most_ns)
-            yield f"{match}: {site} lacks changes of the last {since}, and may lack those of {most} at most"
+        rpo_ns = allowed.get(match)
+        if rpo_ns and lag_s * NS_PER_S > WARN_AT * rpo_ns:
+            since, most = duration_text(int(lag_s) * NS_PER_S), duration_text(rpo_ns)
+            yield f"{match}: {site} is {since} behind, and the rpo is {most}"

@@ -1,6 +1,6 @@
 """Decides whether a leader may apply a forwarded write that it may have received before.
 
-The leader recognises a repeated write by its stored answer. A restore loses that answer, while the copies
+The leader recognises a repeated write by its stored response. A restore loses that response, while the copies
 keep the write and its successors: applying it again would replace them with an older value.
 """
 
@@ -18,11 +18,11 @@ from gateway.core.errors import GatewayError
 
 
 class MaybeApplied(GatewayError):
-    """A repeated write is not applied, because its first attempt may have been."""
+    """A repeated write is rejected because its first attempt may already have been applied."""
 
 
 class RepeatedWrites:
-    """Runs at the leader."""
+    """The leader's check for forwarded writes that are resent."""
 
     def __init__(self, rules: AgreementRules, leads: Leads, stream: ChangeStream) -> None:
         self._rules: Final = rules
@@ -30,16 +30,21 @@ class RepeatedWrites:
         self._stream: Final = stream
 
     async def check(self, sender: str, origin: str, keys: Collection[bytes]) -> None:
-        """Raise `MaybeApplied` if this site may have applied the write and lost its answer.
+        """Raise `MaybeApplied` if this site may have applied the write and lost its response.
 
-        `origin` is that of this site when the write was first sent. Only other sites can reveal a restore,
+        `origin` is this site's origin when the write was first sent. Only other sites can reveal a restore,
         so this waits until they are compared; the caller sets the timeout.
         """
-        stream, own = self._stream, self._rules.own
+        stream, own_site = self._stream, self._rules.own
         rules = [rule for key in keys if (rule := self._rules.of(key)) is not None]
-        while not stream.is_compared(sender) or any(map(self._leads.awaited, rules)):  # noqa: ASYNC110 - also depends on timeouts
+        # also depends on timeouts
+        while not stream.is_compared(sender) or any(map(self._leads.awaited, rules)):  # noqa: ASYNC110
             await asyncio.sleep(LOOK_S)
         records = [entry.record for key in keys if (entry := stream.entry(key)) is not None]
-        has_come_back = any(record.source and site_of(record.version.last.site) == own for record in records)
+        has_come_back = any(
+            record.source and site_of(record.version.last.site) == own_site for record in records
+        )
         if stream.origin != origin or has_come_back:
-            raise MaybeApplied("it was restored or replaced, and cannot tell whether it has made this write")
+            raise MaybeApplied(
+                "the leader was restored or replaced, and cannot determine whether it has applied this write"
+            )

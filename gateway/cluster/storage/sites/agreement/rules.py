@@ -1,4 +1,4 @@
-"""What the rules say of a key: the first one that matches counts."""
+"""Look up the replication rule of a key. The first matching rule applies."""
 
 from __future__ import annotations
 
@@ -16,31 +16,36 @@ from gateway.cluster.wire.commands import Delete, Put
 
 
 class AgreementRules:
-    """Those of one site."""
+    """The replication rules from the point of view of one site."""
 
     def __init__(
-        self, rules: Sequence[SiteRule], own: str, advised: Callable[[str], str] = lambda _match: ""
+        self, rules: Sequence[SiteRule], own_site: str, advised: Callable[[str], str] = lambda _match: ""
     ) -> None:
-        """`advised`: as `Advisor.send_of`."""
+        """Create the lookup. `advised` returns the advised send mode, like `Advisor.send_of`."""
         self._advised: Final = advised
         self.all: Final = tuple(rules)
-        self.own: Final = own
+        self.own: Final = own_site
         self._finder: Final = RuleFinder([rule.match for rule in rules])
 
     def of(self, key: bytes) -> SiteRule | None:
-        """None where it stays at its site."""
+        """Return the rule for a key, or None if no rule matches and the key stays at its site."""
         at = self._finder.find(key)
         return None if at is None else self.all[at]
 
     def others_of(self, key: bytes) -> Sequence[str]:
-        """Where else the key is written at the same time, or nowhere."""
+        """Return the other sites that take part in an all-or-none write of the key; empty under any other
+        rule.
+        """
         rule = self.of(key)
         if rule is None or not rule.all_or_none or self.own not in rule.at:
             return ()
         return [site for site in rule.at if site != self.own]
 
     def waits(self, rule: SiteRule, details: bytes = b"") -> bool:
-        """Whether a write is confirmed only once another site has it. `details`: of the key."""
+        """Return whether a write is confirmed only once another site has it.
+
+        `details` are the key's encoded details.
+        """
         return self._is_shared(rule) and (self._advised(rule.match) or send_of(rule, details)) == WAIT
 
     def _is_shared(self, rule: SiteRule) -> bool:
@@ -64,10 +69,10 @@ class AgreementRules:
             for change in changes
             if isinstance(change, Put) and change.key.startswith(DETAILS)
         }
-        found = {key: self.of(key) for key in keys_of(changes)}
+        rule_by_key = {key: self.of(key) for key in keys_of(changes)}
         return {
             key: rule
-            for key, rule in found.items()
+            for key, rule in rule_by_key.items()
             if rule is not None
             and (
                 self.waits(rule, details.get(key, b"")) or (key in deleted and self.waits(rule, deleted[key]))
@@ -75,7 +80,10 @@ class AgreementRules:
         }
 
     def waits_by_label(self) -> Callable[[Changes, ReadKey], bool]:
-        """Says of a write whether a label makes it wait. Rules whose keys all wait have guards for that."""
+        """Return a function that tests whether a label makes a write wait for another site.
+
+        Rules whose keys always wait use guards instead.
+        """
         if not any(rule.send_by is not None and rule.send_by.wait for rule in self.all):
             return lambda _changes, _read: False
         return lambda changes, read: bool(self.waiting(changes, read))

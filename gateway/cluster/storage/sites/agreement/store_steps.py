@@ -1,4 +1,4 @@
-"""Steps that are repeated until the store has answered."""
+"""Helpers for store operations that are retried until the store responds."""
 
 from __future__ import annotations
 
@@ -16,7 +16,11 @@ AGAIN_S: Final = 0.5
 
 
 async def persist(copy: StoreCopy, step: Callable[[], Awaitable[T]]) -> T:
-    """`step` looks first what is there: after a lost answer it may have happened before."""
+    """Call `step` until the store responds, and return its result.
+
+    `step` must check the current state first, because an attempt whose response was lost may have been
+    applied.
+    """
     while True:
         try:
             return await step()
@@ -29,13 +33,13 @@ async def persist(copy: StoreCopy, step: Callable[[], Awaitable[T]]) -> T:
 
 
 def unchanged(copy: StoreCopy, key: bytes) -> Check:
-    """Holds while a key is as the copy has it, or is not there."""
+    """Return a condition that is true while a key has the revision in the local copy, or is still absent."""
     item = copy.get(key)
     return Check(key, revision=0 if item is None else item.changed)
 
 
 def holds(copy: StoreCopy, check: Check) -> bool:
-    """As the store judges it."""
+    """Evaluate a condition against the local copy in the same way as the store does."""
     item = copy.get(check.key)
     if check.revision is not None and check.revision != (0 if item is None else item.changed):
         return False

@@ -22,15 +22,15 @@ from gateway.cluster.wire.commands import Put
 from gateway.core.both_changed import IN_PARTS
 from gateway.core.errors import GatewayError
 
-WAIT_S: Final = 10.0  # for another site to store a write
-POLL_S: Final = 0.2  # between two checks whether other sites still answer
-ALONE_MAX: Final = 1000  # keys that are remembered for a warning
-_UNCONFIRMED: Final = "it is written here, but no other site has confirmed it yet"
+WAIT_S: Final = 10.0  # timeout for another site to store a write
+POLL_S: Final = 0.2  # interval between checks whether other sites are still reachable
+ALONE_MAX: Final = 1000  # maximum number of unreplicated keys tracked for the warning
+_UNCONFIRMED: Final = "the write is stored here, but no other site has confirmed it yet"
 _RESOLVE: Final = "several sites changed it, see `gateway cluster conflicts`"
 
 
 class WaitingWrites:
-    """Answers the writes that are stored at this site, and at no other yet."""
+    """Completes the writes that are stored at this site but not yet at any other."""
 
     def __init__(
         self,
@@ -41,21 +41,26 @@ class WaitingWrites:
         *,
         unled: Callable[[Changes, int], str],
     ) -> None:
-        """`unled`: why this site does not lead some of these keys, or has not since a revision (0: now)."""
+        """Create the handler.
+
+        `unled` returns why this site does not lead some of the changed keys, or has not led them continuously
+        since a revision (0 means now).
+        """
         self._lines: Final = lines
         self._store: Final = store
         self._rules: Final = rules
         self._stream: Final = stream
         self._unled: Final = unled
-        self._alone: Final[dict[bytes, str]] = {}  # keys that were confirmed without another site: their rule
+        # keys that were confirmed without another site, with their rule
+        self._alone: Final[dict[bytes, str]] = {}
 
     def concerns(self, changes: Changes) -> bool:
-        """Return whether a write is confirmed later than it is stored.
+        """Return whether a write's confirmation has to wait after it is stored.
 
-        Raises `GatewayError` if it could not be confirmed, and `WriteDenied` if the reason is a lasting one.
+        Raises `GatewayError` if it could not be confirmed, and `WriteDenied` if the reason is permanent.
         """
-        if trouble := self._unled(changes, 0):
-            raise GatewayError(f"nothing was written: {trouble}")
+        if reason := self._unled(changes, 0):
+            raise GatewayError(f"nothing was written: {reason}")
         waiting = self._rules.waiting(changes, self._store.copy.get)
         for key, rule in waiting.items():
             if rule.alone == "refuse":
@@ -72,10 +77,10 @@ class WaitingWrites:
         if self._is_in_conflict(key):  # the other site would keep its own value
             raise WriteDenied(f"nothing was written: no other site would store {name}: {_RESOLVE}")
         if not self._has_partner(key, rule):
-            raise GatewayError(f"nothing was written: no other site answers that may have {name}")
+            raise GatewayError(f"nothing was written: no other site that may store {name} is reachable")
 
     def _is_lent(self, key: bytes) -> bool:
-        """Return whether this site may learn later that it had lost the lead when it wrote the key."""
+        """Return whether this site may learn later that it had lost the leadership when it wrote the key."""
         rule = self._rules.of(key)
         return rule is not None and rule.take_over == "automatic"
 
@@ -92,39 +97,49 @@ class WaitingWrites:
         entry = self._stream.entry(key)
         return entry is not None and entry.record.version.is_open
 
-    async def wait(self, name: bytes, asked: AskedWrite) -> None:
-        """Wait until another site has the write, as long as the rules allow, and store its answer."""
-        copy, written = self._store.copy, asked.written
+    async def wait(self, name: bytes, request: AskedWrite) -> None:
+        """Wait for another site to store the write, for as long as the rules allow, then store
+        the response.
+        """
+        copy, written = self._store.copy, request.written
         assert written is not None
         item = copy.get(WRITES + name)
         if item is None:
             return
-        then = asked.operation.then if written.is_done else asked.operation.otherwise
+        operations = request.operation.then if written.is_done else request.operation.otherwise
         revision = written.revision or item.changed
-        keys = written.awaited or self._rules.waiting(then, copy.get)
+        keys = written.awaited or self._rules.waiting(operations, copy.get)
         waiting = {key: rule for key in keys if (rule := self._rules.of(key)) is not None}
-        error, awaited = await self._wait_for(waiting, then) if waiting else ("", ())
-        if trouble := self._unled(then, revision):
-            error, awaited = f"it is written here, but this site may lead no more: {trouble}", ()
-        answer = WriteAnswer(
+        error, awaited = await self._wait_for(waiting, operations) if waiting else ("", ())
+        if reason := self._unled(operations, revision):
+            error, awaited = (
+                f"the write is stored here, but this site may no longer be the leader: {reason}",
+                (),
+            )
+        response = WriteAnswer(
             written.is_done, written.count, error, is_sure=not error, revision=revision, awaited=awaited
         )
-        await self._store.change(answering(name, answer), checks=[unchanged(copy, WRITES + name)])
+        await self._store.change(answering(name, response), checks=[unchanged(copy, WRITES + name)])
 
-    async def _wait_for(self, waiting: dict[bytes, SiteRule], then: Changes) -> tuple[str, tuple[bytes, ...]]:
+    async def _wait_for(
+        self, waiting: dict[bytes, SiteRule], operations: Changes
+    ) -> tuple[str, tuple[bytes, ...]]:
         """Return why the write is not confirmed (empty if it is), and the keys that a retry waits for."""
         now_s, start = asyncio.get_running_loop().time, self._stream.place
         until_s = now_s() + WAIT_S
-        values = {change.key: change.value if isinstance(change, Put) else None for change in then}
-        places: dict[bytes, int] = {}
-        with suppress(Compacted):  # then the stream reads all keys again by itself
+        values = {change.key: change.value if isinstance(change, Put) else None for change in operations}
+        positions: dict[bytes, int] = {}
+        with suppress(Compacted):  # the stream then reloads all keys automatically
             await self._stream.catch_up()
         while True:
             for key, rule in waiting.items():
                 if rule.alone == "refuse" and (site := self._overruled_by(key, rule, values.get(key))):
-                    return f"it was written here, but {site} changed {name_of(key)} at the same time", ()
+                    return (
+                        f"the write was stored here, but {site} changed {name_of(key)} at the same time",
+                        (),
+                    )
             waiting = {
-                key: rule for key, rule in waiting.items() if not self._is_stored(key, rule, places, start)
+                key: rule for key, rule in waiting.items() if not self._is_stored(key, rule, positions, start)
             }
             if not waiting:
                 return "", ()
@@ -142,20 +157,20 @@ class WaitingWrites:
                 return _UNCONFIRMED + reason, tuple(waiting)
             await self._stream.changed(POLL_S)
 
-    def _is_stored(self, key: bytes, rule: SiteRule, places: dict[bytes, int], start: int) -> bool:
+    def _is_stored(self, key: bytes, rule: SiteRule, positions: dict[bytes, int], start: int) -> bool:
         """Return whether another site has the write or a later one.
 
-        `places` remembers the first record of each key that includes the write. Records after the place
-        `start` always do.
+        `positions` caches the position of each key's first record that includes the write. Records after the
+        position `start` always do.
         """
-        if key not in places:
+        if key not in positions:
             entry, content = self._stream.entry(key), content_of(self._store.copy, key)
             if entry is None:
-                return content.value is None  # it was never shared, so there is nothing to delete
+                return content.value is None  # the key was never shared, so there is nothing to delete
             if entry.record.place <= start and entry.content != content:
                 return False
-            places[key] = entry.record.place
-        return any(self._stream.holds(site, key, places[key]) for site in self._others(rule))
+            positions[key] = entry.record.place
+        return any(self._stream.holds(site, key, positions[key]) for site in self._others(rule))
 
     def _overruled_by(self, key: bytes, rule: SiteRule, value: bytes | None) -> str:
         """Return the site whose value has won against the write, which it therefore never stored."""
@@ -173,12 +188,12 @@ class WaitingWrites:
                 self._alone[key] = rule.match
 
     def troubles(self) -> Collection[str]:
-        """As `Part.troubles`."""
+        """Return a warning for each rule with confirmed writes that no other site has yet."""
         stream, copy = self._stream, self._store.copy
         for key in list(self._alone):
             if stream.is_elsewhere(key) or (stream.entry(key) is None and copy.get(key) is None):
                 del self._alone[key]
         return [
-            f"{match}: writes go on without another site that has them"
+            f"{match}: writes are being confirmed although no other site has them"
             for match in sorted({*self._alone.values()})
         ]

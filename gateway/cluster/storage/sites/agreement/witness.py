@@ -1,4 +1,4 @@
-"""The third place: it lends the lead of keys to one site at a time."""
+"""The witness: a third site that leases the leadership of a rule to one site at a time."""
 
 from __future__ import annotations
 
@@ -13,21 +13,23 @@ from gateway.cluster.wire.commands import Put
 from gateway.core.clock import Clock
 
 LEASE_S: Final = 15.0
-DRIFT: Final = 0.02  # by which clocks may run faster or slower than the truth
+DRIFT: Final = 0.02  # fraction by which a clock may run fast or slow
 
 
 class Witness:
-    """It counts its own running time, from after it has lent the lead."""
+    """Grants leadership leases. It times each lease on its own monotonic clock, starting after the grant."""
 
     def __init__(self, store: AgentStore, *, clock: Clock) -> None:
         self._store: Final = store
         self._clock: Final = clock
-        self._asked: Final = asyncio.Lock()  # one after the other, so that each knows of the one before
+        # serialises requests, so that each sees the result of the previous one
+        self._asked: Final = asyncio.Lock()
         self._renewed_ns: Final[dict[str, int]] = {}
-        self._began_ns: Final = clock.monotonic_ns()  # the agent before this one may have lent it until then
+        # the previous agent may have granted a lease until this time
+        self._began_ns: Final = clock.monotonic_ns()
 
     async def renew(self, sender: str, request: Renew) -> Grant:
-        """Who leads from now on. Raises as `AgentStore.change`."""
+        """Handle a `Renew` request and return the resulting leader. Raises like `AgentStore.change`."""
         async with self._asked:
             return await self._renew(sender, request)
 
@@ -37,30 +39,33 @@ class Witness:
         while True:
             item = copy.get(key)
             lead = None if item is None else decode_lead(item.value)
-            # A witness that is new, or from a backup, cannot know whose lease its predecessor renewed last.
+            # A witness that is new, or restored from a backup, cannot know whose lease its predecessor
+            # renewed last.
             may_guess = self._is_past(self._began_ns)
             if lead is None or (lead.site == sender and request.epoch > lead.epoch and not request.to):
                 if not (may_guess or request.is_undisputed):
                     return Grant(0, "")
                 is_new = request.is_wanted and not request.is_undisputed
-                found = Lead(max(1, request.epoch + is_new), request.to or sender)
+                granted = Lead(max(1, request.epoch + is_new), request.to or sender)
             elif lead.site == sender:
-                is_given = request.to and request.epoch == lead.epoch + 1  # and no question from before
-                found = Lead(request.epoch, request.to) if is_given else lead
+                # the epoch check excludes a delayed earlier request
+                is_handed_over = request.to and request.epoch == lead.epoch + 1
+                granted = Lead(request.epoch, request.to) if is_handed_over else lead
             elif request.is_wanted and self._is_over(match):
-                found = Lead(max(lead.epoch, request.epoch) + 1, sender)
+                granted = Lead(max(lead.epoch, request.epoch) + 1, sender)
             else:
                 return Grant(lead.epoch, lead.site, lead.after)
-            # Also where nothing changes: a change from before, whose answer was lost, must not come after it.
-            then = [Put(key, encode(found))]
-            if await self._store.change(then, checks=[unchanged(copy, key)]) is not None:
+            # Write even if nothing changes, so that an earlier write whose response was lost cannot take
+            # effect later.
+            operations = [Put(key, encode(granted))]
+            if await self._store.change(operations, checks=[unchanged(copy, key)]) is not None:
                 self._renewed_ns[match] = self._clock.monotonic_ns()
                 is_taken = lead is not None and lead.site != sender
-                return Grant(found.epoch, found.site, found.after, is_taken)
+                return Grant(granted.epoch, granted.site, granted.after, is_taken)
 
     def _is_over(self, match: str) -> bool:
         return self._is_past(self._renewed_ns.get(match, self._began_ns))
 
-    def _is_past(self, lent_ns: int) -> bool:
-        """Whether a lease that began then has ended for certain."""
-        return self._clock.monotonic_ns() - lent_ns > LEASE_S * (1 + DRIFT) * 1e9
+    def _is_past(self, granted_ns: int) -> bool:
+        """Return whether a lease that was granted at `granted_ns` has certainly expired."""
+        return self._clock.monotonic_ns() - granted_ns > LEASE_S * (1 + DRIFT) * 1e9

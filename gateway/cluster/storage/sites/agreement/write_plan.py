@@ -1,4 +1,4 @@
-"""Turns a requested write into the changes of each site, or refuses it."""
+"""Split a requested write into the changes for each site, or reject it."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ _decode_details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
 class WritePlan(msgspec.Struct, frozen=True):
-    """The effect of a write on the store as it is now."""
+    """The effect of a write on the current state of the store."""
 
     then: Changes
     is_done: bool
-    checks: tuple[Check, ...]  # hold as long as the plan is valid
-    shares: dict[str, Changes]  # of the other sites
-    is_stepwise: bool = False  # one site after the other, without locks
+    checks: tuple[Check, ...]  # conditions that are true as long as the plan is valid
+    shares: dict[str, Changes]  # the changes for each other site
+    is_stepwise: bool = False  # applied at one site after another, without locks
     versions: Versions = {}  # set once the keys are locked
 
     @property
@@ -50,36 +50,42 @@ class WritePlan(msgspec.Struct, frozen=True):
 
     @property
     def shared(self) -> Changes:
-        """The changes of those keys."""
+        """The changes to the keys that other sites must agree on."""
         subjects = {subject_of(change.key) for share in self.shares.values() for change in share}
         return tuple([change for change in self.then if subject_of(change.key) in subjects])
 
     def answer(self) -> WriteAnswer:
-        """Return the answer for the writer, once the plan has been executed."""
+        """Return the response for the writer, once the plan has been executed."""
         return WriteAnswer(self.is_done, len(self.then))
 
 
 def plan_write(copy: StoreCopy, rules: AgreementRules, name: bytes, operation: Transaction) -> WritePlan:
     """Plan the request `name`. Raises `GatewayError` if it cannot be executed."""
     for key in keys_in(operation):
-        if found := given_up(copy.range(PREFIXES, PREFIXES_END), key):
-            raise GatewayError(f"nothing was written: {', '.join(found.values())}")
+        if evicted := given_up(copy.range(PREFIXES, PREFIXES_END), key):
+            raise GatewayError(f"nothing was written: {', '.join(evicted.values())}")
     is_done = all(holds(copy, check) for check in operation.checks)
     needs = operation.then_needs if is_done else operation.otherwise_needs
     if not all(holds(copy, check) for check in needs):
-        raise GatewayError("a key that this needs has changed")
-    then = operation.then if is_done else operation.otherwise
-    check_not_kept(copy, keys_of(then))
+        raise GatewayError("a key that this write depends on has changed")
+    operations = operation.then if is_done else operation.otherwise
+    check_not_kept(copy, keys_of(operations))
     checked = {check.key for check in (*operation.checks, *needs)} | {WRITES + name}
     plan = WritePlan(
-        then, is_done, tuple([unchanged(copy, key) for key in sorted(checked)]), _shares(rules, then)
+        operations,
+        is_done,
+        tuple([unchanged(copy, key) for key in sorted(checked)]),
+        _shares(rules, operations),
     )
     kinds = {rule.all_or_none for key in plan.keys if (rule := rules.of(key)) is not None}
     if len(kinds) > 1:
-        raise WriteInvalid("found keys whose rules undo a write beside others, expected one write for each")
+        raise WriteInvalid(
+            "found keys under `all_or_none: undo` together with keys under `all_or_none: true`, expected a "
+            "separate write for each kind"
+        )
     if len(plan.keys) > KEYS_MAX:
         raise WriteInvalid(
-            f"found {len(plan.keys)} keys for several sites, expected at most {KEYS_MAX} at once"
+            f"found {len(plan.keys)} keys for several sites, expected at most {KEYS_MAX} in one write"
         )
     return msgspec.structs.replace(plan, is_stepwise=kinds == {"undo"})
 
@@ -87,9 +93,9 @@ def plan_write(copy: StoreCopy, rules: AgreementRules, name: bytes, operation: T
 def _shares(rules: AgreementRules, changes: Changes) -> dict[str, Changes]:
     shares: dict[str, list[Put | Delete]] = {}
     for change in changes:
-        # The older versions of an object go with it. They exist at this site only.
+        # An object's older versions are deleted with it. They exist only at this site.
         if isinstance(change, Delete) and change.end and not change.key.startswith(VERSIONS):
-            raise WriteInvalid("found a range of keys, expected one key after the other")
+            raise WriteInvalid("found a range of keys, expected individual keys")
         subject = subject_of(change.key)
         for site in () if subject.startswith(OWN) else rules.others_of(subject):
             check_portable(change)
@@ -110,9 +116,9 @@ def check_portable(change: Put | Delete) -> None:
     if isinstance(change, Delete):
         return
     if change.lease:
-        raise WriteInvalid("found a key with a lease, which other sites do not know")
+        raise WriteInvalid("found a key with a lease, which does not exist at other sites")
     if change.key.startswith(DETAILS) and _decode_details(change.value).manifest is not None:
         raise WriteInvalid(
-            "found an object, expected a value or a file (`gateway cluster put --file`): "
-            "`all_or_none` takes no objects, and under `lead` only the leading site takes them"
+            "found an object, expected a value or a file (`gateway cluster put --file`): `all_or_none` does "
+            "not support objects, and under `lead` only the leading site accepts them"
         )

@@ -1,4 +1,4 @@
-"""The stream that carries one site's changes to the other sites of their rule.
+"""The change stream, which replicates one site's changes to the other sites of their rule.
 
-Start with `changes`; `sender` and `receiver` are its two ends.
+Start with `changes`; `sender` and `receiver` are the stream's two ends.
 """

@@ -1,4 +1,4 @@
-"""Records for writes that all sites make themselves, so that the stream has nothing to send."""
+"""Create the records for writes that every site applies itself, so that the stream need not send them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from gateway.core.errors import GatewayError
 
 
 def contents_of(changes: Sequence[Put | Delete]) -> dict[bytes, Content]:
-    """What each key holds after these changes."""
+    """Return the content of each key after the changes."""
     last = {change.key: change.value if isinstance(change, Put) else None for change in changes}
     return {
         key: Content() if value is None else Content(value, last.get(DETAILS + key) or b"")
@@ -34,61 +34,66 @@ def contents_of(changes: Sequence[Put | Delete]) -> dict[bytes, Content]:
 
 
 def versions_for(
-    keeper: RecordKeeper, rules: KeyRules, changes: Sequence[Put | Delete]
+    record_keeper: RecordKeeper, rules: KeyRules, changes: Sequence[Put | Delete]
 ) -> dict[bytes, Version]:
-    """For each shared key, a version that replaces the recorded one."""
+    """Return, for each shared key, a version that replaces the recorded one."""
     return {
         key: versions.decide(
-            _recorded(keeper, key), content, origin=keeper.origin, now_ms=keeper.next_place()
+            _recorded(record_keeper, key),
+            content,
+            origin=record_keeper.origin,
+            now_ms=record_keeper.next_place(),
         )
         for key, content in contents_of(changes).items()
         if rules.shared(key)
     }
 
 
-def _recorded(keeper: RecordKeeper, key: bytes) -> Version:
-    record = keeper.record(key)
+def _recorded(record_keeper: RecordKeeper, key: bytes) -> Version:
+    record = record_keeper.record(key)
     return Version() if record is None else record.version
 
 
 async def commit(
-    keeper: RecordKeeper,
+    record_keeper: RecordKeeper,
     rules: KeyRules,
-    then: Sequence[Put | Delete],
+    operations: Sequence[Put | Delete],
     agreed: Mapping[bytes, Version],
     checks: Sequence[Check],
 ) -> Outcome | None:
-    """Make the changes, and record the agreed versions in the same transaction if they fit."""
-    async with keeper.lock:
-        written = contents_of(then)  # the other keys were written by an earlier step
-        contents = {key: written.get(key) or keeper.content(key)[0] for key in agreed}
-        sets = (keeper.next_place(),) if len(contents) > 1 else ()
+    """Apply the changes, and record the agreed versions in the same transaction if they fit."""
+    async with record_keeper.lock:
+        written = contents_of(operations)  # the other keys were written by an earlier step
+        contents = {key: written.get(key) or record_keeper.content(key)[0] for key in agreed}
+        sets = (record_keeper.next_place(),) if len(contents) > 1 else ()
         pending = []
         for key, content in contents.items():
             if rule := rules.shared(key):
-                # The write also replaces what only this site had.
-                side = versions.overrule(Side(agreed[key], content), Side(_recorded(keeper, key), Content()))
-                place, digest = keeper.take_place(), digest_of(content)
-                record = Record(place, side.version, digest, rule.urgency, sets=sets, is_agreed=True)
+                # The write also replaces changes that only this site had.
+                side = versions.overrule(
+                    Side(agreed[key], content), Side(_recorded(record_keeper, key), Content())
+                )
+                position, digest = record_keeper.take_place(), digest_of(content)
+                record = Record(position, side.version, digest, rule.urgency, sets=sets, is_agreed=True)
                 pending.append(Pending(key, record, content, 0, is_new=False))
-        everything = [*then, *[key.record_operation() for key in pending]]
+        everything = [*operations, *[key.record_operation() for key in pending]]
         locks = sum(bool(rule.keep_ms) for key in written if (rule := rules.of(key)))
         fits = len(everything) + locks <= OPERATIONS_AT_ONCE and bytes_of(everything) <= BYTES_AT_ONCE
-        if fits and all(map(keeper.is_recordable, pending)):
+        if fits and all(map(record_keeper.is_recordable, pending)):
             try:
-                outcome = await keeper.store.change(everything, checks=checks)
+                outcome = await record_keeper.store.change(everything, checks=checks)
             except NoAnswer:
-                keeper.look_again(contents)
+                record_keeper.look_again(contents)
                 raise
-            keeper.enter(pending if outcome is not None else ())
+            record_keeper.enter(pending if outcome is not None else ())
             return outcome
-        outcome = await keeper.store.change(then, checks=checks)
+        outcome = await record_keeper.store.change(operations, checks=checks)
         for part in packed([key] for key in pending) if outcome is not None else ():
             try:
-                await keeper.commit(part)
+                await record_keeper.commit(part)
             except NotAgent:
                 raise
             except GatewayError:
                 break  # the keeper records them as local changes, and equal content merges silently
-            keeper.enter(part)
+            record_keeper.enter(part)
         return outcome

@@ -1,4 +1,4 @@
-"""The hook by which a kind of rule (`lead`, `all_or_none`) influences the stream of changes."""
+"""The hook through which a kind of rule (`lead`, `all_or_none`) customises the change stream."""
 
 from __future__ import annotations
 
@@ -22,29 +22,33 @@ class LocalChange(msgspec.Struct, frozen=True, kw_only=True):
 
     key: bytes
     rule: KeyRule
-    before: Version  # of its record; empty if it has none
+    before: Version  # the version in the key's record; empty if it has none
     content: Content
-    revision: int  # of the key in this site's store; 0 if it was deleted
+    revision: int  # the key's revision in this site's store; 0 if it was deleted
     origin: str  # the name under which this site numbers its changes
     now_ms: int
-    is_expiry: bool = False  # it was deleted because its lease or its lifetime ended
-    replaced: Content = Content()  # what `before` describes, if that is known and may leave this site
+    is_expiry: bool = False  # the key was deleted because its lease or its lifetime ended
+    # the content that `before` describes, if it is known and may leave this site
+    replaced: Content = Content()
 
 
 class Arrival(msgspec.Struct, frozen=True, kw_only=True):
-    """A version from another site, and what this site has of the same key."""
+    """A version received from another site, together with the local version of the same key."""
 
     key: bytes
     rule: KeyRule
-    site: str  # that sent it; a third site may have written it
+    site: str  # the sending site; a third site may have written the version
     mine: Side  # includes a local change that has no record yet
     theirs: Side
-    revision: int  # of the key in this site's store; 0 if it is absent
-    has_time: bool  # whether the clocks can tell which change is the newest
+    revision: int  # the key's revision in this site's store; 0 if it is absent
+    has_time: bool  # whether the clocks are accurate enough to determine the newest change
 
 
 class Merged(msgspec.Struct, frozen=True):
-    """What a key becomes. `Side(Version(), Content())` removes key and record, which is not a deletion."""
+    """The result of a merge.
+
+    `Side(Version(), Content())` removes the key and its record without a deletion.
+    """
 
     side: Side
     also: tuple[Put | Delete, ...] = ()  # further operations of the same transaction
@@ -53,14 +57,16 @@ class Merged(msgspec.Struct, frozen=True):
 
 
 class Arbiter:
-    """The behaviour of plain rules. Other kinds override it. No method may block or write to the store."""
+    """The arbiter for plain rules; other kinds override it. No method may block or write to the store."""
 
     def hold(self, key: bytes) -> str:  # noqa: ARG002 - for subclasses
-        """Why local changes of a key are not recorded now, and received ones not applied; usually empty."""
+        """Return why a key's local changes must not be recorded, nor received ones applied, for now; usually
+        empty.
+        """
         return ""
 
     def stamp(self, change: LocalChange) -> Version:
-        """The version of a local change. It may be called more than once for the same change."""
+        """Return the version for a local change. This may be called more than once for the same change."""
         before, rule = Side(change.before, change.replaced), change.rule.both_changed
         version = versions.write(before, change.content, rule, origin=change.origin, now_ms=change.now_ms)
         return (
@@ -71,7 +77,7 @@ class Arbiter:
 
     def merge(self, arrival: Arrival) -> Merged:
         """Combine two versions. All sites must reach the same result in any order. May raise `Postponed`."""
-        mine, theirs, rule = arrival.mine, arrival.theirs, arrival.rule.both_changed
-        if arrival.rule.keep_ms and rule != "sum" and (side := merge_twins(mine, theirs)) is not None:
+        local, remote, rule = arrival.mine, arrival.theirs, arrival.rule.both_changed
+        if arrival.rule.keep_ms and rule != "sum" and (side := merge_twins(local, remote)) is not None:
             return Merged(side)
-        return Merged(versions.merge(mine, theirs, rule, has_time=arrival.has_time))
+        return Merged(versions.merge(local, remote, rule, has_time=arrival.has_time))

@@ -1,4 +1,4 @@
-"""The part of a site's agent by which all sites have what changed at one of them."""
+"""The site agent's component that replicates the changes made at any site to the others."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ AGAIN_S: Final = 1.0
 
 
 class Changes:
-    """A `Part`."""
+    """The agent `Part` that assembles and runs the change stream."""
 
     def __init__(
         self,
@@ -57,9 +57,11 @@ class Changes:
         run: str = "",
         removals_kept: int = REMOVALS_KEPT,
     ) -> None:
-        """`chunks`: of objects. `files`: their content. `run`: a name that no agent of this site ever had.
+        """Create the part.
 
-        `removals_kept`: how many are remembered although all sites know them.
+        `chunks` stores the chunks of objects, and `files` the content of files. `run` is an ID that no
+        earlier agent of this site has used. `removals_kept` is the number of deletion records that are
+        retained after all sites have received them.
         """
         self._store: Final = store
         self._lines: Final = lines
@@ -93,7 +95,7 @@ class Changes:
 
     @property
     def handlers(self) -> Mapping[type[SiteRequest], Handler]:
-        """As `Part.handlers`."""
+        """The handlers for requests from other sites."""
         content: dict[type[SiteRequest], Handler] = {}
         if self._chunks is not None:
             content = {
@@ -113,29 +115,30 @@ class Changes:
 
     @property
     def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
-        """As `Part.answers`."""
+        """The handlers for operator requests, by path."""
         return {
-            "conflicts": lambda method, body, _who: conflicts.answer(self._conflicts, method, body),
+            "conflicts": lambda method, body, _user: conflicts.answer(self._conflicts, method, body),
         }
 
     def troubles(self) -> Collection[str]:
-        """As `Part.troubles`."""
-        found = [f"{site}: {sender.trouble}" for site, sender in self._senders.items() if sender.trouble]
-        found += [
-            f"{site} sends {key.decode(errors='backslashreplace')}, which may not lie here by its rules"
+        """Return warnings about failing streams, paused rules, stuck keys and conflicts."""
+        warnings = [f"{site}: {sender.trouble}" for site, sender in self._senders.items() if sender.trouble]
+        warnings += [
+            f"{site} sends {key.decode(errors='backslashreplace')}, which the local rules do not allow at "
+            "this site"
             for site, key in self._receiver.refused.items()
         ]
-        found += [
-            f"which change is the newest cannot be told beside {site}: {why}"
-            for site, why in self._receiver.merger.timeless.items()
+        warnings += [
+            f"cannot determine whether a change here or at {site} is newer: {reason}"
+            for site, reason in self._receiver.merger.timeless.items()
         ]
-        found += [text for sender in self._senders.values() for text in sender.peer.paused.values()]
-        found += warnings_of(self.stream.stuck())
-        found += [*self._receiver.oddities(), *self._copies.troubles.values()]
+        warnings += [text for sender in self._senders.values() for text in sender.peer.paused.values()]
+        warnings += warnings_of(self.stream.stuck())
+        warnings += [*self._receiver.oddities(), *self._copies.troubles.values()]
         if count := len({*self._keeper.table.conflicts, *self._keeper.table.lost_fields}):
             keys = "a key that" if count == 1 else f"{count} keys that"
-            found.append(f"{keys} several sites changed: see `gateway cluster conflicts`")
-        return found
+            warnings.append(f"{keys} several sites changed: see `gateway cluster conflicts`")
+        return warnings
 
     def _is_known(self, entry: Entry) -> bool:
         return all(
@@ -143,11 +146,11 @@ class Changes:
         )
 
     def is_elsewhere(self, key: bytes) -> bool:
-        """Whether another site has what the key holds here now."""
+        """Return whether another site has the key's current local content."""
         return self.stream.is_elsewhere(key)
 
     def backlogs(self) -> Sequence[Backlog]:
-        """What each other site lacks, by rule."""
+        """Return the changes that each other site lacks, by rule."""
         return self.stream.backlogs()
 
     def _meet(self, site: str) -> None:
@@ -155,7 +158,7 @@ class Changes:
             self._senders[site].meet()
 
     async def run(self) -> None:
-        """As `Part.run`."""
+        """Load the records, then replicate changes until cancelled."""
         try:
             await self._run()
         finally:
@@ -169,7 +172,7 @@ class Changes:
             except NotAgent:
                 raise
             except GatewayError as error:
-                _log.info("changes of this site are read later", extra={"reason": str(error)})
+                _log.info("cannot load this site's change records, will retry", extra={"reason": str(error)})
                 await asyncio.sleep(AGAIN_S)
         for site in sorted(self._rules.partners() & set(self._lines.others)):
             self._senders[site] = SiteSender(

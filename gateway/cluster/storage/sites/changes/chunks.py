@@ -1,4 +1,4 @@
-"""The content of objects and files. What another site lacks of it goes there before the key does."""
+"""Transfer the content of objects and files. Content that another site lacks is sent before its key."""
 
 from __future__ import annotations
 
@@ -15,54 +15,54 @@ from gateway.cluster.storage.sites.changes.records import Content, has_content
 from gateway.cluster.storage.sites.ports import SiteLines, SiteRefused, SiteRequest, Urgency
 from gateway.core.errors import GatewayError
 
-DIGESTS_MAX: Final = 4096  # in one question
-FILES_AT_ONCE: Final = 16  # for which a site is asked
-WITHIN_S: Final = 120.0  # for a chunk
+DIGESTS_MAX: Final = 4096  # maximum number of digests per request
+FILES_AT_ONCE: Final = 16  # files whose presence at a site is queried concurrently
+WITHIN_S: Final = 120.0  # timeout for one chunk
 _details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
 class ChunkStore(Protocol):
-    """Where a site has the chunks of objects: `Replicas`."""
+    """A site's storage for the chunks of objects. Implemented by `Replicas`."""
 
     async def claim(self, digests: Sequence[bytes]) -> set[bytes]:
-        """Have these kept for an object to come; those that are nowhere."""
+        """Reserve the chunks for an upcoming object, and return the digests of those that are missing."""
         ...
 
     async def read(self, digest: bytes) -> bytes | None:
-        """None where no member that answers has it."""
+        """Return a chunk, or None if no reachable member has it."""
         ...
 
     async def keep(self, digest: bytes, data: bytes) -> object:
-        """Return once it is durable."""
+        """Store a chunk, and return once it is durable."""
         ...
 
 
 class Lacking(msgspec.Struct, frozen=True, array_like=True):
-    """Digests, one behind the other."""
+    """The response to `Lacks`: the concatenated digests of the missing chunks."""
 
     digests: bytes
 
 
 class Lacks(SiteRequest, frozen=True, array_like=True):
-    """Which of these chunks are not there."""
+    """A request for which of these chunks the receiving site is missing."""
 
     answer: ClassVar = Lacking
     digests: bytes
 
 
 class ChunkStored(msgspec.Struct, frozen=True, array_like=True):
-    """It is durable."""
+    """The acknowledgement that a chunk is stored durably."""
 
 
 class Keep(SiteRequest, frozen=True, array_like=True):
-    """A chunk of an object to come."""
+    """A request to store a chunk of an object whose key will follow."""
 
     answer: ClassVar = ChunkStored
     data: bytes
 
 
 class ChunkExchange:
-    """Between this site and others."""
+    """Transfers chunks and files between this site and others."""
 
     def __init__(self, chunks: ChunkStore, lines: SiteLines, files: FileStore | None = None) -> None:
         self._chunks: Final = chunks
@@ -78,14 +78,15 @@ class ChunkExchange:
         count: Callable[[int], None] = lambda _size: None,
         has_files: bool = True,
     ) -> None:
-        """Transfer what a site lacks of these. Raises `GatewayError`; what has arrived stays there.
+        """Send a site the chunks and files of `contents` that it lacks.
 
-        `count` gets the size of each piece that is sent. `has_files`: whether its release receives files.
+        `count` is called with the size of each piece sent. `has_files` says whether the site's release can
+        receive files. Raises `GatewayError`; data that has already arrived stays there.
         """
         for digest in await self._lacking(site, contents, urgency):
             data = await self._chunks.read(digest)
             if data is None:
-                raise LostChunk(f"no member that answers has the chunk {digest.hex()}")
+                raise LostChunk(f"chunk {digest.hex()} is not on any reachable member")
             await self._lines.ask(site, Keep(data), urgency=urgency, within_s=WITHIN_S)
             count(len(data))
         for file in filter(None, map(file_of, contents)):
@@ -97,63 +98,65 @@ class ChunkExchange:
 
     async def _lacking(self, site: str, contents: Collection[Content], urgency: Urgency) -> list[bytes]:
         digests = list(dict.fromkeys(digest for content in contents for digest in chunks_of(content)))
-        found: list[bytes] = []
+        missing: list[bytes] = []
         for at in range(0, len(digests), DIGESTS_MAX):
-            asked = b"".join(digests[at : at + DIGESTS_MAX])
-            lacking = await self._lines.ask(site, Lacks(asked), urgency=urgency, within_s=WITHIN_S)
-            found += _split(lacking.digests)
-        return found
+            batch = b"".join(digests[at : at + DIGESTS_MAX])
+            response = await self._lines.ask(site, Lacks(batch), urgency=urgency, within_s=WITHIN_S)
+            missing += _split(response.digests)
+        return missing
 
     async def without_content(
         self, site: str, contents: Mapping[bytes, Content], *, has_files: bool = True
     ) -> list[bytes]:
-        """The keys of which a site lacks chunks or a file, or cannot tell. Raises `SiteSilent`."""
+        """Return the keys whose chunks or file a site lacks or cannot confirm. Raises `SiteSilent`."""
         contents = {key: content for key, content in contents.items() if has_content(content)}
         objects = {key: content for key, content in contents.items() if _of_object(content)}
         try:
-            lacking = set(await self._lacking(site, objects.values(), Urgency.NORMAL))
-            found = [key for key, content in objects.items() if not lacking.isdisjoint(chunks_of(content))]
+            missing_chunks = set(await self._lacking(site, objects.values(), Urgency.NORMAL))
+            keys = [
+                key for key, content in objects.items() if not missing_chunks.isdisjoint(chunks_of(content))
+            ]
         except SiteRefused:
-            found = list(objects)
+            keys = list(objects)
         files = [(key, file) for key, content in contents.items() if has_files and (file := file_of(content))]
         for at in range(0, len(files), FILES_AT_ONCE):
-            some = files[at : at + FILES_AT_ONCE]
-            answers = await asyncio.gather(*[self.files.is_at(site, file) for _, file in some])
-            found += [key for (key, _), is_there in zip(some, answers, strict=True) if not is_there]
-        return found
+            batch = files[at : at + FILES_AT_ONCE]
+            results = await asyncio.gather(*[self.files.is_at(site, file) for _, file in batch])
+            keys += [key for (key, _), is_there in zip(batch, results, strict=True) if not is_there]
+        return keys
 
     async def is_here(self, contents: Collection[Content]) -> bool:
-        """Whether this site has all chunks and files of these. Raises `GatewayError`."""
+        """Return whether this site has all chunks and files of `contents`. Raises `GatewayError`."""
         digests = [digest for content in contents for digest in chunks_of(content)]
         if digests and await self._chunks.claim(digests):
             return False
         return all([await self.files.is_here(file) for file in filter(None, map(file_of, contents))])
 
-    async def hear_lacks(self, _site: str, lacks: Lacks) -> Lacking:
-        """Answers `Lacks`."""
-        digests = list(_split(lacks.digests))
+    async def hear_lacks(self, _site: str, request: Lacks) -> Lacking:
+        """Handle a `Lacks` request."""
+        digests = list(_split(request.digests))
         missing = await self._chunks.claim(digests)
         return Lacking(b"".join(digest for digest in digests if digest in missing))
 
-    async def hear_keep(self, _site: str, keep: Keep) -> ChunkStored:
-        """Answers `Keep`."""
-        await self._chunks.keep(digest_of(keep.data), keep.data)
+    async def hear_keep(self, _site: str, request: Keep) -> ChunkStored:
+        """Handle a `Keep` request."""
+        await self._chunks.keep(digest_of(request.data), request.data)
         return ChunkStored()
 
 
 class LostChunk(GatewayError):
-    """An object cannot be sent."""
+    """An object cannot be sent because one of its chunks is unavailable."""
 
 
 def chunks_of(content: Content) -> Iterator[bytes]:
-    """Digests of what an object consists of; nothing for a value."""
+    """Yield the digests of an object's chunks. Yields nothing for a plain value."""
     details = _of_object(content)
     if details is not None and details.manifest is not None:
         yield from _split(details.manifest.chunks)
 
 
 def locked_until_ms(content: Content) -> int:
-    """Before which nobody may replace an object; 0 for no such time, and for values."""
+    """Return the time until which an object is locked, or 0 if it has no lock or is a plain value."""
     details = _of_object(content)
     return 0 if details is None else details.locked_until_ms
 

@@ -1,7 +1,7 @@
-"""Finds the keys that another site does not have as this one does, by digests of ranges.
+"""Find the keys whose versions differ at another site, by comparing the digests of ranges.
 
-A range of keys, by their hashes, is asked for with the digest of all versions in it. Where the other site has
-the same digest it has the same. Small ranges that differ are listed, large ones are asked for in parts.
+Each request names ranges of key hashes, with the digest of all versions in each. Equal digests mean equal
+versions. A small range that differs is listed in the response, and a large one is split and compared again.
 """
 
 from __future__ import annotations
@@ -20,36 +20,43 @@ from gateway.core.errors import GatewayError
 
 HASH_BYTES: Final = 7
 END: Final = 1 << 8 * HASH_BYTES
-PARTS: Final = 16  # of a range
+PARTS: Final = 16  # subranges per range
 LEVELS_MAX: Final = 2 * HASH_BYTES
-LISTED_MAX: Final = 24  # versions in a range: more are asked for in parts
-RANGES_MAX: Final = 2048  # in one question
+LISTED_MAX: Final = 24  # a range with more versions is split instead of listed
+RANGES_MAX: Final = 2048  # maximum number of ranges per request
 WITHIN_S: Final = 30.0
-_STEP: Final = 2000  # versions hashed before others have their turn
+_STEP: Final = 2000  # versions to hash before yielding to other tasks
 _encode: Final = msgspec.msgpack.Encoder(order="sorted").encode
 
 
 class Range(msgspec.Struct, frozen=True, array_like=True):
-    """All hashes are range 0 of level 0; each range has 16 parts in the next level."""
+    """A range of key hashes.
+
+    Range 0 of level 0 covers all hashes, and each range has 16 subranges on the next level.
+    """
 
     level: int
     number: int
     digest: int = 0
 
     def bounds(self) -> tuple[int, int]:
-        """The first hash, and the one behind the last."""
+        """Return the first hash in the range and its exclusive end."""
         width = END >> 4 * self.level
         return self.number * width, (self.number + 1) * width
 
 
 class Found(msgspec.Struct, frozen=True, array_like=True):
-    """For each range: whether it is the same; the hashes of its keys and versions where these are few."""
+    """The response to `Compare`, with one item per range.
+
+    An item is True if the range is equal, False if it differs and is large, and otherwise the hashes of its
+    keys and versions.
+    """
 
     ranges: tuple[bytes | bool, ...]
 
 
 class Compare(SiteRequest, frozen=True, array_like=True):
-    """Which of these ranges are the same there."""
+    """A request to compare these ranges with the receiving site's."""
 
     answer: ClassVar = Found
     ranges: tuple[Range, ...]
@@ -57,82 +64,87 @@ class Compare(SiteRequest, frozen=True, array_like=True):
 
 
 class Sums:
-    """All versions that two sites share, as one of them has them."""
+    """One site's hashes of all the versions that two sites share."""
 
     def __init__(self) -> None:
         self._items: list[tuple[int, int, bytes]] = []
 
     async def add(self, versions: Iterable[tuple[bytes, Version]]) -> None:
-        """Each key with its version."""
+        """Hash and add pairs of a key and its version."""
         for number, (key, version) in enumerate(versions, 1):
             self._items.append((_hash(key), _hash(key + b"\x00" + _version(version)), key))
             if number % _STEP == 0:
                 await asyncio.sleep(0)
         self._items.sort()
 
-    def _within(self, one: Range) -> Sequence[tuple[int, int, bytes]]:
-        first, end = one.bounds()
+    def _within(self, hash_range: Range) -> Sequence[tuple[int, int, bytes]]:
+        first, end = hash_range.bounds()
         return self._items[bisect_left(self._items, (first,)) : bisect_left(self._items, (end,))]
 
     def answer(self, compare: Compare) -> Found:
-        """To the other site. Raises `GatewayError`."""
+        """Return the response to another site's `Compare` request. Raises `GatewayError`."""
         if len(compare.ranges) > RANGES_MAX:
             raise GatewayError(f"found {len(compare.ranges)} ranges, expected at most {RANGES_MAX}")
-        found: list[bytes | bool] = []
-        for one in compare.ranges:
-            if not 0 <= one.level <= LEVELS_MAX:
-                raise GatewayError(f"found a range of level {one.level}, expected 0 to {LEVELS_MAX}")
-            items = self._within(one)
-            if _digest(items) == one.digest:
-                found.append(True)
+        results: list[bytes | bool] = []
+        for hash_range in compare.ranges:
+            if not 0 <= hash_range.level <= LEVELS_MAX:
+                raise GatewayError(f"found a range of level {hash_range.level}, expected 0 to {LEVELS_MAX}")
+            items = self._within(hash_range)
+            if _digest(items) == hash_range.digest:
+                results.append(True)
             elif len(items) > LISTED_MAX:
-                found.append(False)
+                results.append(False)
             else:
                 listed = [number.to_bytes(HASH_BYTES, "big") for item in items for number in item[:2]]
-                found.append(b"".join(listed))
-        return Found(tuple(found))
+                results.append(b"".join(listed))
+        return Found(tuple(results))
 
     def begin(self) -> list[Range]:
-        """What to ask first."""
+        """Return the ranges for the first request."""
         return self._split(Range(0, 0))
 
-    def _split(self, whole: Range) -> list[Range]:
-        """Parts of a range in which there is anything here."""
-        numbers = range(whole.number * PARTS, (whole.number + 1) * PARTS)
-        parts = [(part := Range(whole.level + 1, number), self._within(part)) for number in numbers]
+    def _split(self, parent: Range) -> list[Range]:
+        """Return the subranges of a range that contain any local key."""
+        numbers = range(parent.number * PARTS, (parent.number + 1) * PARTS)
+        parts = [(part := Range(parent.level + 1, number), self._within(part)) for number in numbers]
         return [Range(part.level, part.number, _digest(items)) for part, items in parts if items]
 
-    def judge(self, asked: Sequence[Range], found: Found) -> tuple[list[Range], dict[bytes, bool]]:
-        """What to ask next, and the keys that differ: whether the other site has another version of them."""
-        again, differing = list[Range](), dict[bytes, bool]()
-        for one, listed in zip(asked, found.ranges, strict=True):
+    def judge(self, requested: Sequence[Range], response: Found) -> tuple[list[Range], dict[bytes, bool]]:
+        """Evaluate a response, and return the ranges to compare next and the keys that differ.
+
+        Each key maps to whether the other site has a different version of it, rather than none.
+        """
+        next_ranges, differing = list[Range](), dict[bytes, bool]()
+        for hash_range, listed in zip(requested, response.ranges, strict=True):
             if listed is False:
-                again += self._split(one)
+                next_ranges += self._split(hash_range)
             elif listed is not True:
                 numbers = [
                     int.from_bytes(listed[at : at + HASH_BYTES], "big")
                     for at in range(0, len(listed), HASH_BYTES)
                 ]
-                theirs = dict(zip(numbers[::2], numbers[1::2], strict=False))
-                for key_hash, version_hash, key in self._within(one):
-                    if theirs.get(key_hash) != version_hash:
-                        differing[key] = key_hash in theirs
-        return again, differing
+                remote_hashes = dict(zip(numbers[::2], numbers[1::2], strict=False))
+                for key_hash, version_hash, key in self._within(hash_range):
+                    if remote_hashes.get(key_hash) != version_hash:
+                        differing[key] = key_hash in remote_hashes
+        return next_ranges, differing
 
 
 async def differences(
     lines: SiteLines, site: str, versions: Iterable[tuple[bytes, Version]]
 ) -> dict[bytes, bool]:
-    """The keys whose versions a site lacks, and whether it has another version of each."""
+    """Return the keys whose versions a site lacks, each mapped to whether the site has a
+    different version.
+    """
     sums, differing = Sums(), dict[bytes, bool]()
     await sums.add(versions)
-    asked, is_first = sums.begin(), True
-    while asked:
-        some, asked = asked[:RANGES_MAX], asked[RANGES_MAX:]
-        found = await lines.ask(site, Compare(tuple(some), is_first), within_s=WITHIN_S)
+    pending, is_first = sums.begin(), True
+    while pending:
+        batch, pending = pending[:RANGES_MAX], pending[RANGES_MAX:]
+        response = await lines.ask(site, Compare(tuple(batch), is_first), within_s=WITHIN_S)
         is_first = False
-        again, more = sums.judge(some, found)
-        asked += again
+        next_ranges, more = sums.judge(batch, response)
+        pending += next_ranges
         differing |= more
     return differing
 
@@ -146,7 +158,7 @@ def _version(version: Version) -> bytes:
 
 
 def _digest(items: Iterable[tuple[int, int, bytes]]) -> int:
-    found = 0
+    digest = 0
     for item in items:
-        found ^= item[1]
-    return found
+        digest ^= item[1]
+    return digest

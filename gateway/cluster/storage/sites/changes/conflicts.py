@@ -1,4 +1,6 @@
-"""Keys that several sites changed without knowing of each other, until somebody decides."""
+"""Conflicts: keys that several sites changed concurrently, which are listed until an operator
+resolves them.
+"""
 
 from __future__ import annotations
 
@@ -21,38 +23,39 @@ from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 from gateway.core.replica import Change
 
-TEXT_MAX: Final = 1000  # characters of a value that people see
+TEXT_MAX: Final = 1000  # maximum number of characters of a value that are shown
 RESOLVE_S: Final = 20.0  # timeout for the site whose value wins
 
 
 class Preferred(msgspec.Struct, frozen=True, array_like=True):
-    """It is written down here, and at the site that asked."""
+    """The response to `PreferYours`: the decision is recorded at both sites."""
 
 
 class PreferYours(SiteRequest, frozen=True, array_like=True):
-    """What you have of a key is to count for all."""
+    """A request that resolves a conflict in favour of the receiving site's value."""
 
     answer: ClassVar = Preferred
     key: bytes
 
 
 class Conflicts:
-    """Lists them, and writes down what people decide."""
+    """Lists the conflicts and records the operators' decisions."""
 
     def __init__(
         self,
-        keeper: RecordKeeper,
+        record_keeper: RecordKeeper,
         lines: SiteLines,
         *,
         bring: Callable[[str, bytes], Awaitable[None]],
         stream: ChangeStream,
     ) -> None:
-        """`bring`: has another site know of a key what this one knows, and of all that belongs to it.
+        """Create the handler.
 
-        `stream` knows the stuck keys, and the fields in which a change has lost.
+        `bring` sends a key, and the keys that belong with it, to another site immediately. `stream` provides
+        the stuck keys and the fields in which a change has lost.
         """
         self._stream: Final = stream
-        self._keeper: Final = keeper
+        self._keeper: Final = record_keeper
         self._lines: Final = lines
         self._bring: Final = bring
 
@@ -60,10 +63,10 @@ class Conflicts:
         return len(self._keeper.table.conflicts)
 
     def listed(self) -> list[Conflict]:
-        """All of them, by key."""
+        """Return all conflicts, sorted by key."""
         table = self._keeper.table
-        found = [(key, table.get(key)) for key in sorted(table.conflicts)]
-        views = {key: _view(key, entry) for key, entry in found if entry is not None}
+        entries = [(key, table.get(key)) for key in sorted(table.conflicts)]
+        views = {key: _view(key, entry) for key, entry in entries if entry is not None}
         for stuck in self._stream.stuck():
             view = views.get(stuck.key) or Conflict(_text(stuck.key), self._lines.own, ())
             change = StuckChange(
@@ -76,28 +79,30 @@ class Conflicts:
         return [views[key] for key in sorted(views)]
 
     async def decide(self, key: bytes, site: str) -> None:
-        """Have the value of a site count for all. Raises `GatewayError`."""
+        """Resolve a conflict in favour of a site's value. Raises `GatewayError`."""
         entry = self._keeper.table.get(key)
         if entry is None or not entry.record.version.is_open:
             if any(lost.key == key for lost in self._stream.lost_fields()):
                 await self._stream.choose_fields(key, site)
                 return
             if stuck := next((stuck for stuck in self._stream.stuck() if stuck.key == key), None):
-                raise GatewayError(f"{stuck.text}. There is nothing to decide: it is retried automatically")
-            raise GatewayError(f"{_text(key)}: no sites have changed this key without knowing of each other")
-        sites = sorted({site_of(one.site) for one in entry.record.version.changes})
+                raise GatewayError(f"{stuck.text}. There is nothing to resolve: it is retried automatically")
+            raise GatewayError(f"{_text(key)}: this key has no conflict")
+        sites = sorted({site_of(change.site) for change in entry.record.version.changes})
         if site not in sites:
             raise GatewayError(f"found the site {site}, expected one that changed it: {', '.join(sites)}")
         self._check_keep(key, entry, site)
         if site == site_of(entry.record.version.shown):
             await self._count_here(key)
         elif site == self._lines.own:
-            raise GatewayError(f"{_text(key)}: {site} has the value of another site by now: name that one")
+            raise GatewayError(
+                f"{_text(key)}: {site} now has another site's value: specify that site instead"
+            )
         else:
             await self._decide_there(key, site)
 
     def _check_keep(self, key: bytes, entry: Entry, site: str) -> None:
-        """Raises `GatewayError` if the value of `site` would replace one that `keep` still protects."""
+        """Raise `GatewayError` if the value of `site` would replace one that `keep` still protects."""
         rule = self._keeper.rule(key)
         losers = [
             change
@@ -115,8 +120,11 @@ class Conflicts:
             )
 
     async def _decide_there(self, key: bytes, site: str) -> None:
-        """Only the site that has the complete value can record the decision."""
-        problem = f"{_text(key)}: {site} does not answer, and only that site has its value"
+        """Forward the decision to the winning site.
+
+        Only the site that has the complete value can record it.
+        """
+        problem = f"{_text(key)}: {site} does not respond, and only that site has its value"
         if not self._lines.is_reached(site):
             raise GatewayError(f"{problem}. Nothing was changed: retry when it is back")
         try:
@@ -128,40 +136,46 @@ class Conflicts:
             raise GatewayError(f"{problem}. {outcome}: see `gateway cluster conflicts`") from error
 
     async def hear(self, site: str, decide: PreferYours) -> Preferred:
-        """Somebody has decided at another site for what this one has.
+        """Handle a `PreferYours` request: an operator at another site chose this site's value.
 
-        That site knows it before it says so: a decision there on what belongs to the key would be a rival.
+        The result is sent to that site before the response, so that it cannot make a competing decision on a
+        related key.
         """
         await self._count_here(decide.key)
         await self._bring(site, decide.key)
         return Preferred()
 
     async def _count_here(self, key: bytes) -> None:
-        """For the key, and for all that belong to it and wait too."""
-        keeper = self._keeper
-        await keeper.catch_up()
-        async with keeper.lock:
-            entry = keeper.table.get(key)
+        """Record the local value as the winner, for this key and for all related keys that are also in
+        conflict.
+        """
+        record_keeper = self._keeper
+        await record_keeper.catch_up()
+        async with record_keeper.lock:
+            entry = record_keeper.table.get(key)
             if entry is None or not entry.record.version.is_open:
-                return  # somebody has decided already
-            together = keeper.table.together_with(key, entry, lambda _, other: other.record.version.is_open)
+                return  # already resolved
+            together = record_keeper.table.together_with(
+                key, entry, lambda _, other: other.record.version.is_open
+            )
             for name, other in together.items():
                 self._check_keep(name, other, self._lines.own)
-            sets = (keeper.next_place(),) if len(together) > 1 else ()
-            decided = {one: self._decided(other, sets) for one, other in together.items()}
+            sets = (record_keeper.next_place(),) if len(together) > 1 else ()
+            decided = {related_key: self._decided(other, sets) for related_key, other in together.items()}
             pending = [
-                Pending(one, other.record, other.content, 0, is_new=False) for one, other in decided.items()
+                Pending(related_key, other.record, other.content, 0, is_new=False)
+                for related_key, other in decided.items()
             ]
-            await keeper.commit(pending)
-            for one, other in decided.items():
-                keeper.table.put(one, other)
+            await record_keeper.commit(pending)
+            for related_key, other in decided.items():
+                record_keeper.table.put(related_key, other)
 
     def _decided(self, entry: Entry, sets: tuple[int, ...]) -> Entry:
-        place, content = self._keeper.take_place(), entry.content
-        version = versions.decide(entry.record.version, content, origin=self._keeper.origin, now_ms=place)
+        position, content = self._keeper.take_place(), entry.content
+        version = versions.decide(entry.record.version, content, origin=self._keeper.origin, now_ms=position)
         record = msgspec.structs.replace(
             entry.record,
-            place=place,
+            place=position,
             version=version,
             digest=digest_of(content),
             source="",
@@ -172,7 +186,7 @@ class Conflicts:
 
 
 async def answer(conflicts: Conflicts, method: str, body: bytes) -> AgentAnswer:
-    """To `gateway cluster conflicts` and `resolve`."""
+    """Handle the requests of `gateway cluster conflicts` and `gateway cluster resolve`."""
     if method == "GET":
         return AgentAnswer(msgspec.json.encode(conflicts.listed()))
     try:
@@ -185,10 +199,10 @@ async def answer(conflicts: Conflicts, method: str, body: bytes) -> AgentAnswer:
 
 def _view(key: bytes, entry: Entry) -> Conflict:
     record, choices = entry.record, []
-    for one in record.version.changes:
-        value = entry.content.value if one.site == record.version.shown else record.beside.get(one.site)
+    for change in record.version.changes:
+        value = entry.content.value if change.site == record.version.shown else record.beside.get(change.site)
         text = None if value is None else value.decode(errors="backslashreplace")[:TEXT_MAX]
-        choices.append(Choice(site_of(one.site), one.number, text, one.is_removed))
+        choices.append(Choice(site_of(change.site), change.number, text, change.is_removed))
     return Conflict(_text(key), site_of(record.version.shown), tuple(choices))
 
 

@@ -1,7 +1,8 @@
-"""Gives up the copy of a rule's keys that nobody needs at this site, and fetches it when somebody does.
+"""Evict this site's copy of a rule's keys when it is unused, and refetch it when it is needed.
 
-Keys and their records go in one transaction, so no other site hears of a deletion. They go only once each
-site of `always_at` has said that it has them all. See `gateway.cluster.given_up` for what readers do.
+The keys and their records are removed in one transaction, so no other site sees a deletion. They are removed
+only after each site in `always_at` has confirmed that it has them all. See `gateway.cluster.given_up` for the
+readers' side.
 """
 
 from __future__ import annotations
@@ -34,36 +35,36 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-GUARD_S: Final = 10.0  # for all members to hear of the guard before anything is removed
+GUARD_S: Final = 10.0  # time for all members to see the guard before anything is removed
 WITHIN_S: Final = 30.0
-PAGE_S: Final = 120.0  # with the content of its objects
+PAGE_S: Final = 120.0  # timeout for one page, including the content of its objects
 AGAIN_S: Final = 2.0
 
 
 class LocalCopies:
-    """`run` it once the records are loaded."""
+    """Evicts and refetches this site's copies. Start `run` once the records are loaded."""
 
     def __init__(
         self,
         store: AgentStore,
         lines: SiteLines,
-        keeper: RecordKeeper,
+        record_keeper: RecordKeeper,
         rules: KeyRules,
         senders: Mapping[str, SiteSender],
     ) -> None:
         self._store: Final = store
         self._lines: Final = lines
-        self._keeper: Final = keeper
+        self._keeper: Final = record_keeper
         self._rules: Final = rules
         self._senders: Final = senders
-        self.troubles: Final[dict[bytes, str]] = {}  # by prefix: why a copy that is needed is not back
+        self.troubles: Final[dict[bytes, str]] = {}  # by prefix: why a needed copy cannot be fetched
 
     async def run(self) -> None:
-        """Until cancelled. Raises `NotAgent`."""
+        """Manage every evictable or evicted copy until cancelled. Raises `NotAgent`."""
         guarded = given_up(self._store.copy.range(PREFIXES, PREFIXES_END), FIRST, LAST)
-        spare = [rule.prefix for rule in self._rules.all if self._rules.may_give_up(rule)]
+        evictable = [rule.prefix for rule in self._rules.all if self._rules.may_give_up(rule)]
         async with asyncio.TaskGroup() as tasks:
-            for prefix in sorted({*guarded, *spare, *self._rules.given_up}):
+            for prefix in sorted({*guarded, *evictable, *self._rules.given_up}):
                 tasks.create_task(self._look_after(prefix))
 
     async def _look_after(self, prefix: bytes) -> None:
@@ -76,7 +77,9 @@ class LocalCopies:
                 raise
             except GatewayError as error:
                 if prefix in self._rules.given_up:
-                    self._note(prefix, f"{prefix.decode()}* is needed here, and cannot be fetched: {error}")
+                    self._note(
+                        prefix, f"{prefix.decode()}* is needed at this site but cannot be fetched: {error}"
+                    )
                 await asyncio.sleep(AGAIN_S)
                 continue
             self.troubles.pop(prefix, None)
@@ -86,25 +89,30 @@ class LocalCopies:
                         if update.changes:
                             break
 
-    def _note(self, prefix: bytes, trouble: str) -> None:
+    def _note(self, prefix: bytes, warning: str) -> None:
         if prefix not in self.troubles:
-            _log.warning("a copy cannot be fetched", extra={"reason": trouble})
-        self.troubles[prefix] = trouble
+            _log.warning("cannot fetch an evicted copy", extra={"reason": warning})
+        self.troubles[prefix] = warning
 
     async def _step(self, prefix: bytes) -> None:
-        """What the store asks for now. Raises `GatewayError`."""
+        """Evict or refetch one copy, as the markers in the store require. Raises `GatewayError`."""
         copy = self._store.copy
-        rule = next((one for one in self._rules.all if one.prefix == prefix), None)
-        is_spare = rule is not None and self._rules.may_give_up(rule)
-        is_wanted = copy.get(WANTED + prefix) is not None
+        rule = next((candidate for candidate in self._rules.all if candidate.prefix == prefix), None)
+        is_evictable = rule is not None and self._rules.may_give_up(rule)
+        is_needed = copy.get(WANTED + prefix) is not None
         if prefix not in self._rules.given_up:
-            if rule is not None and is_spare and not is_wanted and copy.get(NEEDLESS + prefix) is not None:
+            if (
+                rule is not None
+                and is_evictable
+                and not is_needed
+                and copy.get(NEEDLESS + prefix) is not None
+            ):
                 await self._give_up(rule)
             if prefix not in self._rules.given_up and (left := self._marks(prefix)):
                 await self._store.change(left)
         elif rule is None or not self._rules.is_shared(rule) or not self._is_guarded(prefix):
-            await self._take_back(prefix, ())  # the configuration changed: what is here now stays
-        elif is_wanted or not is_spare:
+            await self._take_back(prefix, ())  # the configuration changed: keep whatever is here now
+        elif is_needed or not is_evictable:
             await self._take_back(prefix, await self._fetch(rule))
 
     def _is_guarded(self, prefix: bytes) -> bool:
@@ -112,18 +120,20 @@ class LocalCopies:
         return guard is not None and guard.value.startswith(GIVEN_UP)
 
     def _marks(self, prefix: bytes) -> list[Put | Delete]:
-        """Takes away the guard and the wishes that are there."""
+        """Return the operations that delete a copy's guard and its eviction and fetch requests, if they
+        exist.
+        """
         keys = [key for key in (NEEDLESS + prefix, WANTED + prefix) if self._store.copy.get(key) is not None]
         return [Delete(key) for key in keys + [guard_of_prefix(prefix)] * self._is_guarded(prefix)]
 
-    # Giving up
+    # Eviction
 
     async def _give_up(self, rule: KeyRule) -> None:
-        """Where nothing speaks against it."""
+        """Evict the copy of a rule's keys, unless a precondition fails."""
         prefix, table = rule.prefix, self._keeper.table
         try:
             if not all(map(self._lines.is_reached, rule.always_at)):
-                raise GatewayError(f"one of {', '.join(rule.always_at)} does not answer")
+                raise GatewayError(f"one of {', '.join(rule.always_at)} does not respond")
             self._check_keys(prefix)
             await self._store.change([_guard(rule)])
             await asyncio.sleep(GUARD_S)
@@ -134,21 +144,21 @@ class LocalCopies:
             async with self._keeper.lock:
                 self._check_keys(prefix)
                 if entries != self._entries(prefix):
-                    raise GatewayError("changes arrived meanwhile")
+                    raise GatewayError("changes arrived in the meantime")
                 if await self._switch({*self._rules.given_up, prefix}, lambda: self._removal(rule)):
                     for key in entries:
                         table.forget(key)
-                    _log.info("a copy is given up", extra={"keys": rule.match, "count": len(entries)})
+                    _log.info("copy evicted", extra={"keys": rule.match, "count": len(entries)})
         except NotAgent:
             raise
         except GatewayError as error:
-            _log.info("a copy that nobody needs stays", extra={"keys": rule.match, "reason": str(error)})
+            _log.info("unused copy not evicted", extra={"keys": rule.match, "reason": str(error)})
 
     def _entries(self, prefix: bytes) -> dict[bytes, Entry]:
         return {key: entry for key, entry in self._keeper.table.items() if key.startswith(prefix)}
 
     def _check_keys(self, prefix: bytes) -> None:
-        """Raises `GatewayError` where a key has something that no other site has."""
+        """Raise `GatewayError` if a key has state that exists only at this site."""
         copy = self._store.copy
         for key, item in copy.range(prefix or FIRST, end_of(prefix)):
             versions = versions_prefix(key)
@@ -156,35 +166,38 @@ class LocalCopies:
                 name = key.decode(errors="backslashreplace")
                 raise GatewayError(f"{name} has a lease, a lock or older versions at this site")
         if any(key.startswith(prefix) for key in self._keeper.table.conflicts):
-            raise GatewayError("a key waits for a decision")
+            raise GatewayError("a key has an unresolved conflict")
 
     async def _confirm(self, site: str, rule: KeyRule, entries: Mapping[bytes, Entry]) -> None:
-        """Raises `GatewayError` unless that site has all of these, or what replaced them."""
+        """Raise `GatewayError` unless the site has all of these versions or newer ones."""
         keys = [
             HeldKey(key, entry.record.version.seen, may_be_forgotten=self._is_told(key, entry))
             for key, entry in entries.items()
         ]
         for at in range(0, len(keys) or 1, PAGE_KEYS):
-            asked = Holds(rule.match, tuple(keys[at : at + PAGE_KEYS]))
-            held: Held = await self._lines.ask(site, asked, within_s=WITHIN_S)
-            if held.lacks is not None:
-                raise GatewayError(f"{site} lacks {held.lacks.decode(errors='backslashreplace')}")
+            request = Holds(rule.match, tuple(keys[at : at + PAGE_KEYS]))
+            response: Held = await self._lines.ask(site, request, within_s=WITHIN_S)
+            if response.lacks is not None:
+                raise GatewayError(f"{site} lacks {response.lacks.decode(errors='backslashreplace')}")
 
     def _is_told(self, key: bytes, entry: Entry) -> bool:
-        """Whether it is a removal that all other sites know."""
+        """Return whether an entry is a deletion that all other sites have received."""
         return entry.record.is_removed and all(
-            one.is_compared and not one.lacks(key, entry) for one in self._senders.values()
+            sender.is_compared and not sender.lacks(key, entry) for sender in self._senders.values()
         )
 
     def _removal(self, rule: KeyRule) -> tuple[list[Put | Delete], list[Check]]:
-        then = [*_clearing(rule), Delete(NEEDLESS + rule.prefix)]
-        return then, [Check(WANTED + rule.prefix, revision=0)]
+        operations = [*_clearing(rule), Delete(NEEDLESS + rule.prefix)]
+        return operations, [Check(WANTED + rule.prefix, revision=0)]
 
     # Fetching
 
     async def _fetch(self, rule: KeyRule) -> Sequence[Pending]:
-        """All keys into the store, as another site has them at one moment. Raises `GatewayError`."""
-        error: GatewayError = SiteSilent("no site that has them answers", may_have_happened=False)
+        """Fetch a consistent snapshot of a rule's keys from another site into the store.
+
+        Raises `GatewayError`.
+        """
+        error: GatewayError = SiteSilent("no site that has these keys is reachable", may_have_happened=False)
         for site in dict.fromkeys([*rule.always_at, *sorted(rule.at)]):
             if self._lines.is_reached(site):
                 try:
@@ -196,35 +209,37 @@ class LocalCopies:
         raise error
 
     async def _fetch_from(self, site: str, rule: KeyRule) -> Sequence[Pending]:
-        keeper, found = self._keeper, list[Pending]()
-        if await self._store.change(_clearing(rule)) is None:  # what an attempt before has left
-            raise GatewayError("somebody else was quicker")
-        name = f"{keeper.run}/{self._store.copy.revision}"
+        record_keeper, fetched = self._keeper, list[Pending]()
+        if await self._store.change(_clearing(rule)) is None:  # clear what an earlier attempt left behind
+            raise GatewayError("a concurrent write changed the keys")
+        name = f"{record_keeper.run}/{self._store.copy.revision}"
         while True:
-            page: Fetched = await self._lines.ask(site, Fetch(rule.match, name, len(found)), within_s=PAGE_S)
-            async with keeper.lock:
+            page: Fetched = await self._lines.ask(
+                site, Fetch(rule.match, name, len(fetched)), within_s=PAGE_S
+            )
+            async with record_keeper.lock:
                 pending = []
                 for key, entry in page.entries:
                     if not key.startswith(rule.prefix) or key < FIRST:
-                        raise GatewayError(f"{site} sends other keys than {rule.match}")
-                    place = keeper.take_place()
-                    record = msgspec.structs.replace(entry.record, place=place, source=page.origin)
+                        raise GatewayError(f"{site} sent keys outside {rule.match}")
+                    position = record_keeper.take_place()
+                    record = msgspec.structs.replace(entry.record, place=position, source=page.origin)
                     pending.append(Pending(key, record, entry.content, 0, is_new=True))
-                for part in packed([one] for one in pending):
-                    if not await keeper.commit(part):
-                        raise GatewayError("somebody else was quicker")
-            found += pending
+                for part in packed([change] for change in pending):
+                    if not await record_keeper.commit(part):
+                        raise GatewayError("a concurrent write changed the keys")
+            fetched += pending
             if page.is_last:
-                return found
+                return fetched
 
     async def _take_back(self, prefix: bytes, fetched: Sequence[Pending]) -> None:
-        """These keys are shared again."""
+        """Mark a copy as no longer evicted, and add the fetched keys to the table."""
         async with self._keeper.lock:
             if not await self._switch(self._rules.given_up - {prefix}, lambda: (self._marks(prefix), [])):
-                raise GatewayError("somebody else was quicker")
-            for one in fetched:
-                self._keeper.table.put(one.key, Entry(one.record, one.content))
-        _log.info("a copy is back", extra={"keys": f"{prefix.decode()}*", "count": len(fetched)})
+                raise GatewayError("a concurrent write changed the keys")
+            for change in fetched:
+                self._keeper.table.put(change.key, Entry(change.record, change.content))
+        _log.info("evicted copy restored", extra={"keys": f"{prefix.decode()}*", "count": len(fetched)})
         if not fetched:
             await persist(self._store.copy, self._keeper.load)
 
@@ -233,7 +248,10 @@ class LocalCopies:
         prefixes: frozenset[bytes] | set[bytes],
         also: Callable[[], tuple[list[Put | Delete], list[Check]]],
     ) -> bool:
-        """Whether these, and no others, are given up from now on. Hold the keeper's lock."""
+        """Set the evicted prefixes to exactly `prefixes`, and return whether that succeeded.
+
+        Hold the keeper's lock.
+        """
         copy = self._store.copy
         new = Copies(tuple(sorted(prefixes)), self._keeper.take_place())
 
@@ -241,11 +259,11 @@ class LocalCopies:
             item = copy.get(COPIES)
             if item is not None and decode_copies(item.value) == new:
                 return True
-            then, checks = also()
-            then.append(Put(COPIES, msgspec.msgpack.encode(new)))
-            return await self._store.change(then, checks=[*checks, unchanged(copy, COPIES)]) is not None
+            operations, checks = also()
+            operations.append(Put(COPIES, msgspec.msgpack.encode(new)))
+            return await self._store.change(operations, checks=[*checks, unchanged(copy, COPIES)]) is not None
 
-        # A check fails too where a try whose answer was lost has come through.
+        # The check also fails if an attempt whose response was lost has been applied, so try twice.
         if not (await persist(copy, write) or await persist(copy, write)):
             return False
         self._rules.use(new)
@@ -255,12 +273,18 @@ class LocalCopies:
 
 
 def _guard(rule: KeyRule) -> Put:
-    text = f"{GIVEN_UP.decode()} of these keys, which lie at {' and '.join(rule.always_at)}"
+    text = f"{GIVEN_UP.decode()} of these keys, which are stored at {' and '.join(rule.always_at)}"
     return Put(guard_of_prefix(rule.prefix), text.encode())
 
 
 def _clearing(rule: KeyRule) -> list[Put | Delete]:
-    """Removes keys with all that is known of them. The guard is written too: so watches can tell why."""
+    """Return the operations that remove a rule's keys with their details, locks and records.
+
+    The guard is written too, so that watches can tell why the keys disappeared.
+    """
     first, end = rule.prefix or FIRST, end_of(rule.prefix)
-    own = [Delete(begin + rule.prefix, end_of(begin + rule.prefix)) for begin in (DETAILS, LOCKS, RECORDS)]
-    return [Delete(first, end), *own, _guard(rule)]
+    internal = [
+        Delete(namespace + rule.prefix, end_of(namespace + rule.prefix))
+        for namespace in (DETAILS, LOCKS, RECORDS)
+    ]
+    return [Delete(first, end), *internal, _guard(rule)]

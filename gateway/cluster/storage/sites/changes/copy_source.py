@@ -1,4 +1,4 @@
-"""A site that keeps its copy: it says whether it has all that another one gives up, and gives it back."""
+"""Serve sites that evict their copy: confirm that this site has all their keys, and return the keys later."""
 
 from __future__ import annotations
 
@@ -17,11 +17,14 @@ from gateway.cluster.storage.sites.changes.table import Entry
 from gateway.cluster.storage.sites.ports import SiteRequest, Urgency
 from gateway.core.errors import GatewayError
 
-PAGE_KEYS: Final = 1000  # in one question, or answer
+PAGE_KEYS: Final = 1000  # maximum number of keys per request or response
 
 
 class HeldKey(msgspec.Struct, frozen=True, array_like=True):
-    """`seen`: as its version has it. `may_be_forgotten`: it is a removal that all sites know."""
+    """A key to confirm, with its version's `seen`.
+
+    `may_be_forgotten` marks a deletion that all sites have.
+    """
 
     key: bytes
     seen: dict[str, int]
@@ -29,13 +32,15 @@ class HeldKey(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Held(msgspec.Struct, frozen=True, array_like=True):
-    """`lacks`: the first key that is not there."""
+    """The response to `Holds`. `lacks` is the first missing key, or None if the site has them all."""
 
     lacks: bytes | None = None
 
 
 class Holds(SiteRequest, frozen=True, array_like=True):
-    """Do you keep these keys for good, as they are here or newer?"""
+    """A request to confirm that the receiving site permanently holds these versions of the keys, or newer
+    ones.
+    """
 
     answer: ClassVar = Held
     match: str
@@ -43,7 +48,7 @@ class Holds(SiteRequest, frozen=True, array_like=True):
 
 
 class Fetched(msgspec.Struct, frozen=True, array_like=True):
-    """The next keys, and removals."""
+    """The response to `Fetch`: the next page of keys and deletions."""
 
     origin: str
     entries: tuple[tuple[bytes, Entry], ...]
@@ -51,7 +56,10 @@ class Fetched(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Fetch(SiteRequest, frozen=True, array_like=True):
-    """The keys of a rule, from the one with a number on. All pages of one `name` are of one moment."""
+    """A request for a page of a rule's keys, from index `first`.
+
+    All pages with one `name` come from one snapshot.
+    """
 
     answer: ClassVar = Fetched
     match: str
@@ -60,73 +68,78 @@ class Fetch(SiteRequest, frozen=True, array_like=True):
 
 
 class CopySource:
-    """Its methods answer questions of other sites."""
+    """The handlers for other sites' `Holds` and `Fetch` requests."""
 
     def __init__(
         self,
         store: AgentStore,
-        keeper: RecordKeeper,
+        record_keeper: RecordKeeper,
         rules: KeyRules,
         *,
         chunks: ChunkExchange | None,
         ready: asyncio.Event,
     ) -> None:
-        """`ready`: the records are loaded."""
+        """Create the handlers. `ready` is set once the records are loaded."""
         self._store: Final = store
-        self._keeper: Final = keeper
+        self._keeper: Final = record_keeper
         self._rules: Final = rules
         self._chunks: Final = chunks
         self._ready: Final = ready
         self._moments: Final[dict[tuple[str, str], tuple[str, list[tuple[bytes, Entry]]]]] = {}
 
-    async def holds(self, site: str, asked: Holds) -> Held:
-        """Answers `Holds`, by the rules of this site: those of the other one may be different."""
+    async def holds(self, site: str, request: Holds) -> Held:
+        """Handle a `Holds` request under this site's rules, which may differ from the sender's."""
         await self._ready.wait()
-        if self._rules.may_give_up(self._rule(site, asked.match)):
-            raise GatewayError(f"{self._rules.own} may give up its copy of {asked.match} too")
+        if self._rules.may_give_up(self._rule(site, request.match)):
+            raise GatewayError(f"{self._rules.own} may also evict its copy of {request.match}")
         await self._store.copy.catch_up()
-        return Held(next((one.key for one in asked.keys if not self._has(one)), None))
+        return Held(next((held_key.key for held_key in request.keys if not self._has(held_key)), None))
 
-    def _has(self, asked: HeldKey) -> bool:
-        record = self._keeper.record(asked.key)
+    def _has(self, held_key: HeldKey) -> bool:
+        record = self._keeper.record(held_key.key)
         if record is None:
-            return asked.may_be_forgotten
-        version = record.version  # while it waits for a decision, each site has only its own value
-        return not version.is_open and all(version.seen.get(name, 0) >= at for name, at in asked.seen.items())
+            return held_key.may_be_forgotten
+        version = record.version  # during an unresolved conflict, each site has only its own value
+        return not version.is_open and all(
+            version.seen.get(name, 0) >= at for name, at in held_key.seen.items()
+        )
 
-    async def fetch(self, site: str, asked: Fetch) -> Fetched:
-        """Answers `Fetch`. The content of objects is there before the answer."""
+    async def fetch(self, site: str, request: Fetch) -> Fetched:
+        """Handle a `Fetch` request. The content of objects is sent before the response."""
         await self._ready.wait()
-        rule, table = self._rule(site, asked.match), self._keeper.table
-        if not asked.first:
+        rule, table = self._rule(site, request.match), self._keeper.table
+        if not request.first:
             await self._keeper.catch_up()
-            rule = self._rule(site, asked.match)  # it may be given up by now
-            found = [one for one in table.items() if self._rules.of(one[0]) is rule]
+            rule = self._rule(site, request.match)  # the copy may have been evicted in the meantime
+            matching = [item for item in table.items() if self._rules.of(item[0]) is rule]
             self._moments[site, rule.match] = (
-                asked.name,
-                [one for one in found if not rule.stays(one[1].content)],
+                request.name,
+                [item for item in matching if not rule.stays(item[1].content)],
             )
         name, entries = self._moments.get((site, rule.match), ("", []))
-        if name != asked.name:
-            raise GatewayError(f"{self._rules.own} has another agent by now")
+        if name != request.name:
+            raise GatewayError(f"the agent of {self._rules.own} changed during the transfer")
         page, size = [], 0
-        for key, entry in entries[asked.first : asked.first + PAGE_KEYS]:
+        for key, entry in entries[request.first : request.first + PAGE_KEYS]:
             if size >= BATCH_BYTES:
                 break
             page.append((key, entry))
             size += size_of(key, entry)
         if self._chunks is not None:
             await self._chunks.bring(site, [entry.content for _, entry in page], Urgency.NORMAL)
-        is_last = asked.first + len(page) >= len(entries)
+        is_last = request.first + len(page) >= len(entries)
         if is_last and self._moments.get((site, rule.match), ("",))[0] == name:
             del self._moments[site, rule.match]
         return Fetched(self._keeper.origin, tuple(page), is_last)
 
     def _rule(self, site: str, match: str) -> KeyRule:
-        """Raises `GatewayError` unless this site has these keys, and the other one may."""
-        rule = next((one for one in self._rules.all if one.match == match), None)
+        """Return the rule for `match`.
+
+        Raises `GatewayError` unless this site has the keys and `site` may have them.
+        """
+        rule = next((candidate for candidate in self._rules.all if candidate.match == match), None)
         if rule is None or not self._rules.is_shared(rule) or site not in rule.at:
-            raise GatewayError(f"{self._rules.own} has no rule by which it shares {match} with {site}")
+            raise GatewayError(f"{self._rules.own} has no rule that shares {match} with {site}")
         if rule.prefix in self._rules.given_up:
-            raise GatewayError(f"{self._rules.own} has given up its copy of {match}")
+            raise GatewayError(f"{self._rules.own} has evicted its copy of {match}")
         return rule

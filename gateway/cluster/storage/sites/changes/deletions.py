@@ -1,4 +1,7 @@
-"""Why a recorded key is missing. Only an explicit deletion of a shared key may remove changes elsewhere."""
+"""Determine why a recorded key is missing.
+
+Only an explicit deletion of a shared key may remove changes elsewhere.
+"""
 
 from __future__ import annotations
 
@@ -19,10 +22,10 @@ _details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
 def is_expiry(rule: KeyRule, record: Record, content: Content | None, now_ms: int) -> bool:
-    """Whether a key may have gone because its lease or its lifetime ended.
+    """Return whether a key may have been deleted because its lease or its lifetime ended.
 
-    `content`: what it held, if that is still known. In doubt it is an expiry, which only means that a
-    change made independently at another site survives.
+    `content` is its last content, if that is still known. Doubtful cases count as an expiry, which only means
+    that a concurrent change at another site survives.
     """
     if record.is_leased:
         return True
@@ -34,13 +37,13 @@ def is_expiry(rule: KeyRule, record: Record, content: Content | None, now_ms: in
 
 
 def noting_rules(copy: StoreCopy, rules: KeyRules) -> Put | None:
-    """The operation that stores which keys are shared from now on; None if the store says so already."""
+    """Return the operation that stores which keys are now shared, or None if the store is up to date."""
     item, now = copy.get(SHARED), msgspec.msgpack.encode(rules.summaries())
     return Put(SHARED, now) if item is None or item.value != now else None
 
 
 def gone_unshared(copy: StoreCopy, rules: KeyRules, records: Mapping[bytes, Record]) -> list[bytes]:
-    """The recorded keys that are missing, and that the rules of the previous agent did not share."""
+    """Return the recorded keys that are missing and that the previous agent's rules did not share."""
     item = copy.get(SHARED)
     before = rules.summaries() if item is None else _summaries(item.value)
     finder = RuleFinder([rule.match for rule in before])

@@ -1,4 +1,6 @@
-"""Fields that several sites changed independently: one change wins, the others stay listed. Pure."""
+"""Pure functions for fields that several sites changed concurrently: one change wins, and the others are
+listed.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,7 @@ from gateway.core.replica import Change, Changes, Replica, State
 
 
 class LostField(msgspec.Struct, frozen=True):
-    """A field whose value is that of `winner`, although `losers` had not been seen there."""
+    """A field that has the value of `winner`, although that change had not seen `losers`."""
 
     key: bytes
     field: str  # a JSON Pointer; empty for the value as a whole
@@ -24,7 +26,7 @@ class LostField(msgspec.Struct, frozen=True):
 
 
 def lost_fields(key: bytes, version: Version, rule: str) -> Iterator[LostField]:
-    """The fields of a key in which a change has lost."""
+    """Yield the fields of a key in which a change has lost."""
     paths = version.paths
     if rule not in IN_PARTS or WHOLE not in paths:
         return
@@ -41,7 +43,10 @@ def lost_fields(key: bytes, version: Version, rule: str) -> Iterator[LostField]:
 
 
 def _is_listed(path: str, changes: Changes) -> bool:
-    """Adding and removing the same element of a set is no conflict, unless their order is unknown."""
+    """Return whether concurrent changes to a path are listed as a conflict.
+
+    Adding and removing the same element of a set is not a conflict, unless their order is unknown.
+    """
     return f"/{ELEMENT}" not in path or any(change.site.endswith(UNDATED) for change in changes)
 
 
@@ -50,7 +55,10 @@ def _present(changes: Changes) -> Changes:
 
 
 def _winner(changes: Changes, rule: str) -> Change:
-    """As `both_changed.read` decides. Under `sum`, a number beats a removal, and other values beat both."""
+    """Return the winning change, as `both_changed.read` picks it.
+
+    Under `sum`, a number wins over a removal, and any other value wins over both.
+    """
     if rule != "sum" or len(changes) == 1:
         return changes[-1]
     present = _present(changes)
@@ -68,7 +76,9 @@ def _losers(changes: Changes, winner: Change, rule: str) -> Changes:
 
 
 def _hidden(paths: Mapping[str, Changes], rule: str) -> dict[str, Change]:
-    """The parts that have a value but are not in the merged one, each with the change that hides it."""
+    """Return the paths that have a value but are absent from the merged value, each with the change that
+    hides it.
+    """
     hidden: dict[str, Change] = {}
     if len({change.site for changes in paths.values() for change in changes}) <= 1:
         return hidden
@@ -76,23 +86,26 @@ def _hidden(paths: Mapping[str, Changes], rule: str) -> dict[str, Change]:
         parent = path.rpartition("/")[0]
         if not path.startswith("/") or not paths.get(parent) or not paths[path]:
             continue
-        own = _winner(paths[path], rule)
-        if own.is_removed:
+        winner = _winner(paths[path], rule)
+        if winner.is_removed:
             continue
         holder = hidden.get(parent) or _winner(paths[parent], rule)
-        is_replaced = holder.value and own.number < holder.number  # by an object that is kept in one piece
+        # replaced by an object that is stored as a single value
+        is_replaced = holder.value and winner.number < holder.number
         if parent in hidden or type(holder.value) is not type(_container_of(path)) or is_replaced:
             hidden[path] = holder
     return hidden
 
 
 def _container_of(path: str) -> object:
-    """The empty object or list that the parent of a path must hold."""
+    """Return the empty object or list that the parent of a path must hold."""
     return [] if path.rpartition("/")[2].startswith(ELEMENT) else {}
 
 
 def choose(side: Side, rule: str, site: str, *, origin: str, now_ms: int) -> Side:
-    """Give each such field the value of a site, or keep the winner if that site did not change the field."""
+    """Give each conflicting field the value of `site`, or keep the winner if that site did not change the
+    field.
+    """
     paths = side.version.paths
     hidden = _hidden(paths, rule)
     chosen: dict[str, Change] = {}
@@ -111,11 +124,11 @@ def choose(side: Side, rule: str, site: str, *, origin: str, now_ms: int) -> Sid
         while path:
             container, path = _container_of(path), path.rpartition("/")[0]
             parents.add(path)
-            shown = _winner(paths[path], rule).value if paths.get(path) else None
-            if path in chosen or path in hidden or type(shown) is not type(container):
+            current = _winner(paths[path], rule).value if paths.get(path) else None
+            if path in chosen or path in hidden or type(current) is not type(container):
                 values[path] = container
     replica = Replica(State(site=origin, seen=side.version.seen, paths=paths))
     replica.write(values, now_ms, removed=(chosen.keys() | hidden.keys()) - values.keys(), above=parents)
-    if replaced := _hidden(replica.state().paths, rule):  # the parts of an object or list that lost just now
+    if replaced := _hidden(replica.state().paths, rule):  # the parts of an object or list that has just lost
         replica.write({}, now_ms, removed=replaced)
     return versions.sealed(replica, side.content, rule, now_ms)

@@ -1,6 +1,7 @@
-"""A mark in the store which says that the streams to a site have gone on past keys that it lacks.
+"""A marker in the store that records that the streams to a site have skipped keys which it still lacks.
 
-The list of stuck keys is in memory only. An agent that finds the mark compares the sites, which rebuilds it.
+The list of stuck keys is held only in memory. An agent that finds the marker compares the sites, which
+rebuilds the list.
 """
 
 from __future__ import annotations
@@ -15,21 +16,21 @@ from gateway.cluster.wire.commands import Delete, Put
 
 
 class GapMarker:
-    """For one other site."""
+    """The gap marker for one other site."""
 
     def __init__(self, store: AgentStore, site: str) -> None:
         self._store: Final = store
         self._key: Final = GAPS + site.encode()
         self._lock: Final = asyncio.Lock()
-        self._is_sure = True  # false after a write whose answer was lost
+        self._is_sure = True  # false after a write whose response was lost
 
     @property
     def is_set(self) -> bool:
-        """Whether the store has the mark."""
+        """Whether the marker exists in the store."""
         return self._store.copy.get(self._key) is not None
 
     async def update(self, has_gaps: Callable[[], bool]) -> None:
-        """Set or remove the mark. Raises as `AgentStore.change`."""
+        """Set or remove the marker. Raises like `AgentStore.change`."""
         async with self._lock:
             is_needed = has_gaps()
             if is_needed != self.is_set or not self._is_sure:

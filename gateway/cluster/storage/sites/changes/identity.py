@@ -1,7 +1,7 @@
-"""By what name a site numbers its changes: another one as soon as its store turns out to be from a backup.
+"""The origin name under which a site numbers its changes. It changes when the store turns out to be restored.
 
-Each agent begins a run, and other sites remember the last place that they heard of each. What they heard of a
-run that this store does not know, or of one after its end, was lost here.
+Each agent starts a run, and other sites record the last position that they received from each run. If they
+know a run that this store does not, or a position after a run's end, this store has lost those changes.
 """
 
 from __future__ import annotations
@@ -19,25 +19,27 @@ encode: Final = msgspec.msgpack.Encoder().encode
 decode: Final = msgspec.msgpack.Decoder(Identity).decode
 
 
-def begun(identity: Identity, run: str, place: int) -> Identity:
-    """With another run, which begins behind a place."""
+def begun(identity: Identity, run: str, position: int) -> Identity:
+    """Return the identity with a new run that starts after the position `position`."""
     runs = dict([*identity.runs.items()][-RUNS_MAX + 1 :])
-    return msgspec.structs.replace(identity, runs={**runs, run: place})
+    return msgspec.structs.replace(identity, runs={**runs, run: position})
 
 
-def fork_of(identity: Identity, heard: Mapping[str, int]) -> int | None:
-    """The place up to which this store and what others heard of it are the same; None where all is.
+def fork_of(identity: Identity, received: Mapping[str, int]) -> int | None:
+    """Return the position at which this store diverges from what another site received, or None if it does
+    not.
 
-    `heard`: by run, in the order in which another site heard of them, the last place.
+    `received` maps each run to its last received position, in the order in which that site learned of the
+    runs.
     """
     names = list(identity.runs)
-    common = [name for name in heard if name in identity.runs]
-    for name, place in heard.items():
-        if place <= identity.born:
-            continue  # before it got its name
+    common = [name for name in received if name in identity.runs]
+    for name, position in received.items():
+        if position <= identity.born:
+            continue  # predates the current origin name
         if name in identity.runs:
             following = names[names.index(name) + 1 :]
-            if following and place > identity.runs[following[0]]:
+            if following and position > identity.runs[following[0]]:
                 return identity.runs[following[0]]
         else:
             following = names[names.index(common[-1]) + 1 :] if common else names
@@ -46,7 +48,9 @@ def fork_of(identity: Identity, heard: Mapping[str, int]) -> int | None:
 
 
 def renamed(record: Record, old: str, new: str, *, since: int, place: int) -> Record | None:
-    """A record whose changes after `since` have the new name; None where it has none of them."""
+    """Return a record whose changes after `since` have the new origin name, or None if it has no such
+    changes.
+    """
     version = record.version
     if version.seen.get(old, 0) <= since:
         return None
@@ -54,11 +58,11 @@ def renamed(record: Record, old: str, new: str, *, since: int, place: int) -> Re
         new += UNDATED
     replica = Replica(State(site=old, seen=version.seen, paths=version.paths))
     state = replica.as_another_site(new, since=since).state()
-    shown = new if version.shown == old else version.shown
+    shown_origin = new if version.shown == old else version.shown
     paths = state.paths
     if record.is_undated and WHOLE in paths:
         paths = {path: _backdated(changes, new, since + 1) for path, changes in paths.items()}
-    version = msgspec.structs.replace(version, seen=state.seen, paths=paths, shown=shown)
+    version = msgspec.structs.replace(version, seen=state.seen, paths=paths, shown=shown_origin)
     return msgspec.structs.replace(record, place=place, source="", version=version, is_undated=False)
 
 

@@ -1,7 +1,6 @@
-"""Writes down what changed at this site, and what is heard from others: a record for each key that is shared.
+"""Maintain a record for each shared key, covering both local changes and those received from other sites.
 
-Nobody who writes a key has to know of it. A key that holds something else than its record says was changed
-here since.
+Writers need not know about the records. A key whose content differs from its record has been changed locally.
 """
 
 from __future__ import annotations
@@ -52,11 +51,11 @@ __all__ = ["FIRST", "Pending", "RecordKeeper", "packed"]
 
 _log = logging.getLogger("gateway.sites")
 
-FIRST: Final = b"\x01"  # of the keys that people write
-STEP: Final = 1000  # records that are loaded before other tasks have their turn
-GATHER_S: Final = 0.05  # that changes wait for others: they are written down together
+FIRST: Final = b"\x01"  # lower bound of the user keys
+STEP: Final = 1000  # records to load before yielding to other tasks
+GATHER_S: Final = 0.05  # how long to wait for more changes, so that they are recorded together
 AGAIN_S: Final = 0.5
-SETS_MAX: Final = 8  # changes of several keys that one key remembers
+SETS_MAX: Final = 8  # maximum number of multi-key changes that one key's record tracks
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _heard: Final = msgspec.msgpack.Decoder(Heard).decode
@@ -64,7 +63,10 @@ _record: Final = msgspec.msgpack.Decoder(Record).decode
 
 
 class RecordKeeper:
-    """`load` it, then `follow`. `lock` is held by whoever reads records to write others."""
+    """Records the changes to shared keys. Call `load`, then run `follow`.
+
+    Hold `lock` while reading records in order to write new ones.
+    """
 
     def __init__(
         self,
@@ -76,10 +78,14 @@ class RecordKeeper:
         clock: Clock,
         is_known: Callable[[Entry], bool],
     ) -> None:
-        """`own`: this site. `run`: a name that none of its agents had before. `is_known`: by all others."""
+        """Create the keeper.
+
+        `own` is this site's name, and `run` is an ID that none of its agents has used before. `is_known`
+        returns whether all other sites have an entry.
+        """
         self.store: Final = store
         self.arbiters: Final = {PLAIN: Arbiter()}  # by kind of rule
-        self.unrecorded: Final = StuckKeys("", clock=clock)  # local changes that the store does not take
+        self.unrecorded: Final = StuckKeys("", clock=clock)  # local changes whose records the store rejects
         self._held: Final[set[bytes]] = set()  # local changes that an arbiter holds back
         self._rules: Final = rules
         self._clock: Final = clock
@@ -88,28 +94,28 @@ class RecordKeeper:
         self.run = run
         self.table: Final = ChangeTable(rules)
         self.lock: Final = asyncio.Lock()
-        self._unsure: set[bytes] = set()  # nobody knows whether their records were written
-        self._first_revision = 0  # of the store when this agent began
-        self.upto = 0  # revision: what changed up to there is written down
+        self._unsure: set[bytes] = set()  # keys whose record may or may not have been written
+        self._first_revision = 0  # the store's revision when this agent started
+        self.upto = 0  # all changes up to this revision are recorded
 
     @property
     def origin(self) -> str:
-        """By which name this site numbers its changes."""
+        """The name under which this site numbers its changes."""
         return self.identity.origin
 
     def next_place(self) -> int:
-        """For another change."""
+        """Return the stream position that the next change would get."""
         return max(self.table.place + 1, self._clock.wall_ns() // 1_000_000)
 
     def take_place(self) -> int:
-        """The next one, which nobody else gets. Hold the `lock`."""
+        """Reserve and return the next stream position. Hold `lock`."""
         self.table.place = self.next_place()
         return self.table.place
 
-    # What there is
+    # Current state
 
     def content(self, key: bytes) -> tuple[Content, int]:
-        """Of a key, and its revision."""
+        """Return a key's content and its revision."""
         copy = self.store.copy
         item = copy.get(key)
         if item is None:
@@ -119,16 +125,19 @@ class RecordKeeper:
         return Content(item.value, details.value if details and is_current else b""), item.changed
 
     def rule(self, key: bytes) -> KeyRule | None:
-        """The rule that shares a key."""
+        """Return the rule that shares a key, or None."""
         return self._rules.shared(key)
 
     def record(self, key: bytes) -> Record | None:
-        """Of a key, as the store has it."""
+        """Return a key's record from the store, or None."""
         item = self.store.copy.get(RECORDS + key)
         return None if item is None else _record(item.value)
 
     def side(self, key: bytes, rule: KeyRule) -> tuple[Side, Record | None, int]:
-        """What this site has of a key, with what was changed since its record; its record; its revision."""
+        """Return a key's local version and content, its record, and its revision.
+
+        If the key has changed since it was recorded, the version includes that change and the record is None.
+        """
         record, (content, revision) = self.record(key), self.content(key)
         version = Version() if record is None else record.version
         if digest_of(content) == (b"" if record is None else record.digest):
@@ -151,7 +160,10 @@ class RecordKeeper:
         return Side(self.arbiters[rule.kind].stamp(change), content), None, revision
 
     def _written_ms(self, key: bytes, revision: int) -> int:
-        """The time of a local change. One from before this agent began may be old: a backup may hold it."""
+        """Return the time of a local change.
+
+        A change from before this agent started may be old, and from a backup.
+        """
         now_ms, copy = self.next_place(), self.store.copy
         item = copy.get(key) if 0 < revision <= self._first_revision else None
         details = None if item is None else copy.details(key, item)
@@ -164,20 +176,24 @@ class RecordKeeper:
         now_ms = self._clock.wall_ns() // 1_000_000
         return deletions.is_expiry(rule, record, None if entry is None else entry.content, now_ms)
 
-    # What changes here
+    # Local changes
 
     async def load(self) -> None:
-        """All records, and what changed while nobody wrote any. Raises as `AgentStore.change`."""
+        """Load all records, and record the changes made while no agent was running.
+
+        Raises like `AgentStore.change`.
+        """
         async with self.lock:
             copy = self.store.copy
             await copy.catch_up()
-            known = copy.get(IDENTITY)
-            if known is not None:
-                self.identity = identity.decode(known.value)
+            stored = copy.get(IDENTITY)
+            if stored is not None:
+                self.identity = identity.decode(stored.value)
             if (item := copy.get(COPIES)) is not None:
                 copies = decode_copies(item.value)
                 self._rules.use(copies)
-                self.table.place = max(self.table.place, copies.place)  # its records went with the keys
+                # an evicted copy's records were removed with its keys
+                self.table.place = max(self.table.place, copies.place)
             self._reach(copy.revision)
             self._first_revision = self._first_revision or copy.revision
             records = {}
@@ -189,17 +205,18 @@ class RecordKeeper:
             is_first = not len(self.table)
             if is_first:
                 await self._fill_table(records)
-            if self.run not in self.identity.runs:  # before it writes anything down
+            if self.run not in self.identity.runs:  # register the run before it records anything
                 new = identity.begun(self.identity, self.run, self.table.place)
                 await self.store.change([Put(IDENTITY, identity.encode(new))])
                 self.identity = new
             groups: dict[int, list[bytes]] = {}
             for key, item in copy.range(FIRST):
                 if is_first and item.changed <= self.upto and self.table.get(key) is not None:
-                    del records[key]  # it has just been checked
+                    del records[key]  # already verified by `_fill_table`
                 elif self._rules.shared(key):
                     groups.setdefault(item.changed, []).append(key)
-            before: dict[int, list[bytes]] = {}  # nobody knows what was removed at once: what was written so
+            # which keys were deleted together is unknown, so group them as they were written
+            before: dict[int, list[bytes]] = {}
             for key, record in records.items():
                 for number in record.sets or (record.place,):
                     before.setdefault(number, []).append(key)
@@ -207,11 +224,11 @@ class RecordKeeper:
             await self._write_down([*before.values(), *written], is_loading=True)
 
     def _reach(self, revision: int) -> None:
-        """Changes up to a revision are dealt with. The copy keeps later ones for the keeper."""
+        """Mark the changes up to a revision as recorded. The store copy retains later ones for the keeper."""
         self.upto = self.store.copy.holds[self] = revision
 
     async def _fill_table(self, records: Mapping[bytes, Record]) -> None:
-        """With the keys that hold what their records say."""
+        """Fill the table with the keys whose content matches their record."""
         for count, (key, record) in enumerate(sorted(records.items(), key=lambda pair: pair[1].place), 1):
             self.table.place = max(self.table.place, record.place)
             content, _ = self.content(key)
@@ -221,40 +238,48 @@ class RecordKeeper:
                 await asyncio.sleep(0)
 
     async def _forget_unshared(self, records: dict[bytes, Record]) -> None:
-        """Drop the records of keys that vanished while no rule shared them: other sites keep theirs."""
+        """Drop the records of keys that disappeared while no rule shared them.
+
+        Other sites keep those keys.
+        """
         copy = self.store.copy
         if (operation := deletions.noting_rules(copy, self._rules)) is None:
             return
-        gone = deletions.gone_unshared(copy, self._rules, records)
-        if gone:
+        missing = deletions.gone_unshared(copy, self._rules, records)
+        if missing:
             await self.store.change(self._forgetting_streams())
-        for at in range(0, len(gone), OPERATIONS_AT_ONCE):
-            await self.store.change([Delete(RECORDS + key) for key in gone[at : at + OPERATIONS_AT_ONCE]])
-        for key in gone:
+        for at in range(0, len(missing), OPERATIONS_AT_ONCE):
+            await self.store.change([Delete(RECORDS + key) for key in missing[at : at + OPERATIONS_AT_ONCE]])
+        for key in missing:
             self.table.place = max(self.table.place, records.pop(key).place)
         await self.store.change([operation])
 
     async def _scrubbed(self, key: bytes, record: Record, content: Content) -> Record:
-        """A record without the fields of a value that stays here: a later version would carry them away."""
+        """Remove the field values from the record of a local-only value, so that a later version cannot leak
+        them.
+        """
         rule = self._rules.shared(key)
         if rule is None or versions.WHOLE not in record.version.paths or not rule.stays(content):
             return record
-        whole = versions.in_form_of(versions.ASK, Side(record.version, content)).version
-        record = msgspec.structs.replace(record, version=whole)
+        without_fields = versions.in_form_of(versions.ASK, Side(record.version, content)).version
+        record = msgspec.structs.replace(record, version=without_fields)
         await self.store.change([Put(RECORDS + key, _encode(record))])
         return record
 
     def _forgetting_streams(self) -> list[Put]:
-        """Operations after which all other sites compare themselves with this one."""
+        """Return the operations that reset the stream positions, so that all other sites compare with this
+        one.
+        """
         return [
             Put(name, _encode(msgspec.structs.replace(_heard(item.value), streams={})))
             for name, item in self.store.copy.range(HEARD, end_of(HEARD))
         ]
 
     async def take_new_name(self, since: int) -> None:
-        """The store is from a backup: others know changes after the place `since` that it has lost.
+        """Take a new origin name after a restore: other sites know changes after position `since` that this
+        store lost.
 
-        What was changed here after it has the new name, and all sites are compared. Raises as
+        Local changes after that position get the new name, and all sites are compared. Raises like
         `AgentStore.change`.
         """
         async with self.lock:
@@ -262,18 +287,18 @@ class RecordKeeper:
             new = f"{site_of(old.origin)}~{run}"
             _log.warning("this site was restored from a backup", extra={"origin": new})
             for key, entry in list(self.table.items()):
-                place = self.next_place()
-                record = identity.renamed(entry.record, old.origin, new, since=since, place=place)
+                position = self.next_place()
+                record = identity.renamed(entry.record, old.origin, new, since=since, place=position)
                 if record is not None:
                     await self.store.change([Put(RECORDS + key, _encode(record))])
                     self.table.put(key, msgspec.structs.replace(entry, record=record))
-            place = self.take_place()
-            named = Identity(new, place, {**old.runs, run: place})
+            position = self.take_place()
+            named = Identity(new, position, {**old.runs, run: position})
             await self.store.change([Put(IDENTITY, identity.encode(named)), *self._forgetting_streams()])
             self.identity, self.run = named, run
 
     async def follow(self) -> None:
-        """Write down what changes, until cancelled. Raises `NotAgent`."""
+        """Record local changes as they happen, until cancelled. Raises `NotAgent`."""
         copy = self.store.copy
         while True:
             try:
@@ -290,7 +315,7 @@ class RecordKeeper:
             except NotAgent:
                 raise
             except GatewayError as error:
-                _log.info("changes are written down later", extra={"reason": str(error)})
+                _log.info("cannot record local changes, will retry", extra={"reason": str(error)})
                 await asyncio.sleep(AGAIN_S)
 
     async def _load_again(self) -> None:
@@ -302,7 +327,7 @@ class RecordKeeper:
             await asyncio.sleep(AGAIN_S)
 
     async def catch_up(self) -> None:
-        """Write down all that the copy has. Raises as `AgentStore.change`, and `Compacted`."""
+        """Record all changes that the store copy has. Raises `Compacted`, and like `AgentStore.change`."""
         async with self.lock:
             copy, groups = self.store.copy, list[list[bytes]]()
             if self.upto + 1 < copy.oldest:
@@ -318,27 +343,32 @@ class RecordKeeper:
                     groups.append(keys)
             unsure, self._unsure = self._unsure, set()
             self._unsure |= unsure
-            again = self.unrecorded.due()
-            await self._write_down([*([key] for key in sorted({*unsure, *again})), list(self._held), *groups])
+            retries = self.unrecorded.due()
+            await self._write_down(
+                [*([key] for key in sorted({*unsure, *retries})), list(self._held), *groups]
+            )
             self._unsure -= unsure
             self._reach(upto)
 
     async def _write_down(self, groups: Sequence[Sequence[bytes]], *, is_loading: bool = False) -> None:
-        """Keys that changed at once are groups. All that is new shows up in the table together."""
+        """Record the changed keys.
+
+        Each group has keys that changed together; all new records enter the table at once.
+        """
         pending: dict[bytes, Pending | None] = {}
         for keys in groups:
             for key in keys:
                 if key not in pending:
-                    found = self._changed(key)
-                    pending[key] = self._undated(found) if is_loading and found else found
-            changed = [one for key in dict.fromkeys(keys) if (one := pending[key]) is not None]
+                    detected = self._changed(key)
+                    pending[key] = self._undated(detected) if is_loading and detected else detected
+            changed = [member for key in dict.fromkeys(keys) if (member := pending[key]) is not None]
             if len(changed) > 1:
-                number = min(one.record.place for one in changed)
-                urgency = min(one.record.urgency for one in changed)
-            for one in changed if len(changed) > 1 else ():
-                sets = (*one.record.sets, number)[-SETS_MAX:]
-                record = msgspec.structs.replace(one.record, sets=sets, urgency=urgency)
-                pending[one.key] = msgspec.structs.replace(one, record=record)
+                number = min(member.record.place for member in changed)
+                urgency = min(member.record.urgency for member in changed)
+            for member in changed if len(changed) > 1 else ():
+                sets = (*member.record.sets, number)[-SETS_MAX:]
+                record = msgspec.structs.replace(member.record, sets=sets, urgency=urgency)
+                pending[member.key] = msgspec.structs.replace(member, record=record)
         written: list[Pending] = []
         try:
             for part in packed([change] for change in pending.values() if change is not None):
@@ -349,7 +379,7 @@ class RecordKeeper:
         self.enter(written)
 
     def _undated(self, pending: Pending) -> Pending:
-        """Mark a change that was found at the start, unless `newest` knows when it was written."""
+        """Mark a change that was found at startup as undated, unless `newest` knows when it was written."""
         rule, item = self._rules.shared(pending.key), self.store.copy.get(pending.key)
         if rule is None or rule.kind != PLAIN or pending.record.source:
             return pending
@@ -361,21 +391,23 @@ class RecordKeeper:
         )
 
     async def _record(self, part: Sequence[Pending]) -> Sequence[Pending]:
-        """Store records. Returns those that the store took; the others are retried later."""
+        """Store records and return those that the store accepted. The others are retried later."""
         try:
             await self.commit(part)
         except (NoAnswer, NotAgent):
             raise
         except GatewayError as error:
             if len(part) == 1:
-                self.unrecorded.add(part[0].key, f"the store refuses its record: {error}")
+                self.unrecorded.add(part[0].key, f"the store rejected its record: {error}")
                 return ()
             half = len(part) // 2
             return [*await self._record(part[:half]), *await self._record(part[half:])]
         return part
 
     def _changed(self, key: bytes) -> Pending | None:
-        """The record that a key needs; None if it has it, or gets none for now."""
+        """Return the new record that a key needs, or None if its record is current or it gets
+        none for now.
+        """
         rule = self._rules.shared(key)
         if rule is not None and self.arbiters[rule.kind].hold(key):
             self._held.add(key)
@@ -393,24 +425,24 @@ class RecordKeeper:
         if record is not None:
             if entry is not None and entry.record == record:
                 return None
-            # It was written, but the answer was lost: streams may have gone on past its place.
+            # The record was written but the response was lost, so streams may have passed its position.
             record = msgspec.structs.replace(record, place=self.take_place())
             return Pending(key, record, side.content, revision, is_new=False)
         if before is None and side.content.value is None:
             return None
-        place, item = self.take_place(), self.store.copy.get(key)
+        position, item = self.take_place(), self.store.copy.get(key)
         sets = () if before is None or entry is None or self._is_known(entry) else before.sets
         names = [change.site for change in side.version.changes]
-        beside = (
+        other_values = (
             {} if before is None else {name: text for name, text in before.beside.items() if name in names}
         )
         record = Record(
-            place,
+            position,
             side.version,
             digest_of(side.content),
             urgency=rule.urgency,
             sets=sets,
-            beside=beside,
+            beside=other_values,
             is_leased=item is not None and bool(item.lease),
         )
         return Pending(key, record, side.content, revision, is_new=False)
@@ -418,9 +450,9 @@ class RecordKeeper:
     # Writing
 
     async def commit(self, pending: Sequence[Pending], also: Sequence[Put | Delete] = ()) -> bool:
-        """Store all of it at one revision; False if a key changed meanwhile.
+        """Store everything in one transaction. Return False if a key changed in the meantime.
 
-        Raises as `AgentStore.change`. Hold the `lock`.
+        Raises like `AgentStore.change`. Hold `lock`.
         """
         try:
             return await store_together(self.store, pending, also)
@@ -429,15 +461,15 @@ class RecordKeeper:
             raise
 
     def look_again(self, keys: Iterable[bytes]) -> None:
-        """Check the records of these keys later: the answer to a write of them was lost."""
+        """Schedule a recheck of these keys' records, because the response to writing them was lost."""
         self._unsure.update(keys)
 
     def is_recordable(self, pending: Pending) -> bool:
-        """Whether a record is within the limits of the store."""
+        """Return whether a record is within the store's limits."""
         return not problem_of(pending.record_operation())
 
     def enter(self, pending: Iterable[Pending]) -> None:
-        """Put what was committed into the table."""
+        """Add committed records to the table."""
         for change in pending:
             self.unrecorded.discard(change.key)
             if change.record.version.paths:
