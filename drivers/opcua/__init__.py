@@ -1,4 +1,4 @@
-"""The OPC UA driver. This package is the server, and `client` reads other servers.
+"""The OPC UA driver. This package implements the server; the `client` subpackage reads from other servers.
 
-Start with `plugin`, then `server`.
+Start reading at `plugin`, then `server`.
 """

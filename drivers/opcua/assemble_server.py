@@ -1,4 +1,4 @@
-"""From the configuration of one server link and what is exposed on it to a server that runs."""
+"""Build an OPC UA server from the configuration of a server link and its expose rules."""
 
 from __future__ import annotations
 
@@ -56,28 +56,29 @@ _ROLES: Final = {"refuse": None, "viewer": Role.VIEWER, "operator": Role.OPERATO
 
 
 class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything of a server that needs no I/O."""
+    """The compiled configuration of an OPC UA server: all parts that can be built without I/O."""
 
     link: LinkSpec
-    made_from: tuple[object, ...]  # points are not in it: a reload changes them while clients stay
+    # excludes the points, so that a reload can change them without disconnecting clients
+    made_from: tuple[object, ...]
     nodes: PointNodes
     application_uri: str
-    certificates: Path | None  # None: in the state directory
+    certificates: Path | None  # certificate folder; None for the default in the state directory
     problems: tuple[Problem, ...]
 
     def shows(self) -> str:
-        """What is exposed, in a line for people."""
+        """Return a one-line, human-readable summary of the exposed points."""
         points, count = self.nodes.points.count, len(self.nodes.points.devices)
         devices = counted(count, "device")
         return f"{points} points of {devices}, as nsu={self.application_uri};s=device/tag"
 
     @property
     def fault_devices(self) -> tuple[str, ...]:
-        """As `FaultReportingLink.fault_devices`: its certificate may end."""
+        """The alarm sources of this link, used to report that its certificate expires."""
         return (link_source(self.link.name),)
 
     def make_server(self, *, command_service: CommandService, launch: Launch, clock: Clock) -> OpcUaServer:
-        """As `CompiledServer.make_server`."""
+        """Create the server. Implements `CompiledServer.make_server`."""
         model, name = self.link.model, self.link.name
         assert isinstance(model, OpcUaServerLink)
         point_services = PointServices(
@@ -113,7 +114,7 @@ def _offer(model: OpcUaServerLink, application_uri: str) -> EndpointSettings:
         application_uri=application_uri,
         product_uri=PRODUCT_URI,
         name=PRODUCT_NAME,
-        modes=[_MODES[one] for one in model.security],
+        modes=[_MODES[mode] for mode in model.security],
         policies=[
             policy.uri for policy in POLICIES.values() if policy.name.replace("_", "-") in model.policies
         ],
@@ -123,26 +124,29 @@ def _offer(model: OpcUaServerLink, application_uri: str) -> EndpointSettings:
     )
 
 
-def _type_problems(one: ExposedPoint) -> Iterable[Problem]:
-    """A number with fractions as a whole one, or what is no number."""
-    kind, wanted = one.point.type, getattr(one.model, "type", "")
-    found = f"{one.point.name}, a {kind.value}, as {wanted}"
+def _type_problems(exposed: ExposedPoint) -> Iterable[Problem]:
+    """Yield a problem if `type` is set for a non-numeric point, or is an integer type for a float point."""
+    kind, requested_type = exposed.point.type, getattr(exposed.model, "type", "")
+    actual = f"{exposed.point.name}, a {kind.value}, as {requested_type}"
     if kind not in {ValueType.INT, ValueType.FLOAT}:
-        yield Problem((*one.path, "type"), found, "no type: only numbers have a choice")
-    elif kind is ValueType.FLOAT and not wanted.startswith("float"):
-        yield Problem((*one.path, "type"), found, "float32 or float64 for a number with fractions")
+        yield Problem((*exposed.path, "type"), actual, "no type: it can only be set for numeric points")
+    elif kind is ValueType.FLOAT and not requested_type.startswith("float"):
+        yield Problem((*exposed.path, "type"), actual, "float32 or float64 for a floating-point value")
 
 
 def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> ServerParts:
-    """Find every point that clients see. What only shows here is in `problems`."""
+    """Resolve the points and methods that the server exposes.
+
+    Errors found at this stage are in `problems`.
+    """
     model = link.model
     assert isinstance(model, OpcUaServerLink)
     rules = site.exposed_on(link.name)
     index = LayoutIndex(layouts)
-    shown = _Shown(site, index)
-    problems = [problem for rule in rules for problem in shown.add(rule)]
-    points = shown.points()
-    methods, wrong = _methods(rules, index, points.devices)
+    collector = _Shown(site, index)
+    problems = [problem for rule in rules for problem in collector.add(rule)]
+    points = collector.points()
+    methods, method_problems = _methods(rules, index, points.devices)
     uri = model.application_uri(site.name)
     return ServerParts(
         link=link,
@@ -157,19 +161,21 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
         ),
         application_uri=uri,
         certificates=None if model.certificates is None else site.directory / model.certificates,
-        problems=(*problems, *wrong),
+        problems=(*problems, *method_problems),
     )
 
 
 def _event_log(index: LayoutIndex, link: LinkSpec) -> Layout | None:
-    """What its events are values of in the journal; None where no history is kept."""
+    """Return the layout under which the link's events are stored in the journal, or None if there is no
+    history.
+    """
     point = event_point(link.name)
-    place = index.find(point.device, point.tag)
-    return None if place is None else place[0]
+    position = index.find(point.device, point.tag)
+    return None if position is None else position[0]
 
 
 def _recorded(site: Site) -> Callable[[str, str], bool]:
-    """Whether a tag has a history."""
+    """Return a function of device and tag that returns whether the tag's history is recorded."""
     history = site.journal.history
     return (lambda _device, _tag: False) if history is None else Match(tuple(history.match)).covers
 
@@ -177,23 +183,23 @@ def _recorded(site: Site) -> Callable[[str, str], bool]:
 def _methods(
     rules: Iterable[ExposeRule], index: LayoutIndex, devices: AbstractSet[str]
 ) -> tuple[dict[str, list[DeclaredMethod]], list[Problem]]:
-    """What users declare, by device, and what is wrong with it."""
-    found: dict[str, list[DeclaredMethod]] = {}
+    """Compile the methods declared in the expose rules. Return them by device, together with any problems."""
+    methods: dict[str, list[DeclaredMethod]] = {}
     problems = []
     for rule in rules:
         assert isinstance(rule.model, OpcUaExposure)
         for name, model in rule.model.methods.items():
-            one = compile_method(name, model, index, devices)
-            if isinstance(one, Problem):
-                path = (*rule.path, "methods", name, *one.path)
-                problems.append(Problem(path, one.found, one.expected))
+            method = compile_method(name, model, index, devices)
+            if isinstance(method, Problem):
+                path = (*rule.path, "methods", name, *method.path)
+                problems.append(Problem(path, method.found, method.expected))
             else:
-                found.setdefault(name.partition("/")[0], []).append(one)
-    return found, problems
+                methods.setdefault(name.partition("/")[0], []).append(method)
+    return methods, problems
 
 
 class _Shown:
-    """Collects the points of several rules. Where one of them allows writing a point, it may be written."""
+    """Collects the exposed points of several rules. A point is writable if any rule allows writing it."""
 
     def __init__(self, site: Site, index: LayoutIndex) -> None:
         self._site: Final = site
@@ -202,42 +208,44 @@ class _Shown:
         self._calculated: Final[dict[str, tuple[Layout, int]]] = {}
 
     def add(self, rule: ExposeRule) -> Iterable[Problem]:
-        """The points of one rule."""
-        for one in rule.points:
-            place = self._index.find(one.device, one.declared.tag)
-            if place is None:
-                continue  # its device has a fault of its own
-            layout, column = place
-            if one.device.startswith(INNER):
-                name = self._source(one)
-                if self._calculated.setdefault(name, place) != place:
-                    found = f"{name} with two results of `expr`"
-                    yield Problem((*one.path, "expr"), found, "one: a node has one value")
+        """Add the points of a rule and yield any problems."""
+        for exposed in rule.points:
+            position = self._index.find(exposed.device, exposed.declared.tag)
+            if position is None:
+                continue  # its device has a configuration error, which is reported elsewhere
+            layout, column = position
+            if exposed.device.startswith(INNER):
+                name = self._source(exposed)
+                if self._calculated.setdefault(name, position) != position:
+                    actual = f"{name} with two different `expr` results"
+                    yield Problem(
+                        (*exposed.path, "expr"), actual, "a single result, because a node has only one value"
+                    )
                     continue
-            if one.declared.type is ValueType.STRUCTURE:
-                continue  # that it cannot be exposed is a fault of its own
+            if exposed.declared.type is ValueType.STRUCTURE:
+                continue  # structures cannot be exposed, which is reported elsewhere
             if layout not in self._shown:
                 self._shown[layout] = bytearray(len(layout)), bytearray(len(layout))
             kinds, writable = self._shown[layout]
-            if isinstance(one.model, OpcUaExposed) and one.model.type is not None:
-                kinds[column] = _NUMBERS[one.model.type]
-                yield from _type_problems(one)
+            if isinstance(exposed.model, OpcUaExposed) and exposed.model.type is not None:
+                kinds[column] = _NUMBERS[exposed.model.type]
+                yield from _type_problems(exposed)
             elif not kinds[column]:
-                kinds[column] = built_in_type(one.declared.type)
-            writable[column] |= one.model.write
+                kinds[column] = built_in_type(exposed.declared.type)
+            writable[column] |= exposed.model.write
 
-    def _source(self, one: ExposedPoint) -> str:
-        """The tag whose place the result of an `expr` takes."""
-        tag = self._site.devices[one.device].tags[one.declared.tag].model
-        assert isinstance(tag, CalculatedTag)  # no other inner points are exposed
+    def _source(self, exposed: ExposedPoint) -> str:
+        """Return the name of the tag that is replaced by the result of an `expr`."""
+        tag = self._site.devices[exposed.device].tags[exposed.declared.tag].model
+        assert isinstance(tag, CalculatedTag)  # calculated tags are the only internal points that are exposed
         return tag.source
 
     def points(self) -> ServedPoints:
-        """All that were added; of a tag with a result of `expr` only the result."""
+        """Return all added points. A tag with an `expr` is hidden, and only the result is exposed."""
         for name in self._calculated:
-            place = self._index.named(name)
-            if place is not None and place[0] in self._shown:
-                self._shown[place[0]][0][place[1]] = HIDDEN
+            position = self._index.named(name)
+            if position is not None and position[0] in self._shown:
+                self._shown[position[0]][0][position[1]] = HIDDEN
         scans = self._site.scans
         return ServedPoints(
             {

@@ -19,28 +19,31 @@ from gateway.core.tasks import Launch
 # Limit (OPC UA): Nodes in one Browse request to the server.
 # Beyond: `BadTooManyOperations`.
 NODES_MAX: Final = 1_000
-"""Nodes in one request."""
+"""Maximum number of nodes in one request."""
 
 REFERENCES_MAX: Final = 1_000
-"""References of one node in one answer; the client asks for the rest with its continuation point."""
+"""Maximum references per node in one response. The client requests the rest with a continuation point."""
 
 ANSWER_MAX: Final = 10_000
-"""References in one answer. Nodes beyond it get BadNoContinuationPoints: the client asks for them again."""
+"""Maximum references in one response.
+
+Further nodes get BadNoContinuationPoints, and the client retries them.
+"""
 
 TURN: Final = 500
-"""References that are looked for before others have their turn."""
+"""Number of references to examine before yielding to the event loop."""
 
 PATHS_TURN: Final = 50
-"""The same for names in paths."""
+"""Number of browse path elements to resolve before yielding to the event loop."""
 
 # Limit (OPC UA): Browse continuation points of one session.
 # Beyond: `BadNoContinuationPoints`.
 CONTINUATION_POINTS_MAX: Final = 16
-"""For each session."""
+"""Maximum number of continuation points per session."""
 
 PATH_SIZE_MAX: Final = 32
 TARGETS_MAX: Final = 1_000
-"""Nodes that one path may lead to."""
+"""Maximum number of nodes that one browse path may resolve to."""
 
 HIERARCHICAL: Final = NodeId(0, 33)
 FORWARD: Final = structures.BrowseDirection.FORWARD
@@ -49,7 +52,7 @@ BOTH: Final = structures.BrowseDirection.BOTH
 
 
 class Browsing(ServiceSet):
-    """The services of one server."""
+    """The View service set of a server: browsing, path translation and node registration."""
 
     def __init__(self, space: AddressSpace, launch: Launch) -> None:
         self._space: Final = space
@@ -59,7 +62,7 @@ class Browsing(ServiceSet):
 
     @property
     def services(self) -> Mapping[type[Structure], Service]:
-        """As `ServiceSet.services`."""
+        """The handler for each request type."""
         return {
             structures.BrowseRequest: self.browse,
             structures.BrowseNextRequest: self.browse_next,
@@ -68,14 +71,14 @@ class Browsing(ServiceSet):
             structures.UnregisterNodesRequest: self.unregister,
         }
 
-    def session_closed(self, session: Session, *, delete_subscriptions: bool) -> None:  # noqa: ARG002 - as every set
-        """As `ServiceSet.session_closed`."""
+    def session_closed(self, session: Session, *, delete_subscriptions: bool) -> None:  # noqa: ARG002 - hook
+        """Discard the continuation points of a closed session."""
         self._rest.pop(session, None)
 
     # Browse
 
     def browse(self, session: Session, request: structures.BrowseRequest, _now_ns: int) -> Structure | None:
-        """The references of nodes. Where they are many, the answer comes later."""
+        """Handle Browse. Return None if there are so many references that the response is sent later."""
         if request.view.view_id != NULL_NODE_ID:
             raise ServiceError(StatusCode.BadViewIdUnknown)
         check_count(len(request.nodes_to_browse))
@@ -86,21 +89,25 @@ class Browsing(ServiceSet):
     def _browse_each(
         self, session: Session, request: structures.BrowseRequest, response: structures.BrowseResponse
     ) -> Iterator[None]:
-        """Fills the response, and yields whenever others should have their turn."""
+        """Browse each node into `response`, yielding periodically so that other tasks can run."""
         size = min(request.requested_max_references_per_node or REFERENCES_MAX, REFERENCES_MAX)
         results = list[structures.BrowseResult]()
         response.results = results
-        found, steps = 0, itertools.count(1)
-        for asked in request.nodes_to_browse:
+        reference_count, steps = 0, itertools.count(1)
+        for description in request.nodes_to_browse:
             if not next(steps) % TURN:
                 yield
-            fault = StatusCode.BadNoContinuationPoints if found >= ANSWER_MAX else self._fault(asked)
-            if fault is None:
-                rest = RemainingReferences(self._found(asked), asked.result_mask, size)
+            error_status = (
+                StatusCode.BadNoContinuationPoints
+                if reference_count >= ANSWER_MAX
+                else self._fault(description)
+            )
+            if error_status is None:
+                rest = RemainingReferences(self._found(description), description.result_mask, size)
                 results.append((yield from self._page(session, rest, steps)))
             else:
-                results.append(structures.BrowseResult(status_code=fault))
-            found += 1 + len(results[-1].references)
+                results.append(structures.BrowseResult(status_code=error_status))
+            reference_count += 1 + len(results[-1].references)
 
     def browse_next(
         self, session: Session, request: structures.BrowseNextRequest, _now_ns: int
@@ -114,10 +121,12 @@ class Browsing(ServiceSet):
     def _continue_each(
         self, session: Session, request: structures.BrowseNextRequest, response: structures.BrowseNextResponse
     ) -> Iterator[None]:
-        """As `_browse_each`."""
-        own, steps = self._rest.get(session, {}), itertools.count(1)
+        """Process each continuation point into `response`, yielding periodically so that other
+        tasks can run.
+        """
+        continuation_points, steps = self._rest.get(session, {}), itertools.count(1)
         results = []
-        for rest in [own.pop(name or b"", None) for name in request.continuation_points]:
+        for rest in [continuation_points.pop(name or b"", None) for name in request.continuation_points]:
             if rest is None:
                 results.append(structures.BrowseResult(status_code=StatusCode.BadContinuationPointInvalid))
             elif request.release_continuation_points:
@@ -126,24 +135,26 @@ class Browsing(ServiceSet):
                 results.append((yield from self._page(session, rest, steps)))
         response.results = results
 
-    def _fault(self, asked: structures.BrowseDescription) -> StatusCode | None:
-        if self._space.find(asked.node_id) is None:
+    def _fault(self, description: structures.BrowseDescription) -> StatusCode | None:
+        if self._space.find(description.node_id) is None:
             return StatusCode.BadNodeIdUnknown
-        if asked.browse_direction not in {FORWARD, INVERSE, BOTH}:
+        if description.browse_direction not in {FORWARD, INVERSE, BOTH}:
             return StatusCode.BadBrowseDirectionInvalid
-        if asked.reference_type_id != NULL_NODE_ID:
-            kind = self._space.find(asked.reference_type_id)
+        if description.reference_type_id != NULL_NODE_ID:
+            kind = self._space.find(description.reference_type_id)
             if kind is None or kind.node_class != NodeClass.REFERENCE_TYPE:
                 return StatusCode.BadReferenceTypeIdInvalid
         return None
 
-    def _found(self, asked: structures.BrowseDescription) -> Iterator[tuple[Reference, Node] | None]:
-        """Yield each matching reference lazily, and None for each other, which also takes time."""
-        is_wanted = self._filter(asked.reference_type_id, has_subtypes=asked.include_subtypes)
-        direction, mask = asked.browse_direction, asked.node_class_mask
-        for reference in self._space.references(asked.node_id):
+    def _found(self, description: structures.BrowseDescription) -> Iterator[tuple[Reference, Node] | None]:
+        """Lazily yield each matching reference, and None for each non-matching one so that the caller can
+        count the work.
+        """
+        matches_type = self._filter(description.reference_type_id, has_subtypes=description.include_subtypes)
+        direction, mask = description.browse_direction, description.node_class_mask
+        for reference in self._space.references(description.node_id):
             has_direction = direction == BOTH or reference.is_forward is (direction == FORWARD)
-            node = self._space.find(reference.target) if has_direction and is_wanted(reference) else None
+            node = self._space.find(reference.target) if has_direction and matches_type(reference) else None
             yield (reference, node) if node is not None and (not mask or mask & node.node_class) else None
 
     def _filter(self, kind: NodeId, *, has_subtypes: bool) -> Callable[[Reference], bool]:
@@ -156,33 +167,35 @@ class Browsing(ServiceSet):
     def _page(
         self, session: Session, rest: RemainingReferences, steps: Iterator[int]
     ) -> Generator[None, None, structures.BrowseResult]:
-        """Return the next page. `steps` counts the work of the whole request."""
-        found: list[structures.ReferenceDescription] = []
+        """Return the next page of a node's references. `steps` counts the work done for the whole request."""
+        references: list[structures.ReferenceDescription] = []
         for more in rest.found:
             if not next(steps) % TURN:
                 yield
             if more is None:
                 continue
-            if len(found) == rest.size:
+            if len(references) == rest.size:
                 break
-            found.append(_description(*more, rest.mask))
+            references.append(_description(*more, rest.mask))
         else:
-            return structures.BrowseResult(references=found)
-        if not session.is_connected:  # it may have been closed between two turns
+            return structures.BrowseResult(references=references)
+        if not session.is_connected:  # the session may have been closed while this generator was suspended
             return structures.BrowseResult(status_code=StatusCode.BadNoContinuationPoints)
-        own = self._rest.setdefault(session, {})
-        if len(own) >= CONTINUATION_POINTS_MAX:
+        continuation_points = self._rest.setdefault(session, {})
+        if len(continuation_points) >= CONTINUATION_POINTS_MAX:
             return structures.BrowseResult(status_code=StatusCode.BadNoContinuationPoints)
         name = next(self._numbers).to_bytes(8, "big")
-        own[name] = RemainingReferences(itertools.chain((more,), rest.found), rest.mask, rest.size)
-        return structures.BrowseResult(continuation_point=name, references=found)
+        continuation_points[name] = RemainingReferences(
+            itertools.chain((more,), rest.found), rest.mask, rest.size
+        )
+        return structures.BrowseResult(continuation_point=name, references=references)
 
     # Paths
 
     def translate(
         self, session: Session, request: structures.TranslateBrowsePathsToNodeIdsRequest, _now_ns: int
     ) -> Structure | None:
-        """The nodes at the end of paths of names."""
+        """Handle TranslateBrowsePathsToNodeIds: return the nodes that the browse paths lead to."""
         check_count(len(request.browse_paths))
         response = structures.TranslateBrowsePathsToNodeIdsResponse()
         turns = self._follow_each(request, response)
@@ -193,7 +206,7 @@ class Browsing(ServiceSet):
         request: structures.TranslateBrowsePathsToNodeIdsRequest,
         response: structures.TranslateBrowsePathsToNodeIdsResponse,
     ) -> Iterator[None]:
-        """As `_browse_each`."""
+        """Resolve each browse path into `response`, yielding periodically so that other tasks can run."""
         results = list[structures.BrowsePathResult]()
         response.results = results
         since = 0
@@ -214,31 +227,34 @@ class Browsing(ServiceSet):
             return structures.BrowsePathResult(status_code=StatusCode.BadNothingToDo)
         if len(elements) > PATH_SIZE_MAX:
             return structures.BrowsePathResult(status_code=StatusCode.BadTooManyOperations)
-        if not all(element.target_name.name for element in elements[:-1]):  # the last may leave it open
+        # only the last element may omit the name
+        if not all(element.target_name.name for element in elements[:-1]):
             return structures.BrowsePathResult(status_code=StatusCode.BadBrowseNameInvalid)
-        here = [path.starting_node]
+        node_ids = [path.starting_node]
         for element in elements:
-            here = list(
-                dict.fromkeys(target for node_id in here for target in self._targets(node_id, element))
+            node_ids = list(
+                dict.fromkeys(target for node_id in node_ids for target in self._targets(node_id, element))
             )
-            if len(here) > TARGETS_MAX:
+            if len(node_ids) > TARGETS_MAX:
                 return structures.BrowsePathResult(status_code=StatusCode.BadTooManyMatches)
-        if not here:
+        if not node_ids:
             return structures.BrowsePathResult(status_code=StatusCode.BadNoMatch)
-        whole = 0xFFFF_FFFF  # nothing of the path is left
+        fully_resolved = 0xFFFF_FFFF  # the RemainingPathIndex of a path that was resolved completely
         return structures.BrowsePathResult(
             targets=[
-                structures.BrowsePathTarget(target_id=ExpandedNodeId(one), remaining_path_index=whole)
-                for one in here
+                structures.BrowsePathTarget(
+                    target_id=ExpandedNodeId(target_id), remaining_path_index=fully_resolved
+                )
+                for target_id in node_ids
             ]
         )
 
     def _targets(self, node_id: NodeId, element: structures.RelativePathElement) -> Iterator[NodeId]:
-        is_wanted = self._filter(element.reference_type_id, has_subtypes=element.include_subtypes)
+        matches_type = self._filter(element.reference_type_id, has_subtypes=element.include_subtypes)
         name = element.target_name
-        found = self._space.named(node_id, name) if name.name else self._space.references(node_id)
-        for reference in found:
-            if reference.is_forward is not element.is_inverse and is_wanted(reference):
+        references = self._space.named(node_id, name) if name.name else self._space.references(node_id)
+        for reference in references:
+            if reference.is_forward is not element.is_inverse and matches_type(reference):
                 node = self._space.find(reference.target)
                 if node is not None and (not name.name or node.name == name):
                     yield reference.target
@@ -248,35 +264,37 @@ class Browsing(ServiceSet):
     def register(
         self, _session: Session, request: structures.RegisterNodesRequest, _now_ns: int
     ) -> Structure:
-        """Each node is found by its name as quickly as by any other, so that names stay as they are."""
+        """Handle RegisterNodes by returning the node IDs unchanged, because an alias would not speed up
+        lookups.
+        """
         check_count(len(request.nodes_to_register))
         return structures.RegisterNodesResponse(registered_node_ids=request.nodes_to_register)
 
     def unregister(
         self, _session: Session, request: structures.UnregisterNodesRequest, _now_ns: int
     ) -> Structure:
-        """Nothing was registered that would have to go."""
+        """Handle UnregisterNodes. There is nothing to release, because registration keeps no state."""
         check_count(len(request.nodes_to_unregister))
         return structures.UnregisterNodesResponse()
 
 
 class RemainingReferences:
-    """What is still to be told of the references of a node."""
+    """The references of a node that have not been returned to the client yet."""
 
     __slots__ = ("found", "mask", "size")
 
-    def __init__(self, found: Iterator[tuple[Reference, Node] | None], mask: int, size: int) -> None:
-        self.found: Final = found
+    def __init__(self, references: Iterator[tuple[Reference, Node] | None], mask: int, size: int) -> None:
+        self.found: Final = references
         self.mask: Final = mask
         self.size: Final = size
 
 
 def check_count(count: int, most: int = NODES_MAX) -> None:
-    """Refuse a request for nothing, and one for too much."""
+    """Raise ServiceError if a request has no operations or more than `most`."""
     if not count:
         raise ServiceError(StatusCode.BadNothingToDo)
     if count > most:
-        raise ServiceError(StatusCode.BadTooManyOperations, f"{count} of at most {most}")
+        raise ServiceError(StatusCode.BadTooManyOperations, f"{count} operations, the limit is {most}")
 
 
 _NO_NAME: Final = QualifiedName(0, None)
@@ -285,7 +303,9 @@ _NO_NODE: Final = ExpandedNodeId(NULL_NODE_ID)
 
 
 def _description(reference: Reference, node: Node, mask: int) -> structures.ReferenceDescription:
-    """With the fields that the client asked for (Part 4, table 37)."""
+    """Build a ReferenceDescription with the fields selected by the client's result mask (Part
+    4, table 37).
+    """
     has_type = mask & 32 and node.node_class in {NodeClass.OBJECT, NodeClass.VARIABLE}
     return structures.ReferenceDescription(
         reference_type_id=NodeId(0, reference.type) if mask & 1 else NULL_NODE_ID,

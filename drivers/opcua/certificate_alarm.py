@@ -1,4 +1,7 @@
-"""An alarm before the own certificate of a link ends: it is never replaced by itself, as others trust it."""
+"""An alarm that warns before a link's own certificate expires.
+
+The certificate is never replaced automatically, because peers would have to trust the new one.
+"""
 
 from __future__ import annotations
 
@@ -7,23 +10,26 @@ from typing import Final
 
 from gateway.core.alarms import Fault, ReportedAlarms, link_source
 
-SOON_NS: Final = 90 * 86_400_000_000_000  # before its end
+SOON_NS: Final = 90 * 86_400_000_000_000  # how long before expiry the alarm is raised
 LOOK_EVERY_NS: Final = 86_400_000_000_000
 PART: Final = "certificate"
 CODE: Final = "ends"
 
 
 class CertificateAlarm:
-    """Of one link. It is over once the link has another certificate."""
+    """The certificate expiry alarm of one link. It clears when the link gets a new certificate."""
 
     def __init__(self, link: str, peers: str) -> None:
-        """`peers`: who has to trust the next certificate."""
-        self.alarms: ReportedAlarms | None = None  # from the start of a gateway on
+        """`peers` describes, for the alarm text, who must trust the renewed certificate."""
+        self.alarms: ReportedAlarms | None = None  # set when the gateway starts
         self._link: Final = link
         self._peers: Final = peers
 
     def look(self, ends_ns: int | None, now_ns: int) -> bool:
-        """Whether it ends soon. `ends_ns`: None where there is none. `now_ns`: the wall clock."""
+        """Update the alarm and return whether the certificate has expired or expires soon.
+
+        `ends_ns` is the expiry time, or None if there is no certificate. `now_ns` is wall-clock time.
+        """
         faults: list[Fault] = []
         if ends_ns is not None and ends_ns - now_ns < SOON_NS:
             faults.append(Fault(code=CODE, text=self._text(ends_ns, has_ended=ends_ns <= now_ns)))
@@ -33,5 +39,7 @@ class CertificateAlarm:
 
     def _text(self, ends_ns: int, *, has_ended: bool) -> str:
         day = datetime.datetime.fromtimestamp(ends_ns // 1_000_000_000, datetime.UTC).date()
-        advice = f"gateway opcua renew --link {self._link}, then have {self._peers} trust the new one"
-        return f"the certificate of {self._link} {'ended' if has_ended else 'ends'} on {day}: {advice}"
+        advice = (
+            f"run gateway opcua renew --link {self._link}, then have {self._peers} trust the new certificate"
+        )
+        return f"certificate validity of {self._link} {'ended' if has_ended else 'ends'} on {day}: {advice}"

@@ -1,9 +1,9 @@
-"""The own certificate of the server, and which ones of others are trusted: a folder for people.
+"""The application certificate and the trust list, stored in a folder that operators manage.
 
-`own/` has ours, made at the first start. A client may come in whose certificate is in `trusted/`, or is
-signed by one there. What was turned away lies in `rejected/`: move it to `trusted/`, and the client gets in
-with its next attempt. `issuers/` has certificates that only connect a client to one in `trusted/`. Revocation
-lists (`.crl`) may lie in both.
+`own/` holds our certificate, created at the first start. A client is accepted if its certificate is in
+`trusted/` or is signed by a certificate there. Rejected certificates are saved in `rejected/`: move one to
+`trusted/`, and the client's next attempt succeeds. `issuers/` holds intermediate certificates, which only
+complete a chain to a certificate in `trusted/`. Both folders may contain revocation lists (`.crl`).
 """
 
 from __future__ import annotations
@@ -30,71 +30,85 @@ from gateway.core.errors import ConfigError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.whole import give_to_owner, replace_file
 
-FOLDER: Final = "opcua"  # in the state directory: has one of these folders for each link
+FOLDER: Final = "opcua"  # in the state directory; contains one certificate folder per link
 KEY_FILE: Final = "key.pem"
 # Limit (OPC UA): Rejected certificates that are kept.
 # Beyond: The oldest is deleted.
-REJECTED_MAX: Final = 50  # files; the oldest give way
-FILES_MAX: Final = 1000  # of a folder that are looked at
+REJECTED_MAX: Final = 50  # files; the oldest are deleted first
+FILES_MAX: Final = 1000  # maximum number of entries read from a folder
 CHAIN_MAX: Final = 8
 _log = logging.getLogger("gateway.opcua")
 
 
 @functools.lru_cache(maxsize=16)
 def _read_key(pem: bytes) -> object:
-    """Checking an RSA key is slow, and a link asks for its own with each attempt to connect."""
+    """Load a private key.
+
+    Cached, because validating an RSA key is slow and a link loads it on every connection attempt.
+    """
     return serialization.load_pem_private_key(pem, None)
 
 
 class Identity(NamedTuple):
-    """Who we are."""
+    """The application's own certificate and private key."""
 
     certificate: bytes  # DER
     key: rsa.RSAPrivateKey
     thumbprint: bytes
-    ends_ns: int  # when the certificate runs out
+    ends_ns: int  # expiry time of the certificate
 
 
 class _Known(NamedTuple):
-    """What the folders have, as of their last change."""
+    """The cached contents of the `trusted/` and `issuers/` folders."""
 
     files: list[tuple[str, int, int]]
     trusted: set[x509.Certificate]
-    issuers: list[x509.Certificate]  # those and the others that may sign
+    issuers: list[x509.Certificate]  # the CA certificates from both folders
     revocations: list[x509.CertificateRevocationList]
 
 
 class CertificateFolder:
-    """Its files may change at any time; each client is judged by those of now."""
+    """A certificate folder.
+
+    Its files may change at any time; each peer is validated against the current ones.
+    """
 
     def __init__(self, folder: Path, *, trusts_anybody: bool = False) -> None:
-        """`trusts_anybody`: only for simulated machines, which have nothing to protect."""
+        """`trusts_anybody` skips the trust list.
+
+        It is only for simulated machines, which have nothing to protect.
+        """
         self.folder: Final = folder
         self._trusts_anybody: Final = trusts_anybody
         self._known = _Known([], set(), [], [])
 
-    # Our own
+    # Own certificate
 
     def open_identity(self, application_uri: str, hosts: Iterable[str], now_ns: int) -> Identity:
-        """Ours; made where there is none, never replaced: clients trust it. Blocks. Raises ConfigError."""
+        """Load our certificate and key, creating them if there is no certificate. Blocks. Raises ConfigError.
+
+        An existing certificate is never replaced, because clients trust it.
+        """
         certificate_file, key_file = self.folder / "own" / "certificate.der", self.folder / "own" / KEY_FILE
         try:
             if certificate_file.exists() and not key_file.exists():
-                what = "is not there: a backup has it only with --with-secrets"
-                raise ConfigError(f"{key_file} {what}. Copy it here, or use gateway opcua renew")
+                problem = "is missing: a backup includes it only if made with --with-secrets"
+                raise ConfigError(f"{key_file} {problem}. Restore it, or run gateway opcua renew")
             if not certificate_file.exists():
                 self._make(certificate_file, key_file, application_uri, hosts, now_ns)
             certificate = x509.load_der_x509_certificate(certificate_file.read_bytes())
             key = _read_key(key_file.read_bytes())
         except (OSError, ValueError, TypeError) as error:
-            raise ConfigError(f"{self.folder / 'own'}: no certificate of a server: {error}") from error
+            raise ConfigError(
+                f"{self.folder / 'own'}: cannot load the application certificate: {error}"
+            ) from error
         if not isinstance(key, rsa.RSAPrivateKey) or key.public_key() != certificate.public_key():
-            raise ConfigError(f"{key_file}: not the key of {certificate_file.name}: restore both together")
+            raise ConfigError(
+                f"{key_file}: key does not match {certificate_file.name}: restore both together"
+            )
         if application_uri not in application_uris(certificate):
             facts = {"file": str(certificate_file), "server": application_uri, "next": "gateway opcua renew"}
-            _log.warning(
-                "the certificate is for another URI than the server's: clients may refuse it", extra=facts
-            )
+            _log.warning("certificate does not match the application URI: clients may reject it", extra=facts)
         return Identity(
             certificate.public_bytes(serialization.Encoding.DER),
             key,
@@ -116,83 +130,90 @@ class CertificateFolder:
         for path, data, mode in ((key_file, pem, 0o600), (certificate_file, der, 0o644)):
             replace_file(RealFileSystem(), path, data, mode=mode)
             give_to_owner(path)
-        _log.info("made a certificate for OPC UA", extra={"file": str(certificate_file)})
+        _log.info("OPC UA certificate created", extra={"file": str(certificate_file)})
 
     def retire(self) -> None:
-        """Put ours aside: the next start makes another. Blocks. Raises ConfigError."""
-        own = self.folder / "own"
-        found = [own / name for name in (KEY_FILE, "certificate.der") if (own / name).exists()]
-        if not found:
-            raise ConfigError(f"{own}: there is no certificate")
+        """Rename our certificate and key to `*.old`, so that the next start creates new ones.
+
+        Blocks. Raises ConfigError.
+        """
+        own_folder = self.folder / "own"
+        paths = [own_folder / name for name in (KEY_FILE, "certificate.der") if (own_folder / name).exists()]
+        if not paths:
+            raise ConfigError(f"{own_folder}: no certificate found")
         try:
-            for path in found:
+            for path in paths:
                 path.replace(path.with_name(f"{path.name}.old"))
         except OSError as error:
-            raise ConfigError(f"{own}: the certificate cannot be put aside: {error.strerror}") from error
+            raise ConfigError(f"{own_folder}: cannot rename the old certificate: {error.strerror}") from error
 
-    # Those of others
+    # Peer certificates
 
     def check(self, sent: bytes, now_ns: int | None, *, key_bits: range = KEY_BITS) -> x509.Certificate:
-        """A client's certificate, with those behind it that it sent. Raises ChannelError (Part 4, 6.1.3).
+        """Validate and return a peer's certificate. Raises ChannelError (Part 4, 6.1.3).
 
-        `now_ns`: None where nobody knows the time.
+        `sent` is the certificate, optionally followed by its issuers. `now_ns` is None if the current time is
+        unknown.
         """
         try:
             chain = list(_split(sent))
         except ValueError as error:
-            raise ChannelError(StatusCode.BadCertificateInvalid, f"no certificate: {error}") from error
+            raise ChannelError(StatusCode.BadCertificateInvalid, f"invalid certificate: {error}") from error
         certificate = chain[0]
         key = certificate.public_key()
         if not isinstance(key, rsa.RSAPublicKey) or key.key_size not in key_bits:
             reason = (
-                f"{_name(certificate)}: RSA keys of {key_bits.start} to {key_bits.stop - 1} bits are allowed"
+                f"{_name(certificate)}: the key must be an RSA key of {key_bits.start} "
+                f"to {key_bits.stop - 1} bits"
             )
             raise ChannelError(StatusCode.BadCertificatePolicyCheckFailed, reason)
         check_time(certificate, now_ns, StatusCode.BadCertificateTimeInvalid)
         _check_use(certificate)
-        known = self._look()
-        if certificate not in known.trusted and not self._trusts_anybody:
-            self._check_issuers(certificate, chain[1:], known, now_ns)
-        _check_revocation(certificate, known)
+        trust_list = self._look()
+        if certificate not in trust_list.trusted and not self._trusts_anybody:
+            self._check_issuers(certificate, chain[1:], trust_list, now_ns)
+        _check_revocation(certificate, trust_list)
         return certificate
 
     def _check_issuers(
         self,
         certificate: x509.Certificate,
         sent: Sequence[x509.Certificate],
-        known: _Known,
+        trust_list: _Known,
         now_ns: int | None,
     ) -> None:
-        one = certificate
+        current = certificate
         for _ in range(CHAIN_MAX):
-            issuer = next((ca for ca in (*known.issuers, *sent) if _has_signed(ca, one)), None)
-            if issuer is None or issuer == one:
+            issuer = next((ca for ca in (*trust_list.issuers, *sent) if _has_signed(ca, current)), None)
+            if issuer is None or issuer == current:
                 break
             check_time(issuer, now_ns, StatusCode.BadCertificateIssuerTimeInvalid)
-            _check_revocation(issuer, known)
-            if issuer in known.trusted:
+            _check_revocation(issuer, trust_list)
+            if issuer in trust_list.trusted:
                 return
-            one = issuer
+            current = issuer
         self._reject(certificate)
-        # A folder elsewhere is not named: a stranger reads this too.
+        # Do not reveal the name of a custom folder: unauthenticated peers receive this message too.
         link = f"--link {self.folder.name} " if self.folder.parent.name == FOLDER else ""
         command = f"gateway opcua trust {link}{_file_name(certificate)}"
         reason = f"{_name(certificate)} is not trusted yet: {command}"
         raise ChannelError(StatusCode.BadCertificateUntrusted, reason)
 
     def _look(self) -> _Known:
-        """Read again what changed."""
+        """Return the trust list, reloading it if any file has changed."""
         folders = [self.folder / "trusted", self.folder / "issuers"]
-        files = [said for folder in folders for said in _listed(folder)]
+        files = [file_info for folder in folders for file_info in _listed(folder)]
         if files != self._known.files:
-            trusted, issuers = ([one for _, one in read_certificates(folder)] for folder in folders)
-            signing = [one for one in (*trusted, *issuers) if _may_sign(one)]
-            revocations = [one for folder in folders for one in _revocations(folder)]
+            trusted, issuers = (
+                [certificate for _, certificate in read_certificates(folder)] for folder in folders
+            )
+            signing = [certificate for certificate in (*trusted, *issuers) if _may_sign(certificate)]
+            revocations = [crl for folder in folders for crl in _revocations(folder)]
             self._known = _Known(files, set(trusted), signing, revocations)
         return self._known
 
     def _reject(self, certificate: x509.Certificate) -> None:
-        """Keep it for whoever decides."""
+        """Save a certificate in `rejected/` for the operator to review."""
         folder = self.folder / "rejected"
         path = folder / f"{_file_name(certificate)}.der"
         try:
@@ -205,12 +226,12 @@ class CertificateFolder:
             path.write_bytes(certificate.public_bytes(serialization.Encoding.DER))
         except OSError as error:
             _log.warning(
-                "cannot keep a rejected certificate", extra={"file": str(path), "reason": str(error)}
+                "cannot save a rejected certificate", extra={"file": str(path), "reason": str(error)}
             )
 
 
 def application_uris(certificate: x509.Certificate) -> list[str]:
-    """Which application it is for: its first URI counts."""
+    """Return the URIs in the certificate's subject alternative name. The first one is the application URI."""
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (x509.ExtensionNotFound, ValueError):
@@ -219,12 +240,12 @@ def application_uris(certificate: x509.Certificate) -> list[str]:
 
 
 def first_of(sent: bytes) -> bytes:
-    """The client's own, without those of its issuers that it sent behind it."""
+    """Return the first certificate of a DER chain: the peer's own, without its issuers."""
     return sent[: _der_size(sent, 0)]
 
 
 def _split(sent: bytes) -> Iterator[x509.Certificate]:
-    """A client may send a whole chain, one certificate after the other."""
+    """Parse a chain of concatenated DER certificates."""
     at = 0
     for _ in range(CHAIN_MAX):
         size = _der_size(sent, at)
@@ -236,9 +257,9 @@ def _split(sent: bytes) -> Iterator[x509.Certificate]:
 
 
 def _der_size(data: bytes, at: int) -> int:
-    """Octets of the DER value that begins there."""
+    """Return the size in bytes of the DER value that starts at offset `at`."""
     if len(data) < at + 4 or data[at] != 0x30:
-        raise ValueError("it does not begin as one")
+        raise ValueError("not a DER-encoded certificate")
     first = data[at + 1]
     if first < 0x80:
         return 2 + first
@@ -247,7 +268,7 @@ def _der_size(data: bytes, at: int) -> int:
 
 
 def _thumbprint(certificate: x509.Certificate) -> bytes:
-    return certificate.fingerprint(hashes.SHA1())  # noqa: S303 - as Part 6 says: a name, no proof
+    return certificate.fingerprint(hashes.SHA1())  # noqa: S303 - Part 6 requires it; only an identifier
 
 
 def _name(certificate: x509.Certificate) -> str:
@@ -256,38 +277,38 @@ def _name(certificate: x509.Certificate) -> str:
 
 
 def _file_name(certificate: x509.Certificate) -> str:
-    plain = re.sub(r"[^\w.@-]+", "-", _name(certificate), flags=re.ASCII).strip("-.")
-    return f"{plain or 'client'}-{_thumbprint(certificate).hex()[:16]}"
+    sanitised = re.sub(r"[^\w.@-]+", "-", _name(certificate), flags=re.ASCII).strip("-.")
+    return f"{sanitised or 'client'}-{_thumbprint(certificate).hex()[:16]}"
 
 
 def check_time(certificate: x509.Certificate, now_ns: int | None, status: StatusCode) -> None:
-    """Raises ChannelError where it is not valid now."""
+    """Raise ChannelError if the certificate is not valid at `now_ns`."""
     if now_ns is None:
         return
-    begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-    if not begin.timestamp() <= now_ns / 1e9 <= end.timestamp():
-        reason = f"{_name(certificate)} is valid from {begin:%Y-%m-%d} to {end:%Y-%m-%d}, not now"
+    start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    if not start.timestamp() <= now_ns / 1e9 <= end.timestamp():
+        reason = f"{_name(certificate)} is only valid from {start:%Y-%m-%d} to {end:%Y-%m-%d}"
         raise ChannelError(status, reason)
 
 
 def _check_use(certificate: x509.Certificate) -> None:
-    """It may sign and encrypt (Part 6, 6.2.2), unless it does not say."""
+    """Check that the key usage extension, if present, allows signing and encryption (Part 6, 6.2.2)."""
     try:
         usage = certificate.extensions.get_extension_for_class(x509.KeyUsage).value
     except x509.ExtensionNotFound:
         return
     except ValueError as error:
-        raise ChannelError(StatusCode.BadCertificateInvalid, f"a broken certificate: {error}") from error
+        raise ChannelError(StatusCode.BadCertificateInvalid, f"malformed certificate: {error}") from error
     if not (usage.digital_signature and (usage.key_encipherment or usage.data_encipherment)):
-        reason = f"{_name(certificate)} may not sign and encrypt"
+        reason = f"the key usage of {_name(certificate)} does not allow signing and encryption"
         raise ChannelError(StatusCode.BadCertificateUseNotAllowed, reason)
 
 
-def _check_revocation(certificate: x509.Certificate, known: _Known) -> None:
-    for one in known.revocations:
-        if one.issuer != certificate.issuer:
+def _check_revocation(certificate: x509.Certificate, trust_list: _Known) -> None:
+    for crl in trust_list.revocations:
+        if crl.issuer != certificate.issuer:
             continue
-        if one.get_revoked_certificate_by_serial_number(certificate.serial_number) is not None:
+        if crl.get_revoked_certificate_by_serial_number(certificate.serial_number) is not None:
             raise ChannelError(StatusCode.BadCertificateRevoked, f"{_name(certificate)} was revoked")
 
 
@@ -309,23 +330,26 @@ def _has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool
 
 
 def _log_fault(file: Path, reason: str) -> None:
-    _log.warning("no certificate", extra={"file": str(file), "reason": reason})
+    _log.warning("invalid certificate file", extra={"file": str(file), "reason": reason})
 
 
 def read_certificates(
-    folder: Path, tell: Callable[[Path, str], None] = _log_fault
+    folder: Path, on_error: Callable[[Path, str], None] = _log_fault
 ) -> Iterator[tuple[Path, x509.Certificate]]:
-    """Each with its file. `tell` hears of files that are none, and why."""
+    """Yield the path and certificate for each certificate in `folder`.
+
+    `on_error` is called with the path and the reason for each file that cannot be parsed.
+    """
     for file, data in _files(folder, {".der", ".crt", ".cer", ".pem"}):
         if file.name == KEY_FILE:
             continue
         try:
             if data.lstrip().startswith(b"-----"):
-                yield from ((file, one) for one in x509.load_pem_x509_certificates(data))
+                yield from ((file, certificate) for certificate in x509.load_pem_x509_certificates(data))
             else:
                 yield file, x509.load_der_x509_certificate(data)
         except ValueError as error:
-            tell(file, str(error))
+            on_error(file, str(error))
 
 
 def _revocations(folder: Path) -> Iterator[x509.CertificateRevocationList]:
@@ -334,11 +358,11 @@ def _revocations(folder: Path) -> Iterator[x509.CertificateRevocationList]:
             is_pem = data.lstrip().startswith(b"-----")
             yield x509.load_pem_x509_crl(data) if is_pem else x509.load_der_x509_crl(data)
         except ValueError as error:
-            _log.warning("no revocation list", extra={"file": str(file), "reason": str(error)})
+            _log.warning("invalid revocation list", extra={"file": str(file), "reason": str(error)})
 
 
 def _listed(folder: Path) -> list[tuple[str, int, int]]:
-    """Each file with its size and last change."""
+    """Return the path, size and modification time of each file in `folder`."""
     if not folder.is_dir():
         return []
     with os.scandir(folder) as entries:

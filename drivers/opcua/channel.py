@@ -1,6 +1,6 @@
-"""The server's end of one connection: greeting, security tokens, and requests in whole messages.
+"""The server side of a connection: the Hello handshake, security tokens, and reassembly of requests.
 
-A session without I/O (`gateway/core/session.py`): bytes and time in, events and bytes out.
+This is a sans-I/O session (`gateway/core/session.py`): it takes bytes and time, and returns events and bytes.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ from gateway.core.errors import RemoteProtocolError
 from gateway.core.session import Address
 
 CHUNK_SIZE_MAX: Final = 65_535
-OPEN_NS: Final = 10_000_000_000  # a client that has no channel after it may go
-LIFETIME_MS: Final = (1_000, 3_600_000)  # of a security token
-# Limit (Listeners): Bytes of an OPC UA request before the login.
+OPEN_NS: Final = 10_000_000_000  # a client is disconnected unless it opens a secure channel within this time
+LIFETIME_MS: Final = (1_000, 3_600_000)  # minimum and maximum lifetime of a security token
+# Limit (Listeners): Size of an OPC UA request before login, in bytes.
 # Beyond: The connection is closed with an error message.
 STRANGER_SIZE_MAX: Final = 65_536
 # Limit (Listeners): Responses that an OPC UA client has not read.
@@ -42,43 +42,49 @@ UNSENT_BYTES_MAX: Final = 8 << 20
 
 
 def most_chunks(message_size_max: int) -> int:
-    """In which the largest message may come."""
+    """Return the maximum number of chunks allowed for a message of `message_size_max` bytes."""
     return -(-message_size_max // (CHUNK_SIZE_MIN // 2))
 
 
 class Request(NamedTuple):
-    """A service is asked for; `body` is still encoded."""
+    """Event: a service request was received. `body` is still encoded."""
 
     id: int
     body: bytes
 
 
 class Failed(NamedTuple):
-    """The client broke a rule and was told so: what is queued goes out, then the connection ends."""
+    """Event: the channel failed and an error message was queued.
+
+    The connection closes once the queue is sent.
+    """
 
     status: StatusCode
     reason: str
 
 
 class Closed(NamedTuple):
-    """The client closed its channel."""
+    """Event: the client closed its channel."""
 
 
 Event: TypeAlias = Request | Failed | Closed
 
 
 class ChannelSecurity(Protocol):
-    """Which channels the server allows."""
+    """Decides which secure channels the server accepts."""
 
     def envelope(self, policy_uri: str, certificate: bytes, thumbprint: bytes) -> RsaEnvelope:
-        """For a client with this certificate. Raises ChannelError where it is not trusted."""
+        """Return the RSA envelope for a client certificate.
+
+        Raises ChannelError if the certificate is not trusted.
+        """
 
     def check_mode(self, policy_uri: str, mode: SecurityMode) -> None:
-        """Raises ChannelError where no endpoint has it."""
+        """Raise ChannelError if no endpoint offers this security policy and mode."""
 
 
 class ServerChannel:
-    """One client's channel."""
+    """The server side of one client's secure channel."""
 
     ignores_sent = True
 
@@ -91,16 +97,16 @@ class ServerChannel:
         wall_ns: Callable[[], int],
         message_size_max: int,
     ) -> None:
-        """`channel_id` is not used again soon, also after a restart."""
+        """`channel_id` must not have been used recently, even before a restart."""
         chunks_max = most_chunks(message_size_max)
         self.sizes: Final = Sizes(CHUNK_SIZE_MAX, CHUNK_SIZE_MAX, message_size_max, chunks_max)
         self.conversation: Final = Conversation(
             message_size_max=min(message_size_max, STRANGER_SIZE_MAX), chunks_max=chunks_max
         )
-        self.endpoint_url = ""  # as the client asked for it
+        self.endpoint_url = ""  # the URL from the client's Hello message
         self.policy_uri = ""  # empty until the channel is open
         self.mode = SecurityMode.NONE
-        self.certificate: bytes | None = None  # of the client, without its issuers
+        self.certificate: bytes | None = None  # the client's certificate, without its issuers
         self._sent_certificate: bytes | None = None
         self._id: Final = channel_id
         self._security: Final = security
@@ -114,10 +120,14 @@ class ServerChannel:
         self._tokens = 0
         self._deadline_ns: int | None = None
 
-    # As a session
+    # Session protocol
 
-    def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002 - as all
-        """Never raises: the client is told what is wrong, and `Failed` ends the connection."""
+    # as all
+    def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
+        """Process received bytes.
+
+        Never raises: an error is sent to the client and returned as a `Failed` event.
+        """
         events: list[Event] = []
         if self._is_over:
             return events
@@ -134,7 +144,7 @@ class ServerChannel:
         return events
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """Chunks in order."""
+        """Return the queued chunks in order and clear the queue."""
         if self._deadline_ns is None:
             self._deadline_ns = now_ns + OPEN_NS
         out, self._out = self._out, []
@@ -144,7 +154,7 @@ class ServerChannel:
     def sent(self, now_ns: int) -> list[Event]:  # noqa: ARG002 - never called
         return []
 
-    def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002 - as all
+    def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002 - required by the protocol
         self._is_over = True
         return []
 
@@ -152,27 +162,27 @@ class ServerChannel:
         return None if self._is_over else self._deadline_ns
 
     def on_deadline(self, now_ns: int) -> list[Event]:
-        """The client neither opened a channel nor renewed its token."""
+        """Fail the channel if the client has not opened it or renewed its token in time."""
         if self._deadline_ns is None or now_ns < self._deadline_ns or self._is_over:
             return []
         if not self.policy_uri:
-            return [self.fail(StatusCode.BadTimeout, "no secure channel was opened in time")]
+            return [self.fail(StatusCode.BadTimeout, "timed out waiting for OpenSecureChannel")]
         return [self.fail(StatusCode.BadSecureChannelTokenUnknown, "the security token was not renewed")]
 
-    # For the owner
+    # Methods for the owner
 
     def admit(self) -> None:
-        """Somebody logged in: messages may be as long as the greeting said."""
+        """Raise the message size limit to the one announced in the handshake. Called after a login."""
         self.conversation.message_size_max = self.sizes.message_max
 
     @property
     def response_size_max(self) -> int:
-        """Octets of a message that the client takes."""
+        """The size in bytes of the largest response that the client accepts."""
         sizes = (self.sizes.message_max, self.conversation.send_message_size_max)
         return min(size for size in sizes if size)
 
     def send(self, request_id: int, body: bytes) -> None:
-        """A response. Raises ValueError where the client does not take such a long one."""
+        """Queue a response. Raises ValueError if it exceeds the client's size limit."""
         if self._is_over:
             return
         chunks = self.conversation.send(MESSAGE, request_id, body)
@@ -181,27 +191,27 @@ class ServerChannel:
 
     @property
     def is_receiving(self) -> bool:
-        """Whether a request is incomplete."""
+        """Whether a request has been partly received."""
         return self._reader.is_inside or self.conversation.is_inside
 
     @property
     def is_over(self) -> bool:
-        """Whether the client was told that it ends, or ended it."""
+        """Whether the channel has failed or been closed."""
         return self._is_over
 
     @property
     def is_clogged(self) -> bool:
-        """Whether the client takes no answers, and asks on."""
+        """Whether too many responses are unsent because the client sends requests without reading."""
         return self._unsent_bytes > UNSENT_BYTES_MAX
 
     def fail(self, status: StatusCode, reason: str) -> Failed:
-        """Tell the client why this is the end."""
+        """Queue an error message for the client and end the channel."""
         if not self._is_over:
             self._is_over = True
             self._out.append(error_message(status, reason))
         return Failed(status, reason)
 
-    # Inside
+    # Internal methods
 
     def _take(self, chunk: bytes, now_ns: int) -> Event | None:
         kind = chunk[:3]
@@ -209,12 +219,14 @@ class ServerChannel:
             self._greet(Hello.decode(chunk))
             return None
         if not self._is_greeted:
-            raise ChannelError(StatusCode.BadTcpMessageTypeInvalid, f"{kind.decode()} before a Hello")
+            raise ChannelError(StatusCode.BadTcpMessageTypeInvalid, f"{kind.decode()} received before Hello")
         if kind == OPEN:
             self._open(chunk, now_ns)
             return None
         if not self.policy_uri:
-            raise ChannelError(StatusCode.BadTcpSecureChannelUnknown, f"{kind.decode()} without a channel")
+            raise ChannelError(
+                StatusCode.BadTcpSecureChannelUnknown, f"{kind.decode()} received without a secure channel"
+            )
         message = self.conversation.receive(chunk, now_ns)
         if message is None:
             return None
@@ -222,27 +234,27 @@ class ServerChannel:
 
     def _greet(self, hello: Hello) -> None:
         if self._is_greeted:
-            raise ChannelError(StatusCode.BadTcpMessageTypeInvalid, "a second Hello")
-        theirs = hello.sizes
-        if min(theirs.receive_buffer, theirs.send_buffer) < CHUNK_SIZE_MIN:
+            raise ChannelError(StatusCode.BadTcpMessageTypeInvalid, "duplicate Hello message")
+        client_sizes = hello.sizes
+        if min(client_sizes.receive_buffer, client_sizes.send_buffer) < CHUNK_SIZE_MIN:
             raise ChannelError(
-                StatusCode.BadTcpNotEnoughResources, f"buffers of less than {CHUNK_SIZE_MIN} octets"
+                StatusCode.BadTcpNotEnoughResources, f"buffer size is less than {CHUNK_SIZE_MIN} bytes"
             )
         self._is_greeted = True
         self.endpoint_url = hello.endpoint_url
         sizes = self.sizes._replace(
-            receive_buffer=min(self.sizes.receive_buffer, theirs.send_buffer),
-            send_buffer=min(self.sizes.send_buffer, theirs.receive_buffer),
+            receive_buffer=min(self.sizes.receive_buffer, client_sizes.send_buffer),
+            send_buffer=min(self.sizes.send_buffer, client_sizes.receive_buffer),
         )
         self._reader.size_max = sizes.receive_buffer
         conversation = self.conversation
         conversation.send_chunk_size = sizes.send_buffer
-        conversation.send_message_size_max = theirs.message_max
-        conversation.send_chunks_max = theirs.chunks_max
+        conversation.send_message_size_max = client_sizes.message_max
+        conversation.send_chunks_max = client_sizes.chunks_max
         self._out.append(Acknowledge(sizes).encode())
 
     def _open(self, chunk: bytes, now_ns: int) -> None:
-        """OpenSecureChannel: a first token, or the next one (Part 4, 5.6.2)."""
+        """Handle OpenSecureChannel: issue or renew a security token (Part 4, 5.6.2)."""
         header = open_header(chunk)
         envelope = self._envelope(header)
         message = self.conversation.receive_open(chunk, header, envelope)
@@ -250,7 +262,7 @@ class ServerChannel:
         try:
             mode = SecurityMode(request.security_mode)
         except ValueError:
-            reason = f"the security mode {request.security_mode}"
+            reason = f"invalid security mode {request.security_mode}"
             raise ChannelError(StatusCode.BadSecurityModeRejected, reason) from None
         self._check(request, header, mode)
         if not self.policy_uri:
@@ -283,15 +295,17 @@ class ServerChannel:
         if self.policy_uri:
             if header.channel_id != self._id:
                 raise ChannelError(
-                    StatusCode.BadTcpSecureChannelUnknown, f"the channel {header.channel_id} is unknown"
+                    StatusCode.BadTcpSecureChannelUnknown, f"unknown channel {header.channel_id}"
                 )
             if (header.policy_uri, header.certificate) != (self.policy_uri, self._sent_certificate):
-                reason = "a token renewed with another policy or certificate"
+                reason = "token renewal with a different security policy or certificate"
                 raise ChannelError(StatusCode.BadSecurityChecksFailed, reason)
         if header.policy_uri == NONE_URI:
             return None
         if not header.certificate or not header.receiver_thumbprint:
-            raise ChannelError(StatusCode.BadCertificateInvalid, "a channel without a certificate")
+            raise ChannelError(
+                StatusCode.BadCertificateInvalid, "OpenSecureChannel request without a certificate"
+            )
         return self._security.envelope(header.policy_uri, header.certificate, header.receiver_thumbprint)
 
     def _check(
@@ -299,15 +313,17 @@ class ServerChannel:
     ) -> None:
         expected = structures.SecurityTokenRequestType.RENEW if self.policy_uri else 0
         if request.request_type != expected:
-            wanted = "renewed before it is open" if request.request_type else "opened twice"
-            raise ChannelError(StatusCode.BadRequestTypeInvalid, f"the channel is {wanted}")
+            problem = "not open and cannot be renewed" if request.request_type else "already open"
+            raise ChannelError(StatusCode.BadRequestTypeInvalid, f"the channel is {problem}")
         if (mode is SecurityMode.NONE) != (header.policy_uri == NONE_URI):
-            reason = f"the mode {mode.name} with the policy {header.policy_uri}"
+            reason = f"security mode {mode.name} is invalid with policy {header.policy_uri}"
             raise ChannelError(StatusCode.BadSecurityModeRejected, reason)
         if self.policy_uri and mode is not self.mode:
-            raise ChannelError(StatusCode.BadSecurityModeRejected, "a token renewed with another mode")
+            raise ChannelError(
+                StatusCode.BadSecurityModeRejected, "token renewal with a different security mode"
+            )
         if mode is not SecurityMode.NONE and len(request.client_nonce or b"") != NONCE_SIZE:
-            reason = f"a nonce of {len(request.client_nonce or b'')} octets, {NONCE_SIZE} expected"
+            reason = f"nonce has {len(request.client_nonce or b'')} bytes, expected {NONCE_SIZE}"
             raise ChannelError(StatusCode.BadNonceInvalid, reason)
 
     def _new_token(
@@ -320,14 +336,14 @@ class ServerChannel:
     ) -> tuple[Token, int]:
         low, high = LIFETIME_MS
         lifetime_ms = min(max(request.requested_lifetime or high, low), high)
-        expires_ns = now_ns + lifetime_ms * 1_250_000  # a quarter more, for what is on its way
+        expires_ns = now_ns + lifetime_ms * 1_250_000  # 25 % grace period for messages in transit
         self._deadline_ns = expires_ns
         self._tokens += 1
-        theirs = request.client_nonce or b""
+        client_nonce = request.client_nonce or b""
         sending = receiving = None
         if envelope is not None:
-            sending = DerivedKeys(envelope.policy, secret=theirs, seed=nonce)
-            receiving = DerivedKeys(envelope.policy, secret=nonce, seed=theirs)
+            sending = DerivedKeys(envelope.policy, secret=client_nonce, seed=nonce)
+            receiving = DerivedKeys(envelope.policy, secret=nonce, seed=client_nonce)
         return Token(self._tokens, mode, sending, receiving, expires_ns), lifetime_ms
 
 

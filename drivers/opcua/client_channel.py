@@ -1,4 +1,4 @@
-"""The client's end of one connection: greeting, a secure channel, requests and their answers. No I/O."""
+"""The client side of a connection, without I/O: handshake, secure channel, requests and responses."""
 
 from __future__ import annotations
 
@@ -34,20 +34,20 @@ LIFETIME_MS: Final = 3_600_000
 
 
 class Security(NamedTuple):
-    """How to talk to a server."""
+    """The security settings for a connection to a server."""
 
     policy_uri: str = NONE_URI
     mode: SecurityMode = SecurityMode.NONE
     server_certificate: bytes = b""
-    identity: Identity | None = None  # ours; None only without security
+    identity: Identity | None = None  # our certificate and key; None only without security
 
 
 class ClientChannel:
-    """`hello` and `open` in this order, then any requests."""
+    """The client side of a secure channel. Call `hello`, then `open`, and then send requests."""
 
     def __init__(self, url: str, security: Security, random: Callable[[int], bytes]) -> None:
         self.security: Final = security
-        self.token = NULL_NODE_ID  # of the session, for the headers of requests
+        self.token = NULL_NODE_ID  # the session's authentication token, sent in each request header
         self._url: Final = url
         self._random: Final = random
         self._conversation: Final = Conversation(message_size_max=MESSAGE_SIZE_MAX, chunks_max=CHUNKS_MAX)
@@ -64,11 +64,11 @@ class ClientChannel:
             )
 
     def hello(self) -> bytes:
-        """The first octets."""
+        """Return the encoded Hello message, which is sent first."""
         return Hello(Sizes(CHUNK_SIZE, CHUNK_SIZE, MESSAGE_SIZE_MAX, CHUNKS_MAX), self._url).encode()
 
     def open(self) -> bytes:
-        """Ask for a channel."""
+        """Return an encoded OpenSecureChannel request."""
         request = structures.OpenSecureChannelRequest(
             security_mode=self.security.mode,
             client_nonce=self._nonce if self._envelope else None,
@@ -79,7 +79,10 @@ class ClientChannel:
         return self._conversation.send_open(self._count, body, self.security.policy_uri, self._envelope)
 
     def ask(self, request: Any) -> tuple[int, bytes]:
-        """The handle by which its answer is known, and the octets."""
+        """Encode a request.
+
+        Return its request handle, which identifies the response, and the bytes to send.
+        """
         self._count += 1
         header = request.request_header
         header.request_handle, header.authentication_token = self._count, self.token
@@ -87,7 +90,7 @@ class ClientChannel:
         return self._count, b"".join(chunks)
 
     def prove(self, data: bytes) -> structures.SignatureData:
-        """That our key belongs to our certificate."""
+        """Sign `data` to prove that we hold the private key of our certificate."""
         identity, envelope = self.security.identity, self._envelope
         if identity is None or envelope is None:
             return structures.SignatureData()
@@ -97,40 +100,43 @@ class ClientChannel:
         )
 
     def take(self, data: bytes, now_ns: int) -> list[Structure | Acknowledge]:
-        """Answers in order. Raises RemoteProtocolError, with what the server said where it refuses us."""
-        found: list[Structure | Acknowledge] = []
+        """Process received bytes and return the complete responses in order.
+
+        Raises RemoteProtocolError, which includes the server's reason if the server sent an error.
+        """
+        responses: list[Structure | Acknowledge] = []
         for chunk in self._reader.take(data):
             kind = chunk[:3]
             if kind == ERROR:
-                raise RemoteProtocolError(f"the server refuses: {error_of(chunk)}")
+                raise RemoteProtocolError(f"the server sent an error: {error_of(chunk)}")
             if kind == ACKNOWLEDGE:
-                answer = Acknowledge.decode(chunk)
-                self._conversation.send_chunk_size = min(CHUNK_SIZE, answer.sizes.receive_buffer)
-                found.append(answer)
+                acknowledge = Acknowledge.decode(chunk)
+                self._conversation.send_chunk_size = min(CHUNK_SIZE, acknowledge.sizes.receive_buffer)
+                responses.append(acknowledge)
             elif kind == OPEN:
-                found.append(self._opened(chunk, now_ns))
+                responses.append(self._opened(chunk, now_ns))
             else:
                 message = self._conversation.receive(chunk, now_ns)
                 if message is not None:
-                    found.append(structures.decode(message.body))
+                    responses.append(structures.decode(message.body))
                 elif self._conversation.given_up:
                     reason = self._conversation.given_up
-                    raise RemoteProtocolError(f"the server gives up its answer: {reason}")
-        return found
+                    raise RemoteProtocolError(f"the server aborted its response: {reason}")
+        return responses
 
     def _opened(self, chunk: bytes, now_ns: int) -> Structure:
         message = self._conversation.receive_open(chunk, open_header(chunk), self._envelope)
         response = structures.decode(message.body)
         if not isinstance(response, structures.OpenSecureChannelResponse):
-            raise RemoteProtocolError(f"{type(response).__name__} instead of an open channel")
-        given, theirs = response.security_token, response.server_nonce or b""
+            raise RemoteProtocolError(f"{type(response).__name__} instead of OpenSecureChannelResponse")
+        security_token, server_nonce = response.security_token, response.server_nonce or b""
         sending = receiving = None
         if self._envelope is not None:
             policy = self._envelope.policy
-            sending = DerivedKeys(policy, secret=theirs, seed=self._nonce)
-            receiving = DerivedKeys(policy, secret=self._nonce, seed=theirs)
-        self._conversation.channel_id = given.channel_id
-        expires_ns = now_ns + given.revised_lifetime * 1_250_000
-        token = Token(given.token_id, self.security.mode, sending, receiving, expires_ns)
+            sending = DerivedKeys(policy, secret=server_nonce, seed=self._nonce)
+            receiving = DerivedKeys(policy, secret=self._nonce, seed=server_nonce)
+        self._conversation.channel_id = security_token.channel_id
+        expires_ns = now_ns + security_token.revised_lifetime * 1_250_000
+        token = Token(security_token.token_id, self.security.mode, sending, receiving, expires_ns)
         self._conversation.add_token(token, use_now=True, now_ns=now_ns)
         return response

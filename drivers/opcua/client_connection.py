@@ -1,4 +1,4 @@
-"""One client's connection: its channel, and the way of each request to a service and back (Part 4, 5.3)."""
+"""A client's connection to the server: dispatches requests to services and sends responses (Part 4, 5.3)."""
 
 from __future__ import annotations
 
@@ -71,21 +71,22 @@ class Server(Protocol):
 
     def look_at_timers(self) -> None: ...
 
-    async def role_of(self, who: Password, host: str) -> Role: ...
+    async def role_of(self, credentials: Password, host: str) -> Role: ...
 
 
 class ClientConnection:
-    """An `Owner` for the pump, and the `Link` of sessions."""
+    """One client connection. Implements `Owner` for the pump and `Link` for OPC UA sessions."""
 
     def __init__(self, server: Server, connection: Connection, channel: ServerChannel) -> None:
-        self.session: Final = channel  # as `Owner` calls it: the protocol's session, not that of a user
+        # named as `Owner` requires: the sans-I/O protocol session, not an OPC UA session
+        self.session: Final = channel
         self.name: Final = str(connection.peer)
         self.host: Final = connection.peer.host
         self._server: Final = server
         self._connection: Final = connection
         self._has_logged_in = False
-        self._deferred: list[Event] | None = None  # events behind a large request that is being decoded
-        self._logins = 0  # passwords that are being checked
+        self._deferred: list[Event] | None = None  # events queued while a large request is being decoded
+        self._logins = 0  # number of password checks in progress
 
     # Link
 
@@ -106,12 +107,12 @@ class ClientConnection:
         return self.session.response_size_max
 
     def admit(self) -> None:
-        """As `Link`."""
+        """Record that a user has logged in, and raise the message size limit."""
         self.session.admit()
         self._has_logged_in = True
 
     def respond(self, call: Call, response: Structure | ServiceError) -> None:
-        """Send an answer, or the fault in its place."""
+        """Send a response, or a ServiceFault if `response` is an error."""
         if isinstance(response, ServiceError):
             response = self._fault(call, response)
         try:
@@ -120,11 +121,11 @@ class ClientConnection:
             status = StatusCode.BadResponseTooLarge
             if isinstance(error, LocalProtocolError):
                 status = StatusCode.BadEncodingError
-                _log.exception("an answer cannot be encoded", extra={"service": call.service})
-            fault = self._fault(call, ServiceError(status, str(error)))
-            self.session.send(call.request_id, self._encoded(call, fault))
+                _log.exception("cannot encode a response", extra={"service": call.service})
+            service_fault = self._fault(call, ServiceError(status, str(error)))
+            self.session.send(call.request_id, self._encoded(call, service_fault))
         if self.session.is_clogged:
-            self._connection.drop("it asks on and takes no answers")
+            self._connection.drop("the client sends requests but does not read responses")
         self._connection.wake()
 
     def _encoded(self, call: Call, response: Structure) -> bytes:
@@ -135,11 +136,11 @@ class ClientConnection:
         self._keep("sent", body)
         return body
 
-    def _keep(self, way: Way, body: bytes, note: str = "") -> None:
-        """For `gateway frames`, while somebody looks."""
+    def _keep(self, direction: Way, body: bytes, detail: str = "") -> None:
+        """Record a message for `gateway frames` if a capture is active."""
         frames = self._server.frames
         if frames.until_ns:
-            frames.add(self._server.clock.monotonic_ns(), way, body, self.name, note)
+            frames.add(self._server.clock.monotonic_ns(), direction, body, self.name, detail)
 
     def _fault(self, call: Call, error: ServiceError) -> structures.ServiceFault:
         self._server.diagnostics.rejected(call.service, error.status)
@@ -149,10 +150,10 @@ class ClientConnection:
     # Owner
 
     def link_up(self) -> None:
-        """The client speaks first."""
+        """Do nothing: the client sends the first message."""
 
     def link_events(self, events: list[Event]) -> None:
-        """What came in, in order."""
+        """Handle the channel's events in order."""
         for event in events:
             if self._deferred is not None:
                 self._deferred.append(event)
@@ -171,35 +172,40 @@ class ClientConnection:
         self._server.look_at_timers()
 
     def link_is_valid(self) -> bool:
-        """Return whether a session was activated. Anybody can open a channel, so that does not count."""
+        """Return whether a session was activated.
+
+        Opening a channel does not count, because any client can do that.
+        """
         return self._has_logged_in
 
     def link_phase(self) -> Phase:
-        """Return whether a request is in progress. A waiting Publish request is one."""
+        """Return the connection's request phase. A queued Publish request counts as a request in progress."""
         if self._deferred is not None:
             return Phase.ANSWERING
-        if self._logins or any(one.link is self and one.waiting for one in self._server.sessions):
+        if self._logins or any(session.link is self and session.waiting for session in self._server.sessions):
             return Phase.ANSWERING
         return Phase.RECEIVING if self.session.is_receiving else Phase.IDLE
 
     def link_closing(self) -> None:
-        """A client notices that the connection ends."""
+        """Send BadShutdown to the client before the connection closes."""
         if not self.session.is_over:
-            self.session.fail(StatusCode.BadShutdown, "the server stops")
+            self.session.fail(StatusCode.BadShutdown, "the server is shutting down")
 
     def link_down(self, reason: str) -> None:  # noqa: ARG002 - counted by the listener
-        """Its sessions wait for it to come back."""
+        """Detach the connection's sessions. They stay open so that the client can reconnect."""
         self._server.sessions.lost(self)
         self._server.clients.discard(self)
 
     # Requests
 
     async def _take_large(self, event: Request) -> None:
-        """Decode a request on a thread: megabytes of small items would hold the event loop."""
+        """Decode a large request in a worker thread, because megabytes of small items would block the event
+        loop.
+        """
         try:
             request = await asyncio.to_thread(_decoded, event.body)
         except BaseException:
-            self._connection.drop("its request was not decoded")
+            self._connection.drop("cannot decode the client's request")
             raise
         deferred, self._deferred = self._deferred or [], None
         if self in self._server.clients:
@@ -215,7 +221,7 @@ class ClientConnection:
         try:
             if isinstance(request, RemoteProtocolError):
                 raise request
-            header = request.request_header  # type: ignore[attr-defined] # or it is none
+            header = request.request_header  # type: ignore[attr-defined] # missing if not a request
         except (RemoteProtocolError, AttributeError) as error:
             service, handle = structures.decode_start(event.body)
             status = StatusCode.BadDecodingError if service else StatusCode.BadServiceUnsupported
@@ -226,15 +232,15 @@ class ClientConnection:
             response = self._serve(call, request)
         except ServiceError as error:
             self.respond(call, error)
-        except Exception:  # noqa: BLE001 - a fault of one service: the client is told, others are served
-            _log.exception("a service failed", extra={"service": call.service, "client": self.name})
+        except Exception:  # noqa: BLE001 - report the failure to this client and keep serving the others
+            _log.exception("service request failed", extra={"service": call.service, "client": self.name})
             self.respond(call, ServiceError(StatusCode.BadInternalError))
         else:
             if response is not None:
                 self.respond(call, response)
 
     def _serve(self, call: Call, request: Structure) -> Structure | None:
-        """The response; None where it comes later."""
+        """Dispatch a request. Return the response, or None if it is sent later."""
         if isinstance(request, structures.GetEndpointsRequest):
             return self._get_endpoints(request)
         if isinstance(request, structures.FindServersRequest):
@@ -244,7 +250,7 @@ class ClientConnection:
             return sessions.create(self, request, self._url(request.endpoint_url), now_ns)
         if isinstance(request, structures.ActivateSessionRequest):
             return self._activate(call, request)
-        session = sessions.find(self, request.request_header, now_ns)  # type: ignore[attr-defined] # looked for before
+        session = sessions.find(self, request.request_header, now_ns)  # type: ignore[attr-defined] # checked
         if isinstance(request, structures.CloseSessionRequest):
             sessions.close(session, delete_subscriptions=request.delete_subscriptions)
             return structures.CloseSessionResponse()
@@ -258,59 +264,75 @@ class ClientConnection:
             raise
 
     def _ask(self, call: Call, session: ServerSession, request: Structure) -> Structure | None:
-        """One of the services that others bring."""
+        """Call the handler that a service set has registered for the request's type."""
         service = self._server.services.get(type(request))
         if service is None:
             raise ServiceError(StatusCode.BadServiceUnsupported)
         if session.waiting >= WAITING_MAX:
-            raise ServiceError(StatusCode.BadTooManyOperations, f"{WAITING_MAX} requests wait for an answer")
+            raise ServiceError(
+                StatusCode.BadTooManyOperations, f"too many pending requests: the limit is {WAITING_MAX}"
+            )
         session.wait(request, self, call)
         response = None
-        is_late = False
+        is_deferred = False
         try:
             response = service(session, request, self._server.clock.wall_ns())
-            is_late = response is None
+            is_deferred = response is None
         finally:
-            if not is_late:
+            if not is_deferred:
                 session.forget(request)
         return response
 
     # Discovery
 
-    def _url(self, asked: str | None) -> str:
-        """Where the client reached us: behind NAT or in a container only it knows that."""
-        return asked or self.session.endpoint_url or f"opc.tcp://{self._server.listener.address}"
+    def _url(self, requested_url: str | None) -> str:
+        """Return the URL that the client connected to.
+
+        Behind NAT or in a container, only the client knows it.
+        """
+        return requested_url or self.session.endpoint_url or f"opc.tcp://{self._server.listener.address}"
 
     def _get_endpoints(self, request: structures.GetEndpointsRequest) -> Structure:
         endpoints = self._server.endpoints.descriptions(self._url(request.endpoint_url))
         profiles = set(request.profile_uris)
         return structures.GetEndpointsResponse(
-            endpoints=[one for one in endpoints if not profiles or one.transport_profile_uri in profiles]
+            endpoints=[
+                endpoint
+                for endpoint in endpoints
+                if not profiles or endpoint.transport_profile_uri in profiles
+            ]
         )
 
     def _find_servers(self, request: structures.FindServersRequest) -> Structure:
-        found = self._server.endpoints.describe(self._url(request.endpoint_url))
-        is_meant = not request.server_uris or found.application_uri in request.server_uris
-        return structures.FindServersResponse(servers=[found] if is_meant else [])
+        application = self._server.endpoints.describe(self._url(request.endpoint_url))
+        is_requested = not request.server_uris or application.application_uri in request.server_uris
+        return structures.FindServersResponse(servers=[application] if is_requested else [])
 
     # Logging in
 
     def _activate(self, call: Call, request: structures.ActivateSessionRequest) -> Structure | None:
         server = self._server
-        session, who = server.sessions.begin_activation(self, request)
-        if isinstance(who, Login):
-            return server.sessions.activate(self, session, who, request, server.clock.monotonic_ns())
+        session, identity = server.sessions.begin_activation(self, request)
+        if isinstance(identity, Login):
+            return server.sessions.activate(self, session, identity, request, server.clock.monotonic_ns())
         self._logins += 1
-        server.launch(f"{server.name}/login", self._check_password(call, request, session, who))
+        server.launch(f"{server.name}/login", self._check_password(call, request, session, identity))
         return None
 
     async def _check_password(
-        self, call: Call, request: structures.ActivateSessionRequest, session: ServerSession, who: Password
+        self,
+        call: Call,
+        request: structures.ActivateSessionRequest,
+        session: ServerSession,
+        credentials: Password,
     ) -> None:
-        """On a thread: comparing takes long, on purpose."""
+        """Check the password, activate the session and respond.
+
+        The deliberately slow check runs in a worker thread.
+        """
         server = self._server
         try:
-            login = Login(who.user, await server.role_of(who, self.host))
+            login = Login(credentials.user, await server.role_of(credentials, self.host))
             now_ns = server.clock.monotonic_ns()
             response = server.sessions.activate(self, session, login, request, now_ns)
         except ServiceError as error:

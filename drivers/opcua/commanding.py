@@ -1,4 +1,6 @@
-"""What Write and Call share: who issues a command, and the status code of its result."""
+"""Helpers shared by the Write and Call services: the issuer of a command and the status code
+of its result.
+"""
 
 from __future__ import annotations
 
@@ -23,29 +25,35 @@ STATUS_OF: Final = {
     RefusalCause.DEVICE: StatusCode.BadDeviceFailure,
     RefusalCause.ROLE: StatusCode.BadUserAccessDenied,
 }
-"""What clients are told of a command that was not carried out. The audit file has the whole reason."""
+"""The status code that clients receive for each cause of a rejected command.
+
+The audit file has the full reason.
+"""
 
 
 def is_garbled(value: object) -> bool:
-    """Return whether a value contains a String that was not UTF-8. The decoder replaces such bytes."""
+    """Return whether a value contains a String that was not valid UTF-8.
+
+    The decoder replaces invalid bytes.
+    """
     if isinstance(value, list):
         return any(map(is_garbled, value))
     return isinstance(value, str) and "\N{REPLACEMENT CHARACTER}" in value
 
 
 def host_of(session: Session) -> str:
-    """Where a client is, without the port, which changes with each connection."""
+    """Return the client's address without the port, which changes with each connection."""
     return session.client.rpartition(":")[0]
 
 
 def issuer_of(server: str, session: Session) -> str:
-    """Who commands, for the audit file."""
-    who = f"{session.user}@" if session.user else ""
-    return f"{server}:{who}{host_of(session)}"
+    """Return the issuer of a command as it is recorded in the audit file."""
+    user_prefix = f"{session.user}@" if session.user else ""
+    return f"{server}:{user_prefix}{host_of(session)}"
 
 
 def status_of_result(result: CommandResult) -> StatusCode:
-    """What became of a command, for its client."""
+    """Return the status code that reports a command's result to the client."""
     if result.outcome in {Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED}:
         return StatusCode.Good
     if result.outcome in {Outcome.EXPIRED, Outcome.UNKNOWN}:

@@ -1,4 +1,6 @@
-"""Messages in words, for people who look at a link: `gateway frames` shows them, encrypted channels too."""
+"""Human-readable descriptions of OPC UA messages for `gateway frames`, including those on
+encrypted channels.
+"""
 
 from __future__ import annotations
 
@@ -21,11 +23,11 @@ from drivers.opcua.wire.values import (
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.figures import shortened
 
-ITEMS_MAX: Final = 8  # of an array; more are counted
+ITEMS_MAX: Final = 8  # array items shown; the rest are only counted
 TEXT_MAX: Final = 80
 OCTETS_MAX: Final = 16
 HIDDEN: Final = frozenset({"password", "authentication_token", "server_nonce", "client_nonce"})
-SECRET: Final = ("ActivateSession", "CreateSession")  # messages whose octets nobody shows
+SECRET: Final = ("ActivateSession", "CreateSession")  # messages whose raw bytes are never shown
 ATTRIBUTES: Final = [
     "-",
     "NodeId",
@@ -54,10 +56,13 @@ ATTRIBUTES: Final = [
 ]
 
 
-def message_words(way: str, body: bytes, client: str, note: str) -> tuple[str, str]:
-    """For the frame log: octets behind the header, and the message. `way`: as `gateway.core.frames.Way`."""
-    if way == "fault":
-        return "", f"{client}: {note}"
+def message_words(direction: str, body: bytes, client: str, detail: str) -> tuple[str, str]:
+    """Return the hex dump of a message without its header, and its description, for the frame log.
+
+    `direction` is a `gateway.core.frames.Way` value.
+    """
+    if direction == "fault":
+        return "", f"{client}: {detail}"
     try:
         message = structures.decode(body)
     except RemoteProtocolError as error:
@@ -72,23 +77,23 @@ def message_words(way: str, body: bytes, client: str, note: str) -> tuple[str, s
 
 
 def _without_header(body: bytes, header: Structure | None) -> str:
-    """It has the secret of the session."""
+    """Return the hex dump of a message without its header, which contains the session's secret token."""
     return body[0 if header is None else len(structures.encode(header)) :].hex()
 
 
 def _fields(structure: Structure) -> str:
-    """Those that say something."""
+    """Format the fields of a structure that differ from their defaults, except for headers."""
     empty = type(structure)()
-    found = [
+    fields = [
         f"{name}={words(getattr(structure, name), name)}"
         for name in structure.__struct_fields__
         if not name.endswith("_header") and getattr(structure, name) != getattr(empty, name)
     ]
-    return f" {', '.join(found)}" if found else ""
+    return f" {', '.join(fields)}" if fields else ""
 
 
 def words(value: Any, name: str = "") -> str:
-    """A value as people read it; `name`: the field that has it."""
+    """Format a value for display. `name` is the name of the field that holds it."""
     if name in HIDDEN:
         return "…"
     if name == "attribute_id" and 0 < value < len(ATTRIBUTES):
@@ -100,9 +105,9 @@ def words(value: Any, name: str = "") -> str:
     if isinstance(value, Structure):
         return f"{{{_fields(value).strip()}}}"
     if isinstance(value, list):
-        shown = [words(one, name.removesuffix("s")) for one in value[:ITEMS_MAX]]
+        formatted = [words(item, name.removesuffix("s")) for item in value[:ITEMS_MAX]]
         more = len(value) - ITEMS_MAX
-        return f"[{', '.join(shown)}{f', and {more} more' if more > 0 else ''}]"
+        return f"[{', '.join(formatted)}{f', and {more} more' if more > 0 else ''}]"
     return _plain_words(value)
 
 

@@ -1,4 +1,4 @@
-"""Diagnostics of the server, its sessions and subscriptions, as clients read them (Part 5, 6.3.3)."""
+"""The diagnostic variables of the server, its sessions and its subscriptions (Part 5, 6.3.3)."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _PARTS: Final = {
     2288: "rejected_requests_count",
     3705: "rejected_session_count",
 }
-"""Of the summary, by the numbers of their nodes."""
+"""The fields of the diagnostics summary, by numeric node ID."""
 
 _ESTABLISHING: Final = frozenset({"CreateSessionRequest", "ActivateSessionRequest"})
 _SECURITY: Final = re.compile(
@@ -42,17 +42,17 @@ _WORDS: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
 
 class Diagnostics:
-    """Counts what nobody else does, and puts it together with what others know."""
+    """Counts rejected requests and combines them with session and subscription counters into diagnostics."""
 
     def __init__(self, subscriptions: Callable[[], Subscriptions], clock: Clock) -> None:
         self._subscriptions: Final = subscriptions
         self._clock: Final = clock
         self._rejected = self._rejected_for_security = 0
         self._no_sessions = self._no_sessions_for_security = 0
-        self.sessions: Sessions | None = None  # once the server runs
+        self.sessions: Sessions | None = None  # set when the server starts
 
     def rejected(self, service: str, status: int) -> None:
-        """A request failed as a whole."""
+        """Count a request that was rejected with a ServiceFault."""
         is_security = _SECURITY.match(name_of(status)) is not None
         self._rejected += 1
         self._rejected_for_security += is_security
@@ -61,7 +61,7 @@ class Diagnostics:
             self._no_sessions_for_security += is_security
 
     def variables(self) -> Mapping[int, Callable[[], Variant]]:
-        """What gives the value of each node, by its number."""
+        """Return a getter for the value of each diagnostic variable, by numeric node ID."""
 
         def part(name: str) -> Callable[[], Variant]:
             return lambda: Variant(BuiltInType.UINT32, getattr(self.summary(), name))
@@ -69,14 +69,17 @@ class Diagnostics:
         return {
             SUMMARY: lambda: _structure(self.summary()),
             SUBSCRIPTIONS: lambda: _structure(
-                [self._subscription(session, one) for session, one in self._subscriptions().owned()]
+                [
+                    self._subscription(session, subscription)
+                    for session, subscription in self._subscriptions().owned()
+                ]
             ),
-            SESSIONS: lambda: _structure([self._session(one) for one in self.sessions or ()]),
+            SESSIONS: lambda: _structure([self._session(session) for session in self.sessions or ()]),
             **{number: part(name) for number, name in _PARTS.items()},
         }
 
     def summary(self) -> structures.ServerDiagnosticsSummaryDataType:
-        """Of the server since it began."""
+        """Return the diagnostics summary, with counts since the server started."""
         sessions, subscriptions = self.sessions, self._subscriptions()
         return structures.ServerDiagnosticsSummaryDataType(
             current_session_count=0 if sessions is None else len(sessions),
@@ -87,49 +90,57 @@ class Diagnostics:
             session_abort_count=0 if sessions is None else sessions.aborted,
             current_subscription_count=len(subscriptions),
             cumulated_subscription_count=subscriptions.created,
-            publishing_interval_count=len({one.settings.interval_ns for _, one in subscriptions.owned()}),
+            publishing_interval_count=len(
+                {subscription.settings.interval_ns for _, subscription in subscriptions.owned()}
+            ),
             security_rejected_requests_count=self._rejected_for_security,
             rejected_requests_count=self._rejected,
         )
 
-    def _session(self, one: ServerSession) -> structures.SessionDiagnosticsDataType:
-        own = [found for session, found in self._subscriptions().owned() if session is one]
+    def _session(self, server_session: ServerSession) -> structures.SessionDiagnosticsDataType:
+        subscriptions = [
+            subscription
+            for session, subscription in self._subscriptions().owned()
+            if session is server_session
+        ]
         to_wall_ns = self._clock.wall_ns() - self._clock.monotonic_ns()
         counts: Any = {
             f"{_WORDS.sub('_', name.removesuffix('Request')).lower()}_count": _count(
-                total, one.failures[name]
+                total, server_session.failures[name]
             )
-            for name, total in one.requests.items()
+            for name, total in server_session.requests.items()
         }
         return structures.SessionDiagnosticsDataType(
-            session_id=one.id,
-            session_name=one.name,
-            client_description=one.description,
-            endpoint_url=one.endpoint_url,
-            locale_ids=list(one.locale_ids),
-            actual_session_timeout=one.timeout_ns / 1e6,
-            max_response_message_size=one.size_max,
-            client_connection_time=to_wall_ns + one.begun_ns,
-            client_last_contact_time=to_wall_ns + one.heard_ns,
-            current_subscriptions_count=len(own),
-            current_monitored_items_count=sum(len(found.items) for found in own),
-            current_publish_requests_in_queue=self._subscriptions().requests(one),
-            total_request_count=_count(one.requests.total(), one.failures.total()),
+            session_id=server_session.id,
+            session_name=server_session.name,
+            client_description=server_session.description,
+            endpoint_url=server_session.endpoint_url,
+            locale_ids=list(server_session.locale_ids),
+            actual_session_timeout=server_session.timeout_ns / 1e6,
+            max_response_message_size=server_session.size_max,
+            client_connection_time=to_wall_ns + server_session.begun_ns,
+            client_last_contact_time=to_wall_ns + server_session.heard_ns,
+            current_subscriptions_count=len(subscriptions),
+            current_monitored_items_count=sum(len(subscription.items) for subscription in subscriptions),
+            current_publish_requests_in_queue=self._subscriptions().requests(server_session),
+            total_request_count=_count(server_session.requests.total(), server_session.failures.total()),
             **counts,
         )
 
-    def _subscription(self, session: object, one: Subscription) -> structures.SubscriptionDiagnosticsDataType:
-        settings, counts, (quiet, idle) = one.settings, one.counts, one.cycles
-        modes = [item.mode for item in one.items.values()]
+    def _subscription(
+        self, session: object, subscription: Subscription
+    ) -> structures.SubscriptionDiagnosticsDataType:
+        settings, counts, (quiet, idle) = subscription.settings, subscription.counts, subscription.cycles
+        modes = [item.mode for item in subscription.items.values()]
         return structures.SubscriptionDiagnosticsDataType(
             session_id=session.id if isinstance(session, ServerSession) else NULL_NODE_ID,
-            subscription_id=one.id,
+            subscription_id=subscription.id,
             priority=settings.priority,
             publishing_interval=settings.interval_ns / 1e6,
             max_keep_alive_count=settings.keep_alive_count,
             max_lifetime_count=settings.lifetime_count,
             max_notifications_per_publish=settings.notifications_max,
-            publishing_enabled=one.is_enabled,
+            publishing_enabled=subscription.is_enabled,
             modify_count=counts.modified,
             enable_count=counts.enabled,
             disable_count=counts.disabled,
@@ -146,13 +157,13 @@ class Diagnostics:
             late_publish_request_count=counts.late,
             current_keep_alive_count=quiet,
             current_lifetime_count=idle,
-            unacknowledged_message_count=len(one.available),
-            discarded_message_count=one.lost,
+            unacknowledged_message_count=len(subscription.available),
+            discarded_message_count=subscription.lost,
             monitored_item_count=len(modes),
             disabled_monitored_item_count=modes.count(MonitoringMode.DISABLED),
-            monitoring_queue_overflow_count=one.outgoing.lost_values,
-            next_sequence_number=one.next_sequence,
-            event_queue_over_flow_count=one.outgoing.lost_events,
+            monitoring_queue_overflow_count=subscription.outgoing.lost_values,
+            next_sequence_number=subscription.next_sequence,
+            event_queue_over_flow_count=subscription.outgoing.lost_events,
         )
 
 

@@ -1,4 +1,6 @@
-"""Endpoints with their policies, and which channels may open (Part 4, 5.5)."""
+"""The server's endpoints and their security policies, which decide what channels may be opened
+(Part 4, 5.5).
+"""
 
 from __future__ import annotations
 
@@ -18,28 +20,29 @@ from gateway.core.clock import Clock
 from gateway.core.role import Role
 
 TRANSPORT: Final = "http://opcfoundation.org/UA-Profile/Transport/uatcp-uasc-uabinary"
-ANONYMOUS: Final = "anonymous"  # ids of the ways to log in
+ANONYMOUS: Final = "anonymous"  # policy IDs of the user token types
 USER_NAME: Final = "username"
 CERTIFICATE: Final = "certificate"
-TOKEN_POLICY: Final = next(iter(POLICIES.values()))  # how passwords are encrypted where the channel does not
-_LEVELS: Final = {NONE_URI: 0} | {uri: 10 * place for place, uri in enumerate(POLICIES, 1)}
+# the policy for user tokens on a channel without security
+TOKEN_POLICY: Final = next(iter(POLICIES.values()))
+_LEVELS: Final = {NONE_URI: 0} | {uri: 10 * rank for rank, uri in enumerate(POLICIES, 1)}
 
 
 class EndpointSettings(NamedTuple):
-    """What an operator decided."""
+    """The configured identity and security settings of the server's endpoints."""
 
     application_uri: str
     product_uri: str
     name: str
-    modes: Sequence[SecurityMode]  # NONE only where it is configured
-    policies: Sequence[str]  # by URI, without None
-    anonymous: Role | None  # what clients without a user may do; None: there are none
+    modes: Sequence[SecurityMode]  # includes NONE only if configured
+    policies: Sequence[str]  # policy URIs, excluding the None policy
+    anonymous: Role | None  # role of anonymous clients; None if they are rejected
     allows_user_names: bool
     allows_certificates: bool
 
 
 class Endpoints:
-    """A `ChannelSecurity`, and what GetEndpoints and FindServers answer."""
+    """Implements `ChannelSecurity` and provides the data for GetEndpoints and FindServers responses."""
 
     def __init__(
         self, offer: EndpointSettings, identity: Identity, certificates: CertificateFolder, clock: Clock
@@ -52,11 +55,19 @@ class Endpoints:
     # Channels
 
     def envelope(self, policy_uri: str, certificate: bytes, thumbprint: bytes) -> RsaEnvelope:
-        """As `ChannelSecurity`."""
+        """Validate the policy and the client's certificate, and return the channel's RSA envelope.
+
+        Raises ChannelError.
+        """
         if policy_uri not in self.offer.policies:
-            raise ChannelError(StatusCode.BadSecurityPolicyRejected, f"the policy {policy_uri[:100]!r}")
+            raise ChannelError(
+                StatusCode.BadSecurityPolicyRejected, f"unsupported security policy {policy_uri[:100]!r}"
+            )
         if thumbprint != self.identity.thumbprint:
-            reason = "encrypted for another certificate than ours: the client has an old one"
+            reason = (
+                "message was encrypted for a different certificate: the client has an outdated server "
+                "certificate"
+            )
             raise ChannelError(StatusCode.BadCertificateInvalid, reason)
         return RsaEnvelope(
             POLICIES[policy_uri],
@@ -66,34 +77,39 @@ class Endpoints:
         )
 
     def check(self, certificate: bytes) -> x509.Certificate:
-        """One of a client. Raises ChannelError."""
+        """Validate and return a client's application certificate. Raises ChannelError."""
         return self._certificates.check(certificate, self._judging_ns())
 
     def check_time(self, certificate: x509.Certificate) -> None:
-        """One of a user. Raises ChannelError."""
+        """Raise ChannelError if a user certificate is outside its validity period."""
         check_time(certificate, self._judging_ns(), StatusCode.BadIdentityTokenRejected)
 
     def _judging_ns(self) -> int | None:
-        """The time to judge certificates by; None while ours may be wrong: nobody is cut off by that."""
+        """Return the time for validity checks, or None if the clock is not synchronised, so that it locks no
+        client out.
+        """
         return self._clock.wall_ns() if self._clock.is_synchronised() else None
 
     def uris_of(self, certificate: bytes) -> list[str]:
-        """Which application it is for. Raises ChannelError."""
+        """Validate a client certificate and return its application URIs. Raises ChannelError."""
         return application_uris(self.check(certificate))
 
     def check_mode(self, policy_uri: str, mode: SecurityMode) -> None:
-        """As `ChannelSecurity`. Without security anybody may ask what there is."""
+        """Raise ChannelError if the mode is not offered.
+
+        A channel without security is always allowed, for discovery.
+        """
         if policy_uri != NONE_URI and mode not in self.offer.modes:
-            raise ChannelError(StatusCode.BadSecurityModeRejected, f"the security mode {mode.name}")
+            raise ChannelError(StatusCode.BadSecurityModeRejected, f"unsupported security mode {mode.name}")
 
     def allows_sessions(self, mode: SecurityMode) -> bool:
-        """Whether a channel like this is for more than questions about endpoints."""
+        """Return whether a channel with this mode may be used for sessions, not just for discovery."""
         return mode in self.offer.modes
 
     # Discovery
 
     def describe(self, url: str) -> structures.ApplicationDescription:
-        """Us, at the address by which the client reached us."""
+        """Return the server's application description. `url` is the address that the client connected to."""
         offer = self.offer
         return structures.ApplicationDescription(
             application_uri=offer.application_uri,
@@ -104,7 +120,9 @@ class Endpoints:
         )
 
     def descriptions(self, url: str) -> list[structures.EndpointDescription]:
-        """The best first: simple clients take it."""
+        """Return the endpoint descriptions, strongest security mode first, because simple clients use the
+        first one.
+        """
         offer = self.offer
         pairs = [
             (uri, mode)
@@ -127,16 +145,19 @@ class Endpoints:
         ]
 
     def _tokens(self, policy_uri: str) -> list[structures.UserTokenPolicy]:
-        """Ways to log in. Without security on the channel they say how a password is encrypted."""
+        """Return the user token policies.
+
+        On a channel without security, they specify how a password is encrypted.
+        """
         offer, kind = self.offer, structures.UserTokenType
         uri = TOKEN_POLICY.uri if policy_uri == NONE_URI else None
-        ways = (
+        token_kinds = (
             (offer.anonymous is not None, ANONYMOUS, kind.ANONYMOUS, None),
             (offer.allows_user_names, USER_NAME, kind.USER_NAME, uri),
             (offer.allows_certificates, CERTIFICATE, kind.CERTIFICATE, uri),
         )
         return [
             structures.UserTokenPolicy(policy_id=name, token_type=token_type, security_policy_uri=policy)
-            for is_allowed, name, token_type, policy in ways
+            for is_allowed, name, token_type, policy in token_kinds
             if is_allowed
         ]

@@ -1,4 +1,6 @@
-"""Parts of arrays, texts and octets: `2`, `0:9`, `1:2,0:1` (Part 4, 7.27)."""
+"""Index ranges that select parts of arrays, strings and byte strings: `2`, `0:9`, `1:2,0:1`
+(Part 4, 7.27).
+"""
 
 from __future__ import annotations
 
@@ -15,9 +17,9 @@ _TEXTS: Final = frozenset({BuiltInType.STRING, BuiltInType.BYTE_STRING})
 
 
 def parse_ranges(text: str) -> Ranges | None:
-    """A slice for each dimension; None where the syntax is wrong."""
+    """Parse an index range into one slice per dimension. Return None if the syntax is invalid."""
     parts = [_ONE.fullmatch(part) for part in text.split(",", DIMENSIONS_MAX)]
-    found = []
+    slices = []
     for part in parts:
         if part is None:
             return None
@@ -25,14 +27,17 @@ def parse_ranges(text: str) -> Ranges | None:
         high = low if part[2] is None else int(part[2])
         if part[2] is not None and high <= low:
             return None
-        found.append(slice(low, high + 1))
-    return tuple(found) if len(found) <= DIMENSIONS_MAX else None
+        slices.append(slice(low, high + 1))
+    return tuple(slices) if len(slices) <= DIMENSIONS_MAX else None
 
 
 def within(value: Variant, ranges: Ranges) -> Variant | StatusCode:
-    """What there is of a value within the ranges. Of texts and octets the last range takes a part."""
+    """Return the part of `value` that `ranges` select, or BadIndexRangeNoData.
+
+    For strings and byte strings, the last range selects a substring.
+    """
     if value.dimensions is not None:
-        return StatusCode.BadIndexRangeNoData  # no node has a value with several dimensions
+        return StatusCode.BadIndexRangeNoData  # no node has a multi-dimensional value
     part = value.value
     depth = value.is_array + (value.type in _TEXTS)
     if len(ranges) > depth:
@@ -45,4 +50,8 @@ def _part(value: Any, ranges: Ranges) -> Any:
     if value is None:
         return None
     part = value[ranges[0]]
-    return part if len(ranges) == 1 else [one for one in (_part(each, ranges[1:]) for each in part) if one]
+    return (
+        part
+        if len(ranges) == 1
+        else [sliced for sliced in (_part(item, ranges[1:]) for item in part) if sliced]
+    )

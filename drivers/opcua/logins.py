@@ -1,4 +1,4 @@
-"""Who a client says it is: user identity tokens, checked (Part 4, 7.40)."""
+"""Validation of the user identity tokens with which clients log in (Part 4, 7.40)."""
 
 from __future__ import annotations
 
@@ -19,11 +19,12 @@ from drivers.opcua.wire.status_codes import StatusCode
 from gateway.api.users.store import Role, plain_name
 
 PASSWORD_SIZE_MAX: Final = 1024
-SECRET_SIZE_MAX: Final = 4096  # encrypted octets of it: each block costs a millisecond
+# maximum bytes of an encrypted password; decrypting takes a millisecond per block
+SECRET_SIZE_MAX: Final = 4096
 
 
 class Users(Protocol):
-    """Who may log in: as `gateway.api.users.store.UserStore` has it."""
+    """The part of `gateway.api.users.store.UserStore` that is needed to authenticate users."""
 
     def roles(self) -> Mapping[str, Role]: ...
 
@@ -33,21 +34,21 @@ class Users(Protocol):
 
 
 class Password(NamedTuple):
-    """Still to be compared with the store."""
+    """A user name and password that have not yet been checked against the user store."""
 
     user: str
     text: str
 
 
 class Login(NamedTuple):
-    """Who it is."""
+    """An authenticated user and their role. The name is empty for an anonymous user."""
 
     user: str
     role: Role
 
 
 class Proof(NamedTuple):
-    """What a token is checked against: the channel, and the nonce that we gave last."""
+    """The context in which a token is validated: the channel's security and the server's latest nonce."""
 
     policy_uri: str
     mode: SecurityMode
@@ -57,55 +58,76 @@ class Proof(NamedTuple):
 def read_token(
     request: structures.ActivateSessionRequest, proof: Proof, endpoints: Endpoints, users: Users
 ) -> Login | Password:
-    """What the client shows. Raises ServiceError for what is not allowed or cannot be read."""
+    """Return the login, or the password still to be checked, from a request's identity token.
+
+    Raises ServiceError if the token is not allowed or is invalid.
+    """
     token, offer = request.user_identity_token, endpoints.offer
     if token is None or isinstance(token, structures.AnonymousIdentityToken):
         if offer.anonymous is None:
-            raise ServiceError(StatusCode.BadIdentityTokenRejected, "a user is needed")
+            raise ServiceError(StatusCode.BadIdentityTokenRejected, "anonymous access is not allowed")
         return Login("", offer.anonymous)
     if isinstance(token, structures.UserNameIdentityToken) and offer.allows_user_names:
         return Password(plain_name(token.user_name or ""), _password(token, proof, endpoints))
     if isinstance(token, structures.X509IdentityToken) and offer.allows_certificates:
         return _by_certificate(token, request.user_token_signature, proof, endpoints, users)
-    raise ServiceError(StatusCode.BadIdentityTokenRejected, "a way to log in that is not offered")
+    raise ServiceError(StatusCode.BadIdentityTokenRejected, "unsupported type of user identity token")
 
 
 def _policy(proof: Proof) -> Policy:
-    """Of the channel; as the endpoint says where it has none."""
+    """Return the channel's security policy, or the endpoint's token policy if the channel has no security."""
     return POLICIES.get(proof.policy_uri, TOKEN_POLICY)
 
 
 def _password(token: structures.UserNameIdentityToken, proof: Proof, endpoints: Endpoints) -> str:
-    """In clear only where the channel encrypts (Part 4, 7.40.4)."""
+    """Return the password in a token.
+
+    Plain text is accepted only on an encrypted channel (Part 4, 7.40.4).
+    """
     secret = token.password or b""
     if not token.encryption_algorithm:
         if proof.mode is not SecurityMode.SIGN_AND_ENCRYPT:
-            raise ServiceError(StatusCode.BadIdentityTokenInvalid, "a password that is not encrypted")
+            raise ServiceError(StatusCode.BadIdentityTokenInvalid, "the password is not encrypted")
         return _text(secret)
     policy = next(
-        (one for one in POLICIES.values() if one.encryption_algorithm == token.encryption_algorithm), None
+        (
+            candidate
+            for candidate in POLICIES.values()
+            if candidate.encryption_algorithm == token.encryption_algorithm
+        ),
+        None,
     )
     if policy is None or policy.encryption_algorithm != _policy(proof).encryption_algorithm:
-        reason = f"a password encrypted with {token.encryption_algorithm[:100]!r}"
+        reason = f"unexpected password encryption algorithm {token.encryption_algorithm[:100]!r}"
         raise ServiceError(StatusCode.BadIdentityTokenInvalid, reason)
     if len(secret) > SECRET_SIZE_MAX:
         raise ServiceError(
-            StatusCode.BadIdentityTokenInvalid, f"an encrypted password of {len(secret)} octets"
+            StatusCode.BadIdentityTokenInvalid, f"the encrypted password is too long: {len(secret)} bytes"
         )
     try:
-        plain = decrypt(policy, endpoints.identity.key, secret)
+        decrypted = decrypt(policy, endpoints.identity.key, secret)
     except ValueError:
-        raise ServiceError(StatusCode.BadIdentityTokenInvalid, "a password not encrypted for us") from None
-    size = int.from_bytes(plain[:4], "little")
+        raise ServiceError(
+            StatusCode.BadIdentityTokenInvalid, "cannot decrypt the password with the server's key"
+        ) from None
+    size = int.from_bytes(decrypted[:4], "little")
     end = 4 + size - len(proof.nonce)
-    if end < 4 or size > len(plain) - 4 or not hmac.compare_digest(plain[end : 4 + size], proof.nonce):
-        raise ServiceError(StatusCode.BadIdentityTokenInvalid, "a password encrypted for another session")
-    return _text(plain[4:end])
+    if (
+        end < 4
+        or size > len(decrypted) - 4
+        or not hmac.compare_digest(decrypted[end : 4 + size], proof.nonce)
+    ):
+        raise ServiceError(
+            StatusCode.BadIdentityTokenInvalid, "the password was encrypted for a different session"
+        )
+    return _text(decrypted[4:end])
 
 
 def _text(secret: bytes) -> str:
     if len(secret) > PASSWORD_SIZE_MAX:
-        raise ServiceError(StatusCode.BadIdentityTokenInvalid, f"a password of {len(secret)} octets")
+        raise ServiceError(
+            StatusCode.BadIdentityTokenInvalid, f"the password is too long: {len(secret)} bytes"
+        )
     return secret.decode(errors="replace")
 
 
@@ -119,22 +141,28 @@ def _by_certificate(
     try:
         certificate = x509.load_der_x509_certificate(token.certificate_data or b"")
     except ValueError as error:
-        raise ServiceError(StatusCode.BadIdentityTokenInvalid, f"no certificate: {error}") from error
+        raise ServiceError(
+            StatusCode.BadIdentityTokenInvalid, f"invalid user certificate: {error}"
+        ) from error
     key = certificate.public_key()
     data = endpoints.identity.certificate + proof.nonce
     if not isinstance(key, rsa.RSAPublicKey) or not verify(
         _policy(proof), key, data, signature.signature or b""
     ):
-        raise ServiceError(StatusCode.BadUserSignatureInvalid, "not signed with the user's key")
+        raise ServiceError(
+            StatusCode.BadUserSignatureInvalid, "the signature does not match the user's certificate"
+        )
     endpoints.check_time(certificate)
-    found = users.user_by_certificate(token.certificate_data or b"")
-    if found is None:
-        raise ServiceError(StatusCode.BadIdentityTokenRejected, "nobody has this certificate")
-    return Login(*found)
+    user = users.user_by_certificate(token.certificate_data or b"")
+    if user is None:
+        raise ServiceError(StatusCode.BadIdentityTokenRejected, "the certificate does not belong to any user")
+    return Login(*user)
 
 
 def check_client(certificate: bytes | None, application_uri: str | None, endpoints: Endpoints) -> None:
-    """Whether the certificate of a channel is of the application that opens a session (Part 4, 6.1.3)."""
+    """Raise ServiceError unless the channel's certificate matches the client's application URI (Part 4,
+    6.1.3).
+    """
     if certificate is None:
         return
     try:
@@ -142,5 +170,8 @@ def check_client(certificate: bytes | None, application_uri: str | None, endpoin
     except ChannelError as error:
         raise ServiceError(error.status, error.reason) from error
     if application_uri not in uris:
-        reason = f"the client calls itself {(application_uri or '')[:100]!r}, its certificate {uris[:1]}"
+        reason = (
+            f"the client's application URI is {(application_uri or '')[:100]!r}, but its certificate "
+            f"has {uris[:1]}"
+        )
         raise ServiceError(StatusCode.BadCertificateUriInvalid, reason)

@@ -1,4 +1,4 @@
-"""What users write for OPC UA, as `gateway.config` wants it."""
+"""The configuration models of the OPC UA driver, bundled for `gateway.config`."""
 
 from __future__ import annotations
 

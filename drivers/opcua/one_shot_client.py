@@ -1,4 +1,4 @@
-"""Asks an OPC UA server by hand: one connection with one session, which ends with the questions."""
+"""A minimal OPC UA client for command-line tools: one connection with one short-lived session."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ CLOSED: Final = "the server closed the connection"
 
 
 class Refused(GatewayError):
-    """The server answers with a status code."""
+    """The server responded to a request with a status code other than Good."""
 
     def __init__(self, what: str, status: int) -> None:
         super().__init__(f"{what}: {name_of(status)}")
@@ -34,14 +34,14 @@ class Refused(GatewayError):
 
 
 class Login(NamedTuple):
-    """Empty: nobody."""
+    """The credentials for a session. An empty user name means anonymous."""
 
     user: str = ""
     password: str = ""
 
 
 class OneShotClient:
-    """An open channel. `ask` waits for the answer to one request."""
+    """A client with an open secure channel. `ask` sends one request and waits for its response."""
 
     def __init__(
         self,
@@ -59,7 +59,7 @@ class OneShotClient:
         self.within_s: Final = within_s
 
     async def ask(self, request: Any) -> Any:
-        """Its response. Raises `Refused`, `LinkError`, `RemoteProtocolError`."""
+        """Send a request and return its response. Raises `Refused`, `LinkError` or `RemoteProtocolError`."""
         request.request_header.timestamp = self._clock.wall_ns()  # some servers reject requests without one
         _, octets = self.channel.ask(request)
         response = await self.exchange(octets)
@@ -69,7 +69,7 @@ class OneShotClient:
         return response
 
     async def exchange(self, octets: bytes) -> Any:
-        """The next answer."""
+        """Send `octets` and return the next response."""
         self._writer.write(octets)
         try:
             async with asyncio.timeout(self.within_s):
@@ -77,11 +77,11 @@ class OneShotClient:
                     data = await self._reader.read(1 << 16)
                     if not data:
                         raise LinkError(CLOSED)
-                    answers = self.channel.take(data, self._clock.monotonic_ns())
-                    if answers:
-                        return answers[0]
+                    responses = self.channel.take(data, self._clock.monotonic_ns())
+                    if responses:
+                        return responses[0]
         except TimeoutError:
-            raise LinkError(f"no answer within {self.within_s:g} s") from None
+            raise LinkError(f"no response within {self.within_s:g} s") from None
         except OSError as error:
             raise LinkError(explain(error)) from error
 
@@ -90,13 +90,16 @@ class OneShotClient:
 async def connected(
     url: str, security: Security, *, clock: Clock, within_s: float
 ) -> AsyncIterator[OneShotClient]:
-    """A channel without a session: enough to ask for endpoints. Raises `LinkError`, `RemoteProtocolError`."""
+    """Connect and open a channel without a session, which is enough for GetEndpoints.
+
+    Raises `LinkError` or `RemoteProtocolError`.
+    """
     parts = urlsplit(url)
     try:
         async with asyncio.timeout(within_s):
             reader, writer = await asyncio.open_connection(parts.hostname, parts.port or PORT)
     except TimeoutError:
-        raise LinkError(f"{url}: no connection within {within_s:g} s") from None
+        raise LinkError(f"{url}: connection timed out after {within_s:g} s") from None
     except OSError as error:
         raise LinkError(f"{url}: {explain(error)}") from error
     try:
@@ -110,7 +113,7 @@ async def connected(
 
 
 async def endpoints(url: str, *, clock: Clock, within_s: float) -> list[structures.EndpointDescription]:
-    """What the server offers."""
+    """Return the endpoints that the server at `url` offers."""
     async with connected(url, Security(), clock=clock, within_s=within_s) as client:
         response = await client.ask(structures.GetEndpointsRequest(endpoint_url=url))
         return list(response.endpoints)
@@ -119,21 +122,24 @@ async def endpoints(url: str, *, clock: Clock, within_s: float) -> list[structur
 def choose(
     offered: list[structures.EndpointDescription], identity: Identity, *, mode: SecurityMode | None
 ) -> Security:
-    """The most secure endpoint that we speak, or the one with this mode. Raises GatewayError."""
-    known = [
-        one
-        for one in offered
-        if (one.security_policy_uri in POLICIES or one.security_mode == SecurityMode.NONE)
-        and mode in {None, one.security_mode}
+    """Return the settings for the most secure supported endpoint, restricted to `mode` if it is given.
+
+    Raises GatewayError if there is no such endpoint.
+    """
+    supported = [
+        endpoint
+        for endpoint in offered
+        if (endpoint.security_policy_uri in POLICIES or endpoint.security_mode == SecurityMode.NONE)
+        and mode in {None, endpoint.security_mode}
     ]
-    if not known:
+    if not supported:
         modes = {int(member): member.name.lower() for member in SecurityMode}
         names = {
-            f"{_policy_name(one.security_policy_uri)} {modes.get(one.security_mode, 'invalid')}"
-            for one in offered
+            f"{_policy_name(endpoint.security_policy_uri)} {modes.get(endpoint.security_mode, 'invalid')}"
+            for endpoint in offered
         }
-        raise GatewayError(f"found no endpoint for this client, only {', '.join(sorted(names)) or 'none'}")
-    best = max(known, key=lambda one: (one.security_mode, one.security_level))
+        raise GatewayError(f"no suitable endpoint; the server offers: {', '.join(sorted(names)) or 'none'}")
+    best = max(supported, key=lambda endpoint: (endpoint.security_mode, endpoint.security_level))
     if best.security_mode == SecurityMode.NONE:
         return Security()
     uri, certificate = best.security_policy_uri or "", best.server_certificate or b""
@@ -144,7 +150,7 @@ def choose(
 async def logged_in(
     client: OneShotClient, url: str, application_uri: str, login: Login
 ) -> AsyncIterator[None]:
-    """With a session, which is closed at the end."""
+    """Create and activate a session, and close it on exit."""
     channel = client.channel
     identity = channel.security.identity
     created = await client.ask(
@@ -176,17 +182,26 @@ async def logged_in(
 def _identity_token(
     client: OneShotClient, created: structures.CreateSessionResponse, login: Login
 ) -> Structure:
-    """Who logs in, as the endpoint wants it. A password goes out encrypted, or not at all."""
+    """Build the user identity token that the endpoint requires. A password is never sent unencrypted."""
     security = client.channel.security
     kind = structures.UserTokenType.USER_NAME if login.user else structures.UserTokenType.ANONYMOUS
     used = security.mode, security.policy_uri
     offered = created.server_endpoints
-    endpoint = next((one for one in offered if (one.security_mode, one.security_policy_uri) == used), None)
+    endpoint = next(
+        (
+            candidate
+            for candidate in offered
+            if (candidate.security_mode, candidate.security_policy_uri) == used
+        ),
+        None,
+    )
     policies = endpoint.user_identity_tokens if endpoint else ()
     candidates = [policy for policy in policies if policy.token_type == kind]
     if endpoint is None or not candidates:
         raise GatewayError(
-            "the server wants a user: --user NAME" if not login.user else "the server takes no users"
+            "the server requires a login: use --user NAME"
+            if not login.user
+            else "the server does not accept user name logins"
         )
     if not login.user:
         return structures.AnonymousIdentityToken(policy_id=candidates[0].policy_id)
@@ -196,10 +211,12 @@ def _identity_token(
     usable = [NONE_URI] * (security.mode is SecurityMode.SIGN_AND_ENCRYPT) + [*PASSWORD_POLICIES]
     uri = next((uri for uri in reversed(usable) if uri in policy_ids), None)
     if uri is None and [*policy_ids] == [NONE_URI]:
-        raise GatewayError("the server takes passwords in clear only: this one is not sent")
+        raise GatewayError("the server only accepts unencrypted passwords: the password was not sent")
     if uri is None:
-        names, known = (", ".join(map(_policy_name, uris)) for uris in (policy_ids, PASSWORD_POLICIES))
-        raise GatewayError(f"the server wants the password encrypted with {names}, expected one of {known}")
+        names, supported = (", ".join(map(_policy_name, uris)) for uris in (policy_ids, PASSWORD_POLICIES))
+        raise GatewayError(
+            f"the server requires the password to be encrypted with {names}, expected one of {supported}"
+        )
     token = structures.UserNameIdentityToken(
         policy_id=policy_ids[uri], user_name=login.user, password=login.password.encode()
     )
@@ -210,7 +227,9 @@ def _identity_token(
                 uri, certificate, login.password.encode(), created.server_nonce or b""
             )
         except ValueError as error:
-            raise GatewayError(f"the server's certificate cannot encrypt the password: {error}") from error
+            raise GatewayError(
+                f"cannot encrypt the password with the server's certificate: {error}"
+            ) from error
     return token
 
 

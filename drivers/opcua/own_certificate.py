@@ -1,4 +1,4 @@
-"""Makes a certificate for an application of OPC UA, signed by itself (Part 6, 6.2.2)."""
+"""Create a self-signed OPC UA application certificate (Part 6, 6.2.2)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 VALID_YEARS: Final = 20
 FIRST_DAY: Final = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
-"""Never begins a certificate of ours before: a machine without a battery may start in 1970."""
+"""The earliest creation date assumed for a certificate, because a machine without a clock battery may boot in
+1970.
+"""
 
 
 def make_certificate(
@@ -25,7 +27,7 @@ def make_certificate(
     *,
     years: float = VALID_YEARS,
 ) -> x509.Certificate:
-    """One that signs itself, as Part 6, 6.2.2 has it."""
+    """Return a self-signed application certificate as specified in Part 6, 6.2.2."""
     name = x509.Name(
         [
             x509.NameAttribute(NameOID.COMMON_NAME, f"Edge Gateway {hosts[0] if hosts else ''}".strip()[:64]),
@@ -33,8 +35,8 @@ def make_certificate(
         ]
     )
     now = datetime.datetime.fromtimestamp(now_ns / 1e9, datetime.UTC)
-    begin = max(now, FIRST_DAY) - datetime.timedelta(days=1)
-    own = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+    valid_from = max(now, FIRST_DAY) - datetime.timedelta(days=1)
+    key_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     usage = x509.KeyUsage(
         digital_signature=True,
         content_commitment=True,
@@ -54,8 +56,8 @@ def make_certificate(
         .issuer_name(name)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(begin)
-        .not_valid_after(begin + datetime.timedelta(days=365.25 * years))
+        .not_valid_before(valid_from)
+        .not_valid_after(valid_from + datetime.timedelta(days=365.25 * years))
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(
@@ -63,8 +65,8 @@ def make_certificate(
             critical=False,
         )
         .add_extension(names, critical=False)
-        .add_extension(own, critical=False)
-        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own), critical=False)
+        .add_extension(key_id, critical=False)
+        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(key_id), critical=False)
         .sign(key, hashes.SHA256())
     )
 

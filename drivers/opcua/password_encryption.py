@@ -1,4 +1,4 @@
-"""Encrypts a password for a server, as one of its user token policies requires (Part 4, 7.40.2.2)."""
+"""Encrypt a password as required by one of a server's user token policies (Part 4, 7.40.2.2)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def encrypt_password(policy_uri: str, certificate: bytes, password: bytes, nonce
     if policy_uri != _BASIC_128:
         policy = POLICIES[
             f"{_URI}Basic256Sha256" if policy_uri == _BASIC_256 else policy_uri
-        ]  # same RSA-OAEP
+        ]  # both policies use the same RSA-OAEP
         return encrypt_secret(policy, certificate, password, nonce), policy.encryption_algorithm
     key = x509.load_der_x509_certificate(certificate).public_key()
     if not isinstance(key, rsa.RSAPublicKey):

@@ -1,4 +1,4 @@
-"""The parts of the OPC UA driver, each imported when it is needed."""
+"""The plug-in entry point of the OPC UA driver. Each part is imported on first use."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class OpcUaPlugin(DriverPlugin):
-    """See `gateway.core.plugin`."""
+    """The OPC UA driver plug-in. See `gateway.core.plugin` for the contract."""
 
     contract = 1
     secret_files = (("opcua/*/key.pem", "holds a private key"),)

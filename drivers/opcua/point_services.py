@@ -1,4 +1,4 @@
-"""What clients see of the gateway's points: the address space of a server and the services on it."""
+"""The address space that exposes the gateway's points, and the OPC UA services that operate on it."""
 
 from __future__ import annotations
 
@@ -47,28 +47,33 @@ from gateway.core.tasks import Launch
 from gateway.pipeline.flow.point_in_time import Look
 
 SUBSCRIPTION_IDS: Final = 1 << 31
-"""The first one follows the clock, so that no client takes a new subscription for one of before a restart."""
+"""The modulus for the first subscription ID, which is derived from the clock so that a client does not
+mistake a new subscription for one from before a restart.
+"""
 
 
 def _version() -> str:
     try:
         return version("edge-gateway")
-    except PackageNotFoundError:  # run from a source tree that was never installed
+    except PackageNotFoundError:  # running from a source tree that is not installed
         return "source"
 
 
 @runtime_checkable
 class HasNodes(Protocol):
-    """What `compile_server` returns."""
+    """The part of the result of `compile_server` that `PointServices.adapt` needs."""
 
     @property
     def nodes(self) -> PointNodes:
-        """The gateway's own."""
+        """The nodes for the gateway's points."""
         ...
 
 
 class PointServices:
-    """Browse, read, write, call and subscribe. `bind` gives it the last values, `adapt` other points."""
+    """The browse, read, write, call and subscription services of a server.
+
+    `bind` connects them to the last values, and `adapt` applies a new set of points.
+    """
 
     def __init__(
         self,
@@ -82,7 +87,10 @@ class PointServices:
         machine: MachineNodes | None = None,
         more_namespaces: Sequence[str] = (),
     ) -> None:
-        """`machine`: what clients see instead of `nodes`. `more_namespaces`: URIs behind the server's own."""
+        """`machine`, if given, is exposed instead of `nodes`.
+
+        `more_namespaces` are listed after the server's URI.
+        """
         subscription_limits = Limits()
         self.diagnostics: Final = Diagnostics(lambda: self.subscribing.subscriptions, clock)
         server_object = ServerObject(
@@ -136,22 +144,27 @@ class PointServices:
         )
         self.conditions: Final = Conditions(self.space, clock)
         self.space.conditions = condition_nodes = ConditionNodes(self.conditions, standard)
-        of_alarms = ConditionMethods(
+        condition_methods = ConditionMethods(
             self.conditions, condition_nodes, events=self.events, subscribing=self.subscribing, server=name
         )
         self.space.methods = methods = MethodNodes(
             lambda device: (
-                *[one.bound(command_service, name) for one in self.space.points.methods.get(device, ())],
+                *[
+                    method.bound(command_service, name)
+                    for method in self.space.points.methods.get(device, ())
+                ],
                 *ready.of_device(device),
-                *of_alarms.of_device(device),
+                *condition_methods.of_device(device),
             )
         )
-        of_server = server_methods(self.subscribing)
+        standard_methods = server_methods(self.subscribing)
         self.calling: Final = CallService(
             self.space,
             methods,
             lambda object_id, number: (
-                of_server.get(number) if object_id == SERVER else of_alarms.method(object_id, number)
+                standard_methods.get(number)
+                if object_id == SERVER
+                else condition_methods.method(object_id, number)
             ),
             server=name,
             launch=launch,
@@ -168,54 +181,54 @@ class PointServices:
 
     @property
     def points(self) -> int:
-        """How many points clients can read."""
+        """The number of points that clients can read."""
         return self.space.points.points.count
 
     def recall_from(self, history: PastValues) -> None:
-        """As `ReadsHistory.recall_from`."""
+        """Set the source of historical values."""
         self.history_reading.recall_from(history)
 
     def bind(self, look: Look) -> None:
-        """Where the last values are, from now on."""
+        """Set the function that returns the last values of a layout."""
         self.reading.bind(look)
         self.subscribing.bind(look)
         self.events.watch([look(layout) for layout in self.space.points.points.layouts])
 
     def serve_alarms(self, alarms: Alarms) -> None:
-        """As `AlarmServer.serve_alarms`."""
+        """Expose the gateway's alarms as conditions."""
         self.conditions.serve(alarms)
         self.events.tell_states(self.conditions)
 
     def adapt(self, parts: CompiledServer) -> None:
-        """As `AdaptingServer.adapt`: what clients have of points that stay goes on."""
-        assert isinstance(parts, HasNodes)  # it comes from our own `compile_server`
+        """Apply a new set of points. Clients keep their subscriptions to the points that remain."""
+        assert isinstance(parts, HasNodes)  # always the result of this driver's `compile_server`
         self.space.show(parts.nodes)
         self.conditions.adapt()
         self.recorder.keep_as(parts.nodes.event_log)
         self.events.changed()
 
     def warn(self, text: str) -> None:
-        """Tell clients that somebody has to do something about the server."""
+        """Send clients a warning event about a server problem that needs the operator's attention."""
         self.events.warn(text)
 
     def close(self) -> None:
-        """The server ends: nothing waits any longer."""
+        """Flush the pending events when the server stops."""
         self.recorder.flush()
 
-    def tell_timers(self, look: Callable[[], None]) -> None:
-        """Whom to tell that something is due earlier than before."""
-        self.recorder.wake = look
+    def tell_timers(self, callback: Callable[[], None]) -> None:
+        """Set the callback to call when a timer becomes due earlier than it was scheduled."""
+        self.recorder.wake = callback
 
-    def tell_refusals(self, refused: Refused) -> None:
-        """Whom to tell of writes that were refused."""
-        self.writing.on_refused = refused
+    def tell_refusals(self, callback: Refused) -> None:
+        """Set the callback to call when a write is rejected."""
+        self.writing.on_refused = callback
 
     def subscribers(self) -> set[object]:
         """Return the sessions that have a subscription."""
         return {session for session, _ in self.subscribing.subscriptions.owned() if session is not None}
 
     def levels(self) -> tuple[Level, ...]:
-        """As `PointServer.levels`."""
+        """Return the load and limit of each service's bounded queues and tables."""
         return (
             self.writing.level(),
             self.calling.level(),

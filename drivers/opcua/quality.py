@@ -1,7 +1,7 @@
-"""Our quality and types, and those of OPC UA, both ways; and a point's reading as a `DataValue`.
+"""Conversion between gateway and OPC UA qualities and types, and from a point's reading to a `DataValue`.
 
-The meanings are those of Part 8, 6.3.2. Where a value is bad there is none. An uncertain one is there,
-with its doubt.
+The meanings follow Part 8, 6.3.2. A bad reading has no value. An uncertain reading keeps its value and has an
+Uncertain status.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from gateway.core.point import Value, ValueType
 from gateway.core.quality import Quality
 
 _MEANINGS: Final = (
-    # The first line whose level and reasons are all in a quality gives its status, and the first line with a
-    # status gives its quality.
+    # A quality maps to the status of the first row whose level and reasons it includes. A status maps to the
+    # quality of the first row that has it.
     (q.GOOD | q.SUBSTITUTED, StatusCode.GoodLocalOverride),
     (q.GOOD, StatusCode.Good),
     (q.UNCERTAIN | q.SUBSTITUTED, StatusCode.UncertainSubstituteValue),
@@ -40,7 +40,7 @@ _MEANINGS: Final = (
     (q.BAD | q.OVERFLOW, StatusCode.BadOutOfRange),
     (q.BAD | q.INVALID, StatusCode.Bad),
     (q.BAD, StatusCode.Bad),
-    # What other servers say too, and this one never.
+    # Status codes that other servers send, but this server never does.
     (q.BAD | q.COMM_LOST, StatusCode.BadCommunicationError),
     (q.BAD | q.COMM_LOST, StatusCode.BadConnectionClosed),
     (q.BAD | q.COMM_LOST, StatusCode.BadTimeout),
@@ -84,45 +84,48 @@ _DOES_NOT_FIT: Final = q.BAD | q.OVERFLOW
 
 @functools.lru_cache(maxsize=1024)
 def status_of(quality: Quality) -> int:
-    """The status code of a value with this quality. Doubt about its time alone does not touch the value."""
+    """Return the status code for a quality. Flags that concern only the timestamp are ignored."""
     quality = q.of_value(quality)
     level = q.level(quality)
     return next(
-        int(status) for meant, status in _MEANINGS if q.level(meant) == level and meant & quality == meant
+        int(status)
+        for row_quality, status in _MEANINGS
+        if q.level(row_quality) == level and row_quality & quality == row_quality
     )
 
 
 @functools.lru_cache(maxsize=1024)
 def quality_of(status: int) -> Quality:
-    """The quality of a value with this status code. The two highest bits decide where the code is unknown."""
-    known = _QUALITIES.get(status & CODE_MASK)
-    return _LEVELS[status & SEVERITY_MASK] if known is None else known
+    """Return the quality for a status code. For an unknown code, the two severity bits decide."""
+    quality = _QUALITIES.get(status & CODE_MASK)
+    return _LEVELS[status & SEVERITY_MASK] if quality is None else quality
 
 
 def built_in_type(kind: ValueType) -> BuiltInType:
-    """The type of a point's values. Raises KeyError for a structure, which no server shows."""
+    """Return the OPC UA type for a value type. Raises KeyError for a structure, which cannot be exposed."""
     return _TYPES[kind]
 
 
 def value_type(kind: BuiltInType) -> ValueType:
-    """The type of a tag whose values come as that type; a structure where we have no plain one."""
+    """Return the tag value type for an OPC UA type, or STRUCTURE if there is no simple equivalent."""
     return _VALUE_TYPES.get(kind, ValueType.STRUCTURE)
 
 
 def _fits(kind: BuiltInType, value: Value) -> bool:
-    whole = _WHOLE.get(kind)
-    if whole is not None:
-        return value in whole
+    integer_range = _WHOLE.get(kind)
+    if integer_range is not None:
+        return value in integer_range
     return kind is not BuiltInType.FLOAT or not isinstance(value, int | float) or not abs(value) > _FLOAT_MAX
 
 
 def data_value(
     kind: BuiltInType, value: Value, quality: Quality, source_time_ns: int | None, received_ns: int
 ) -> DataValue:
-    """A point's reading, as it is read and reported.
+    """Return a point's reading as the DataValue that is sent in reads and notifications.
 
-    The source time is the device's: absent where it gave none, or where its clock is known to be wrong.
-    The server time is when the gateway read the value; `received_ns` is 0 where nothing was read yet.
+    The source time comes from the device. It is omitted if the device gave none or its clock is known to be
+    wrong. The server time is when the gateway read the value; `received_ns` is 0 if nothing has been read
+    yet.
     """
     if value is not None and not _fits(kind, value):
         value, quality = None, q.worst(quality, _DOES_NOT_FIT)

@@ -1,4 +1,7 @@
-"""Read (Part 4, 5.10.2): any attribute of any node, values of tags by the block."""
+"""The Read service (Part 4, 5.10.2).
+
+It reads any attribute of any node, and tag values in batches per layout.
+"""
 
 from __future__ import annotations
 
@@ -35,23 +38,26 @@ from gateway.pipeline.flow.point_in_time import Look
 # Limit (OPC UA): Nodes in one Read request to the server.
 # Beyond: `BadTooManyOperations`.
 NODES_MAX: Final = 5_000
-"""Attributes in one request."""
+"""Maximum number of attributes in one request."""
 
 LOOK_S: Final = 0.1
-"""How often a value that was written is looked for."""
+"""The polling interval while waiting for a written value to be read back."""
 
 TURN: Final = 500
-"""Attributes that are read before others have their turn."""
+"""Number of attributes to read before yielding to the event loop."""
 
 VALUES_TURN: Final = 2_000
-"""The same for values of tags, which are cheaper. Those of one scan are always read in one turn."""
+"""Number of tag values to read before yielding to the event loop.
+
+One scan's values are always read together.
+"""
 
 VALUE: Final = int(AttributeId.VALUE)
 _DEFAULT_BINARY: Final = "Default Binary"
 
 
 class Reading(ServiceSet):
-    """The service of one server."""
+    """The Read service of a server."""
 
     def __init__(self, space: AddressSpace, *, monotonic_ns: Callable[[], int], launch: Launch) -> None:
         self._space: Final = space
@@ -61,28 +67,30 @@ class Reading(ServiceSet):
         self.recent_writes: Final = RecentWrites(space, look=self._snapshot, monotonic_ns=monotonic_ns)
 
     def bind(self, look: Look) -> None:
-        """Where the last values are, from now on."""
+        """Set the function that returns the last values of a layout."""
         self._look = look
 
     @property
     def services(self) -> Mapping[type[Structure], Service]:
-        """As `ServiceSet.services`."""
+        """The handler for each request type."""
         return {structures.ReadRequest: self.read}
 
     def read(self, session: Session, request: structures.ReadRequest, now_ns: int) -> Structure | None:
-        """Answer with what is known now. Where much else than values of tags is asked for, it comes later.
+        """Handle Read from the cached values.
 
-        `maxAge` counts only for tags that were just written: see `recent_writes`.
+        Return None if the response is sent later, as for a large request.
+
+        `maxAge` applies only to tags that were just written: see `recent_writes`.
         """
         if not 0 <= request.timestamps_to_return < len(TIMES):
             raise ServiceError(StatusCode.BadTimestampsToReturnInvalid)
         if not request.max_age >= 0:
             raise ServiceError(StatusCode.BadMaxAgeInvalid)
         check_count(len(request.nodes_to_read), NODES_MAX)
-        places = (
-            self._space.place(one.node_id) for one in request.nodes_to_read if one.attribute_id == VALUE
+        positions = (
+            self._space.place(item.node_id) for item in request.nodes_to_read if item.attribute_id == VALUE
         )
-        if writes := self.recent_writes.outdated(places, max_age_ms=request.max_age):
+        if writes := self.recent_writes.outdated(positions, max_age_ms=request.max_age):
             self._launch("opcua read after write", self._answer_after(writes, session, request, now_ns))
             return None
         return self._answer(session, request, now_ns)
@@ -90,7 +98,7 @@ class Reading(ServiceSet):
     async def _answer_after(
         self, writes: list[Write], session: Session, request: structures.ReadRequest, now_ns: int
     ) -> None:
-        """Answer once the written tags are read again, well before the client's timeout."""
+        """Respond once the written tags have been read again, but well before the client's timeout."""
         started_ns, hint_s = self._monotonic_ns(), request.request_header.timeout_hint / 1000
         response: Structure | ServiceError | None = ServiceError(StatusCode.BadInternalError)
         try:
@@ -113,57 +121,61 @@ class Reading(ServiceSet):
         response: structures.ReadResponse,
         now_ns: int,
     ) -> Iterator[None]:
-        """Fills the response, and yields whenever others should have their turn. Values of tags come last."""
-        wanted = TIMES[request.timestamps_to_return]
+        """Read each item into `response`, yielding periodically so that other tasks can run.
+
+        Tag values are read last.
+        """
+        requested_times = TIMES[request.timestamps_to_return]
         count = len(request.nodes_to_read)
         results = [b""] * count
-        blocks: dict[Layout, tuple[list[int], list[int]]] = {}  # where in the answer, and which columns
+        # per layout: indices in the results, and columns
+        blocks: dict[Layout, tuple[list[int], list[int]]] = {}
         find, since, points = self._space.place, 0, self._space.points
-        for at, one in enumerate(request.nodes_to_read):
+        for at, item in enumerate(request.nodes_to_read):
             if (
-                one.attribute_id == VALUE
-                and not one.index_range
-                and not one.data_encoding.name
-                and (place := find(one.node_id)) is not None
+                item.attribute_id == VALUE
+                and not item.index_range
+                and not item.data_encoding.name
+                and (position := find(item.node_id)) is not None
             ):
-                block = blocks.get(place[0])
+                block = blocks.get(position[0])
                 if block is None:
-                    block = blocks[place[0]] = ([], [])
+                    block = blocks[position[0]] = ([], [])
                 block[0].append(at)
-                block[1].append(place[1])
+                block[1].append(position[1])
                 continue
-            results[at] = encoded_value(reader.read(one), times=wanted)
+            results[at] = encoded_value(reader.read(item), times=requested_times)
             since += 1
             if since == TURN:
                 yield
                 since = 0
-        since = count  # finding the tags was work too
-        for layout, (places, columns) in blocks.items():
+        since = count  # looking up the tags also counts as work
+        for layout, (positions, columns) in blocks.items():
             if since > VALUES_TURN:
                 yield
                 since = 0
-            if self._space.points is not points:  # a reload between two turns has moved the tags
+            if self._space.points is not points:  # a reload moved the tags while this generator was suspended
                 yield from self._read_each(reader, request, response, now_ns)
                 return
             since += len(columns)
             kinds = self._space.points.points.kinds(layout)
-            found = self.last_values(layout).encoded(kinds, columns, times=wanted, now_ns=now_ns)
-            for at, octets in zip(places, found, strict=True):
+            encoded = self.last_values(layout).encoded(kinds, columns, times=requested_times, now_ns=now_ns)
+            for at, octets in zip(positions, encoded, strict=True):
                 results[at] = octets
         response.results = EncodedArray(count, b"".join(results))
 
     def _snapshot(self, layout: Layout) -> Snapshot:
-        assert self._look is not None  # bound before the server runs
+        assert self._look is not None  # `bind` is called before the server runs
         return self._look(layout)
 
     def last_values(self, layout: Layout) -> LastValues:
-        """What is known of a layout now."""
-        assert self._look is not None  # bound before the server runs
+        """Return the last values of a layout."""
+        assert self._look is not None  # `bind` is called before the server runs
         return self._space.points.points.last_values(self._look(layout), self._monotonic_ns())
 
     async def shows(self, point: ServedPoint, value: object, *, within_s: float) -> bool:
-        """Whether a value that is read from now on is this one, before the time is over."""
-        assert self._look is not None  # bound before the server runs
+        """Wait until a new reading of `point` equals `value`. Return False if none does within `within_s`."""
+        assert self._look is not None  # `bind` is called before the server runs
         since_ns = self._monotonic_ns()
         for _ in range(1 + round(within_s / LOOK_S)):
             view = self._look(point.layout)
@@ -177,12 +189,12 @@ class Reading(ServiceSet):
 
     @property
     def space(self) -> AddressSpace:
-        """Its nodes."""
+        """The address space that this service reads."""
         return self._space
 
 
 class AttributeReader:
-    """Reads any attribute of any node, one by one."""
+    """Reads individual attributes of any node."""
 
     __slots__ = ("_may_write", "_now_ns", "_reading", "_space")
 
@@ -192,34 +204,34 @@ class AttributeReader:
         self._now_ns: Final = now_ns
         self._may_write: Final = may_write
 
-    def read(self, asked: structures.ReadValueId) -> DataValue:
-        """One attribute with both times."""
-        place = None
-        if asked.attribute_id == VALUE and not asked.data_encoding.name:
-            place = self._space.place(asked.node_id)
-        if place is None:
-            return self._read_attribute(asked)
-        layout, column = place
+    def read(self, item: structures.ReadValueId) -> DataValue:
+        """Read one attribute, including its source and server timestamps."""
+        position = None
+        if item.attribute_id == VALUE and not item.data_encoding.name:
+            position = self._space.place(item.node_id)
+        if position is None:
+            return self._read_attribute(item)
+        layout, column = position
         kind = BuiltInType(self._space.points.points.kinds(layout)[column])
-        found = self._reading.last_values(layout).data_value(column, kind)
-        if found.server_time_ns is None:
-            found = found._replace(server_time_ns=self._now_ns)
-        return self._part(found, asked.index_range) if asked.index_range else found
+        result = self._reading.last_values(layout).data_value(column, kind)
+        if result.server_time_ns is None:
+            result = result._replace(server_time_ns=self._now_ns)
+        return self._part(result, item.index_range) if item.index_range else result
 
-    def _read_attribute(self, asked: structures.ReadValueId) -> DataValue:
-        node = self._space.find(asked.node_id)
+    def _read_attribute(self, item: structures.ReadValueId) -> DataValue:
+        node = self._space.find(item.node_id)
         if node is None:
             return self._refused(StatusCode.BadNodeIdUnknown)
-        if asked.attribute_id == AttributeId.VALUE and node.node_class == NodeClass.VARIABLE:
-            found = self._value(node, asked.data_encoding)
-            return self._part(found, asked.index_range) if asked.index_range else found
-        variant = attribute(node, asked.attribute_id, may_write=self._may_write)
+        if item.attribute_id == AttributeId.VALUE and node.node_class == NodeClass.VARIABLE:
+            result = self._value(node, item.data_encoding)
+            return self._part(result, item.index_range) if item.index_range else result
+        variant = attribute(node, item.attribute_id, may_write=self._may_write)
         if variant is None:
             return self._refused(StatusCode.BadAttributeIdInvalid)
-        if asked.data_encoding.name:
+        if item.data_encoding.name:
             return self._refused(StatusCode.BadDataEncodingInvalid)
-        found = DataValue(variant, server_time_ns=self._now_ns)
-        return self._part(found, asked.index_range) if asked.index_range else found
+        result = DataValue(variant, server_time_ns=self._now_ns)
+        return self._part(result, item.index_range) if item.index_range else result
 
     def _value(self, node: Node, encoding: QualifiedName) -> DataValue:
         if not node.is_readable:
@@ -233,20 +245,20 @@ class AttributeReader:
         if node.point is None or not node.shows_text:
             return DataValue(node.value, server_time_ns=self._now_ns)
         point = node.point
-        found = self._reading.last_values(point.layout).data_value(point.column, point.type)
-        if found.value is None:
-            return found
-        text = dict(point.point.labels).get(found.value.value)
-        return found._replace(value=Variant(BuiltInType.LOCALIZED_TEXT, LocalizedText(text)))
+        result = self._reading.last_values(point.layout).data_value(point.column, point.type)
+        if result.value is None:
+            return result
+        text = dict(point.point.labels).get(result.value.value)
+        return result._replace(value=Variant(BuiltInType.LOCALIZED_TEXT, LocalizedText(text)))
 
-    def _part(self, found: DataValue, text: str) -> DataValue:
+    def _part(self, result: DataValue, text: str) -> DataValue:
         ranges = parse_ranges(text)
         if ranges is None:
             return self._refused(StatusCode.BadIndexRangeInvalid)
-        if found.value is None:
-            return found
-        part = within(found.value, ranges)
-        return self._refused(part) if isinstance(part, StatusCode) else found._replace(value=part)
+        if result.value is None:
+            return result
+        part = within(result.value, ranges)
+        return self._refused(part) if isinstance(part, StatusCode) else result._replace(value=part)
 
     def _refused(self, status: StatusCode) -> DataValue:
         return DataValue(None, status, server_time_ns=self._now_ns)

@@ -1,8 +1,8 @@
 """Read after write: a Read with a small MaxAge waits until a tag that was just written is read again.
 
-Part 4, 5.10.2.2 lets a server answer with its best effort. Most clients send MaxAge 0 with every Read, so
-honouring it always would let any viewer set the polling rate of the devices. The device is therefore read out
-of turn only where the cached value is known to be outdated: after a command.
+Part 4, 5.10.2.2 allows a best-effort response. Most clients send MaxAge 0 with every Read, so always
+honouring it would let any viewer set the polling rate of the devices. An extra device read is therefore made
+only when the cached value is known to be outdated, which is after a command.
 """
 
 from __future__ import annotations
@@ -21,11 +21,12 @@ from gateway.pipeline.flow.image import stale_after_ns
 from gateway.pipeline.flow.point_in_time import Look
 
 WAIT_S: Final = 2.0
-"""Longest time that a Read waits for devices."""
+"""Maximum time that a Read waits for devices."""
 
 POLL_S: Final = 0.01
-READS: Final = 2  # the first result may be that of a scan that started before the write
-SETTLED_NS: Final = 2_000_000_000  # a scan that ends this long after a write started after it
+READS: Final = 2  # the first result may come from a scan that started before the write
+# a scan that ends this long after a write is assumed to have started after it
+SETTLED_NS: Final = 2_000_000_000
 _MAY_HAVE_CHANGED: Final = frozenset({Outcome.SENT, Outcome.VERIFIED, Outcome.UNKNOWN})
 
 Place: TypeAlias = tuple[Layout, int]
@@ -41,7 +42,7 @@ class Write(NamedTuple):
 
 
 class RecentWrites:
-    """The last command for each served tag, until the cached value reflects it."""
+    """Tracks the last command for each exposed tag until the cached value reflects it."""
 
     def __init__(self, space: AddressSpace, *, look: Look, monotonic_ns: Callable[[], int]) -> None:
         self.devices: DeviceReader | None = None  # None in simulators, which have no devices
@@ -51,69 +52,72 @@ class RecentWrites:
         self._writes: Final[dict[str, Write]] = {}
 
     def record(self, command: Command, result: CommandResult) -> None:
-        """Remember a command from any source that may have changed a served tag."""
+        """Record a command, from any source, that may have changed an exposed tag."""
         name = command.target
         if result.outcome in _MAY_HAVE_CHANGED and self._space.points.points.place(name) is not None:
             self._writes[name] = Write(name, command.device, command.value, self._monotonic_ns())
 
-    def outdated(self, places: Iterable[Place | None], *, max_age_ms: float) -> list[Write]:
-        """Return the writes to `places` whose cached value is older than `max_age_ms`.
+    def outdated(self, positions: Iterable[Place | None], *, max_age_ms: float) -> list[Write]:
+        """Return the writes to `positions` whose cached value is older than `max_age_ms`.
 
-        `places` is not consumed while no write is pending.
+        `positions` is not consumed while no write is pending.
         """
         if not self._writes:
             return []
         now_ns, pending = self._monotonic_ns(), dict[Place, Write]()
         for write in [*self._writes.values()]:
-            place = self._pending_place(write)
-            if place is None:
+            position = self._pending_place(write)
+            if position is None:
                 del self._writes[write.name]
-            elif (now_ns - self._read_ns(place)) / 1e6 >= max_age_ms:
-                pending[place] = write
-        return [pending[place] for place in pending.keys() & places] if pending else []
+            elif (now_ns - self._read_ns(position)) / 1e6 >= max_age_ms:
+                pending[position] = write
+        return [pending[position] for position in pending.keys() & positions] if pending else []
 
     async def refresh(self, writes: list[Write], *, timeout_s: float) -> None:
-        """Have the devices read, and return when the tags are up to date or after `timeout_s`."""
+        """Request a read of the devices, and return when the tags are up to date or after `timeout_s`."""
         deadline_ns = self._monotonic_ns() + int(timeout_s * 1e9)
         for _ in range(READS):
             requested_ns = self._monotonic_ns()
             if self.devices is not None and requested_ns < deadline_ns:
                 for device in {write.device for write in writes if self._pending_place(write) is not None}:
                     self.devices.read_now(device)
-            while self._monotonic_ns() < deadline_ns and self._is_waiting(writes, requested_ns):  # noqa: ASYNC110 - the image has no event
+            # the image has no event
+            while self._monotonic_ns() < deadline_ns and self._is_waiting(writes, requested_ns):  # noqa: ASYNC110
                 await asyncio.sleep(POLL_S)
-        for write in writes:  # one attempt for each write: a slow device does not delay every Read
+        for write in writes:  # try only once per write, so that a slow device does not delay every Read
             if self._writes.get(write.name) is write:
                 del self._writes[write.name]
 
     def _is_waiting(self, writes: Iterable[Write], since_ns: int) -> bool:
-        places = map(self._pending_place, writes)
-        return any(place is not None and self._read_ns(place) <= since_ns for place in places)
+        positions = map(self._pending_place, writes)
+        return any(position is not None and self._read_ns(position) <= since_ns for position in positions)
 
     def _pending_place(self, write: Write) -> Place | None:
-        """Return the place of the tag while it may still show its previous value as good, else None."""
+        """Return the tag's position if its cache may still hold the previous value with good quality, else
+        None.
+        """
         points = self._space.points.points
-        place = points.place(write.name)
-        if place is None:  # removed by a reload
+        position = points.place(write.name)
+        if position is None:  # removed by a reload
             return None
-        layout, column = place
+        layout, column = position
         now_ns = self._monotonic_ns()
         cached = points.last_values(self._look(layout), now_ns)
         is_settled = (
             is_same(cached.values[column], write.value)
             or q.level(cached.quality(column)) == q.BAD
-            or self._read_ns(place) >= write.monotonic_ns + SETTLED_NS
+            or self._read_ns(position) >= write.monotonic_ns + SETTLED_NS
             or now_ns > write.monotonic_ns + stale_after_ns(points.period_ns(layout))
         )
-        return None if is_settled else place
+        return None if is_settled else position
 
-    def _read_ns(self, place: Place) -> int:
-        read_ns = self._look(place[0]).monotonic_ns
-        return read_ns if isinstance(read_ns, int) else read_ns[place[1]]
+    def _read_ns(self, position: Place) -> int:
+        read_ns = self._look(position[0]).monotonic_ns
+        return read_ns if isinstance(read_ns, int) else read_ns[position[1]]
 
 
 def is_same(cached: object, written: object) -> bool:
-    """Compare two values, allowing for the digits that a number loses in 32 bits."""
+    """Return whether two values are equal, allowing for the rounding of 32-bit floats."""
     if isinstance(cached, float) and isinstance(written, int | float):
         return math.isclose(cached, written, rel_tol=1e-6)
     return cached == written

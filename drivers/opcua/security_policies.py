@@ -1,4 +1,4 @@
-"""The security policies (Part 7, 6.6.161 to 166), with the ciphers of `cryptography`."""
+"""The OPC UA security policies (Part 7, 6.6.161 to 166), implemented with the `cryptography` package."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
-NONCE_SIZE: Final = 32  # of every policy here
+NONCE_SIZE: Final = 32  # the same for all supported policies
 _SIGNING_KEY_SIZE: Final = 32
 _SIGNATURE_SIZE: Final = 32
 _BLOCK_SIZE: Final = 16
@@ -22,7 +22,7 @@ NONE_URI: Final = f"{_URI}None"
 
 
 class Policy(NamedTuple):
-    """Which algorithms a policy has, by their URIs in signatures and tokens."""
+    """A security policy and its algorithms, identified by the URIs used in signatures and tokens."""
 
     name: str
     encrypting_key_size: int
@@ -33,11 +33,11 @@ class Policy(NamedTuple):
 
     @property
     def uri(self) -> str:
-        """What endpoints call it."""
+        """The policy's URI, as listed in endpoint descriptions."""
         return f"{_URI}{self.name}"
 
     def signature_padding(self, *, is_ours: bool) -> padding.AsymmetricPadding:
-        """Of RSA signatures. Others may have salt of any length."""
+        """Return the padding for RSA signatures. A peer's PSS signature may use a salt of any length."""
         if self.uses_pss:
             salt = padding.PSS.DIGEST_LENGTH if is_ours else padding.PSS.AUTO
             return padding.PSS(padding.MGF1(hashes.SHA256()), salt_length=salt)
@@ -45,12 +45,12 @@ class Policy(NamedTuple):
 
     @property
     def encryption_padding(self) -> padding.AsymmetricPadding:
-        """Of what is encrypted with RSA."""
+        """The padding for RSA encryption."""
         return padding.OAEP(padding.MGF1(self.oaep_hash), self.oaep_hash, None)
 
     @property
     def encryption_overhead(self) -> int:
-        """Octets of an RSA block that are not data."""
+        """The number of bytes in an RSA block that are taken up by padding."""
         return 2 * self.oaep_hash.digest_size + 2
 
 
@@ -59,8 +59,9 @@ _OAEP: Final = "http://www.w3.org/2001/04/xmlenc#rsa-oaep"
 POLICIES: Final = {
     policy.uri: policy
     for policy in (
-        Policy("Basic256Sha256", 32, _RSA_SHA256, _OAEP, False, hashes.SHA1()),  # noqa: S303 - as the policy says
-        Policy("Aes128_Sha256_RsaOaep", 16, _RSA_SHA256, _OAEP, False, hashes.SHA1()),  # noqa: S303 - as above
+        Policy("Basic256Sha256", 32, _RSA_SHA256, _OAEP, False, hashes.SHA1()),  # noqa: S303 - per the policy
+        # as above
+        Policy("Aes128_Sha256_RsaOaep", 16, _RSA_SHA256, _OAEP, False, hashes.SHA1()),  # noqa: S303
         Policy(
             "Aes256_Sha256_RsaPss",
             32,
@@ -74,12 +75,12 @@ POLICIES: Final = {
 
 
 def sign(policy: Policy, key: rsa.RSAPrivateKey, data: bytes) -> bytes:
-    """As the policy signs."""
+    """Return the RSA signature of `data` under `policy`."""
     return key.sign(data, policy.signature_padding(is_ours=True), hashes.SHA256())
 
 
 def verify(policy: Policy, key: rsa.RSAPublicKey, data: bytes, signature: bytes) -> bool:
-    """Whether the owner of the key signed this."""
+    """Return whether `signature` is a valid signature of `data` for the public key."""
     try:
         key.verify(signature, data, policy.signature_padding(is_ours=False), hashes.SHA256())
     except InvalidSignature:
@@ -88,31 +89,34 @@ def verify(policy: Policy, key: rsa.RSAPublicKey, data: bytes, signature: bytes)
 
 
 def decrypt(policy: Policy, key: rsa.RSAPrivateKey, data: bytes) -> bytes:
-    """Block by block. Raises ValueError for what was not encrypted for this key."""
+    """Decrypt RSA-encrypted data block by block. Raises ValueError if it was not encrypted for this key."""
     size = key.key_size // 8
     if not data or len(data) % size:
-        raise ValueError(f"{len(data)} octets are no blocks of {size}")
-    how = policy.encryption_padding
-    return b"".join(key.decrypt(data[at : at + size], how) for at in range(0, len(data), size))
+        raise ValueError(f"{len(data)} bytes is not a positive multiple of the block size {size}")
+    oaep = policy.encryption_padding
+    return b"".join(key.decrypt(data[at : at + size], oaep) for at in range(0, len(data), size))
 
 
 def encrypt(policy: Policy, key: rsa.RSAPublicKey, data: bytes) -> bytes:
-    """Block by block."""
+    """Encrypt data with RSA, block by block."""
     size = key.key_size // 8 - policy.encryption_overhead
-    how = policy.encryption_padding
-    return b"".join(key.encrypt(data[at : at + size], how) for at in range(0, len(data), size))
+    oaep = policy.encryption_padding
+    return b"".join(key.encrypt(data[at : at + size], oaep) for at in range(0, len(data), size))
 
 
 def encrypt_secret(policy: Policy, certificate: bytes, secret: bytes, nonce: bytes) -> bytes:
-    """A password for the owner of this certificate, good for one login only (Part 4, 7.40.2.2)."""
+    """Encrypt a password for the owner of `certificate`.
+
+    The nonce makes it valid for one login (Part 4, 7.40.2.2).
+    """
     key = x509.load_der_x509_certificate(certificate).public_key()
     if not isinstance(key, rsa.RSAPublicKey):
-        raise ValueError("the server's key is not of RSA")
+        raise ValueError("the server's key is not an RSA key")
     return encrypt(policy, key, (len(secret) + len(nonce)).to_bytes(4, "little") + secret + nonce)
 
 
 class DerivedKeys:
-    """Of one direction: HMAC-SHA256 and AES in CBC mode."""
+    """The symmetric keys for one direction of a secure channel: HMAC-SHA256 and AES in CBC mode."""
 
     signature_size: Final = _SIGNATURE_SIZE
     block_size: Final = _BLOCK_SIZE
@@ -141,7 +145,7 @@ class DerivedKeys:
 
 
 def _stream(secret: bytes, seed: bytes, size: int) -> bytes:
-    """P_SHA256 (RFC 5246, 5)."""
+    """Derive `size` bytes of key material with P_SHA256 (RFC 5246, 5)."""
     link, out = seed, b""
     while len(out) < size:
         link = hmac.digest(secret, link, "sha256")
@@ -150,17 +154,17 @@ def _stream(secret: bytes, seed: bytes, size: int) -> bytes:
 
 
 class RsaEnvelope:
-    """Own key and the peer's certificate: they open a channel."""
+    """The asymmetric cryptography that opens a secure channel, using our key and the peer's certificate."""
 
     def __init__(
         self, policy: Policy, *, own_certificate: bytes, own_key: rsa.RSAPrivateKey, peer: x509.Certificate
     ) -> None:
         peer_key = peer.public_key()
-        assert isinstance(peer_key, rsa.RSAPublicKey)  # others are refused with their certificate
+        assert isinstance(peer_key, rsa.RSAPublicKey)  # certificate validation rejects other key types
         self.policy: Final = policy
         self.policy_uri = policy.uri
         self.own_certificate = own_certificate
-        self.peer_thumbprint = peer.fingerprint(hashes.SHA1())  # noqa: S303 - as Part 6 says: a name, no proof
+        self.peer_thumbprint = peer.fingerprint(hashes.SHA1())  # noqa: S303 - Part 6: only an identifier
         self._own_key: Final = own_key
         self._peer_key: Final = peer_key
         self.signature_size = own_key.key_size // 8

@@ -1,4 +1,6 @@
-"""The server of one link: it listens, keeps sessions, and hands requests to its sets of services."""
+"""The OPC UA server of one link: it accepts connections, manages sessions and dispatches requests to
+services.
+"""
 
 from __future__ import annotations
 
@@ -42,22 +44,23 @@ from gateway.core.tasks import Launch
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.point_in_time import Look
 
-# Limit (OPC UA): One request to the server.
+# Limit (OPC UA): Size of one request to the server.
 # Beyond: The connection is closed with `BadTcpMessageTooLarge`.
 MESSAGE_SIZE_MAX: Final = 4 << 20
-LOGINS_MAX: Final = 20  # passwords that wait for their comparison
-RETRY_S: Final = 30.0  # for a folder of certificates that cannot be used
+LOGINS_MAX: Final = 20  # maximum number of pending password checks
+RETRY_S: Final = 30.0  # retry interval if the certificate cannot be loaded or created
 DAY_NS: Final = 86_400_000_000_000
 USERS_NS: Final = 60_000_000_000
-AFTER_FAULT_NS: Final = 1_000_000_000  # until timers are looked at again
+AFTER_FAULT_NS: Final = 1_000_000_000  # delay before the timers run again after an exception
 SAID_NS: Final = 3_600_000_000_000
-_SAID_MAX: Final = 256  # kinds of refusals that were logged
+_SAID_MAX: Final = 256  # maximum number of (host, status) pairs tracked to suppress repeated log lines
 
 SESSIONS: Final = Bound(
     noun="opcua_server_sessions",
     unit="sessions",
-    what="sessions of clients, also of those that lost their connection",
-    beyond="one that is unactivated, disconnected or idle is closed, else the new one is refused",
+    what="client sessions, including disconnected ones",
+    beyond="an unactivated, disconnected or idle session is closed; if there is none, the new session is "
+    "rejected",
     lost="refused",
     labels=("server",),
 )
@@ -81,7 +84,7 @@ def _table(level: Level) -> TableLoad:
 
 
 class OpcUaServer:
-    """One server link. `run` until cancelled."""
+    """The OPC UA server of one link. `run` serves clients until it is cancelled."""
 
     feeds: Final[Mapping[str, DeliveryQueue]] = MappingProxyType({})
 
@@ -99,17 +102,21 @@ class OpcUaServer:
         sessions_max: int = SESSIONS_MAX,
         message_size_max: int = MESSAGE_SIZE_MAX,
     ) -> None:
-        """`certificates`: their folder; None: in the state directory. `hosts`: for a new certificate."""
+        """Create a server.
+
+        `certificates` is the certificate folder, or None for the default in the state directory. `hosts` are
+        the names and addresses to put into a new certificate.
+        """
         self.name: Final = name
         self.launch: Final = launch
         self.clock: Final = clock
         self.services: Final[dict[type[Structure], Service]] = {}
-        for one in point_services.sets:
-            self.services.update(one.services)
+        for service_set in point_services.sets:
+            self.services.update(service_set.services)
         self.clients: Final[set[ClientConnection]] = set()
         self.requests = 0
-        self.frames: Final = FrameLog(message_words)  # of all clients, as they were before encryption
-        self.endpoints: Endpoints  # both once it runs
+        self.frames: Final = FrameLog(message_words)  # the messages of all clients, unencrypted
+        self.endpoints: Endpoints  # this and `sessions` are set when the server starts
         self.sessions: Sessions
         self.listener: Final = listener(self.accept)
         self._offer: Final = offer
@@ -123,69 +130,72 @@ class OpcUaServer:
         self._sessions_max: Final = sessions_max
         self._message_size_max: Final = message_size_max
         self._refusals: Counter[str] = Counter()
-        self._said: dict[tuple[str, int], int] = {}  # until when it was said, at most _SAID_MAX
+        self._said: dict[tuple[str, int], int] = {}  # until when logging is suppressed, by host and status
         self._fault = ""
         self._logins = 0
         self._guesses: Final = FailedLogins(name)
         self._thread: Worker | None = None
         self._alarm: DeadlineTimer | None = None
         self._certificate_alarm: Final = CertificateAlarm(name, "each client")
-        self._certificate_ns = 0  # when its end is looked at, by the monotonic clock
-        self._users_ns = 0  # when those who are logged in are compared with the store
-        self._certificates: CertificateFolder  # both from `store_in` on
+        self._certificate_ns = 0  # monotonic time of the next certificate expiry check
+        self._users_ns = 0  # when logged-in users are next checked against the user store
+        self._certificates: CertificateFolder  # this and `_users` are set by `store_in`
         self._users: Users
-        # Unlike those of the last run: nobody goes on with an old channel by mistake (Part 6, 6.7.2.2).
+        # Start at a random ID, so that a channel from the previous run is not mistaken for a new one (Part 6,
+        # 6.7.2.2).
         self._channel_id = secrets.randbits(30)
 
-    # For the gateway
+    # Interface for the gateway
 
     @property
     def points(self) -> int:
-        """As `PointServer.points`."""
+        """The number of points that clients can read."""
         return self._point_services.points
 
     def store_in(self, state: Path) -> None:
-        """As `KeepsFiles.store_in`."""
+        """Use the user store and, unless another is configured, the certificate folder in the state
+        directory.
+        """
         self.admit(CertificateFolder(self._folder or state / FOLDER / self.name), UserStore(state))
 
     def admit(self, certificates: CertificateFolder, users: Users) -> None:
-        """Which clients and users may come."""
+        """Set the certificate folder and the user store that authenticate clients."""
         self._certificates, self._users = certificates, users
 
     def recall_from(self, history: PastValues) -> None:
-        """As `ReadsHistory.recall_from`."""
+        """Set the source of historical values."""
         self._point_services.recall_from(history)
 
     def read_devices_with(self, devices: DeviceReader) -> None:
-        """As `ReadsDevices.read_devices_with`."""
+        """Set the reader that refreshes a device's values after a write."""
         self._point_services.reading.recent_writes.devices = devices
 
     def serve_alarms(self, alarms: Alarms) -> None:
-        """As `AlarmServer.serve_alarms`."""
+        """Expose the gateway's alarms as conditions."""
         self._point_services.serve_alarms(alarms)
 
     def report_faults_to(self, alarms: ReportedAlarms) -> None:
-        """As `FaultReportingDriver.report_faults_to`: its certificate may end."""
+        """Set where the certificate expiry alarm is reported."""
         self._certificate_alarm.alarms = alarms
 
     def use_event_log(self, event_log: ServerEventLog) -> None:
-        """As `LogsEvents.use_event_log`: past events, where the journal keeps a history."""
+        """Set the log that stores past events if the journal keeps a history."""
         self._point_services.recorder.keep_in(event_log)
 
     def commanded(self, command: Command, result: CommandResult) -> None:
-        """As `LogsEvents.commanded`."""
+        """Record a completed command for read-after-write, and report it as an event."""
         self._point_services.reading.recent_writes.record(command, result)
         self._point_services.events.commanded(command, result)
 
     def bind(self, look: Look) -> None:
-        """As `PointServer.bind`."""
+        """Set the function that returns the last values of a layout."""
         self._point_services.bind(look)
 
     def adapt(self, parts: CompiledServer) -> None:
-        """As `AdaptingServer.adapt`."""
+        """Apply a new set of points without disconnecting clients."""
         self._point_services.adapt(parts)
 
-    # For the status
+    # Status
 
     @property
     def is_up(self) -> bool:
@@ -194,11 +204,11 @@ class OpcUaServer:
 
     @property
     def address(self) -> str:
-        """Where it listens."""
+        """The address that the server listens on."""
         return self.listener.address
 
-    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - as every server has it
-        """As `PointServer.report`."""
+    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - required by PointServer
+        """Return the status report of the link."""
         return server_report(
             is_up=self.is_up,
             address=self.address,
@@ -213,37 +223,40 @@ class OpcUaServer:
         )
 
     def _tables(self) -> Iterator[TableLoad]:
-        """Yield the load of everything besides connections that clients can fill."""
+        """Yield the load of each table that clients can fill, except for connections."""
         sessions = getattr(self, "sessions", None)
         if sessions is not None:
             yield _table(SESSIONS.at(len(sessions), self._sessions_max, sessions.refused + sessions.evicted))
         yield from map(_table, self._point_services.levels())
 
     def levels(self) -> tuple[Level, ...]:
-        """As `PointServer.levels`."""
+        """Return the load and limit of the server's bounded queues and tables."""
         sessions = getattr(self, "sessions", None)
-        count, refused = (0, 0) if sessions is None else (len(sessions), sessions.refused)
-        own = SESSIONS.at(count, self._sessions_max, refused)
-        return (*self.listener.levels(), own, *self._point_services.levels())
+        count, rejected = (0, 0) if sessions is None else (len(sessions), sessions.refused)
+        session_level = SESSIONS.at(count, self._sessions_max, rejected)
+        return (*self.listener.levels(), session_level, *self._point_services.levels())
 
     def refused(self, host: str, status: int, reason: str) -> None:
-        """Count it. What is more than a matter of course is said, once an hour for each host and status."""
+        """Count a rejection.
+
+        Unless its status is routine, log it, at most once an hour per host and status.
+        """
         self._refusals[name_of(status)] += 1
         if status in _USUAL:
             return
         now_ns = self.clock.monotonic_ns()
-        said = self._said
-        if now_ns < said.get((host, status), 0):
+        suppressed_until = self._said
+        if now_ns < suppressed_until.get((host, status), 0):
             return
-        if len(said) >= _SAID_MAX:
-            for key in [key for key, until_ns in said.items() if until_ns <= now_ns]:
-                del said[key]
-        if len(said) < _SAID_MAX:
-            said[host, status] = now_ns + SAID_NS
+        if len(suppressed_until) >= _SAID_MAX:
+            for key in [key for key, until_ns in suppressed_until.items() if until_ns <= now_ns]:
+                del suppressed_until[key]
+        if len(suppressed_until) < _SAID_MAX:
+            suppressed_until[host, status] = now_ns + SAID_NS
             facts = {"link": self.name, "client": host, "reason": reason}
-            _log.warning("refused an OPC UA client; the same is said again after an hour", extra=facts)
+            _log.warning("OPC UA client rejected; repeats are not logged for an hour", extra=facts)
 
-    # Life
+    # Lifecycle
 
     async def run(self) -> None:
         """Serve until cancelled."""
@@ -260,7 +273,7 @@ class OpcUaServer:
             self._thread.close()
 
     def open(self, identity: Identity) -> None:
-        """Clients may come."""
+        """Create the endpoints and the session table, so that clients can be served."""
         self._certificate_ns = self._users_ns = self.clock.monotonic_ns()
         self.endpoints = Endpoints(self._offer, identity, self._certificates, self.clock)
         self.sessions = Sessions(
@@ -275,7 +288,10 @@ class OpcUaServer:
         self.diagnostics.sessions = self.sessions
 
     async def _open_identity(self, thread: Worker) -> Identity:
-        """Off the loop: making a key takes seconds on a small machine."""
+        """Load or create the certificate, retrying on errors.
+
+        Uses a thread: key generation can take seconds.
+        """
         while True:
             try:
                 identity = await thread.run(
@@ -286,14 +302,14 @@ class OpcUaServer:
             except ConfigError as error:
                 if str(error) != self._fault:
                     self._fault = str(error)
-                    _log.error("no certificate for the OPC UA server", extra={"reason": self._fault})
+                    _log.error("cannot load the OPC UA server certificate", extra={"reason": self._fault})
                 await asyncio.sleep(RETRY_S)
             else:
                 self._fault = ""
                 return identity
 
     def accept(self, connection: Connection) -> ClientConnection:
-        """Somebody connected."""
+        """Create the handler for a newly accepted connection."""
         self._channel_id += 1
         channel = ServerChannel(
             channel_id=self._channel_id,
@@ -308,49 +324,54 @@ class OpcUaServer:
 
     # Sessions
 
-    async def role_of(self, who: Password, host: str) -> Role:
-        """What a user may do, once the password is compared. Raises ServiceError."""
+    async def role_of(self, credentials: Password, host: str) -> Role:
+        """Check a password and return the user's role. Raises ServiceError."""
         if self._logins >= LOGINS_MAX:
-            raise ServiceError(StatusCode.BadTcpServerTooBusy, f"{LOGINS_MAX} passwords are being compared")
-        self._guesses.check(host, who.user, self.clock.monotonic_ns())
-        assert self._thread is not None  # clients come only while it runs
+            raise ServiceError(
+                StatusCode.BadTcpServerTooBusy, f"too many pending logins: the limit is {LOGINS_MAX}"
+            )
+        self._guesses.check(host, credentials.user, self.clock.monotonic_ns())
+        assert self._thread is not None  # clients connect only while the server runs
         self._logins += 1
         try:
-            role = await self._thread.run(lambda: self._users.role_by_password(who.user, who.text))
+            role = await self._thread.run(
+                lambda: self._users.role_by_password(credentials.user, credentials.text)
+            )
         except UsersError as error:
             raise ServiceError(StatusCode.BadUserAccessDenied, str(error)) from error
         finally:
             self._logins -= 1
-        self._guesses.record(host, who.user, self.clock.monotonic_ns(), is_right=role is not None)
+        self._guesses.record(host, credentials.user, self.clock.monotonic_ns(), is_right=role is not None)
         if role is None:
             raise ServiceError(
-                StatusCode.BadUserAccessDenied, f"user {who.user[:64]!r}: wrong name or password"
+                StatusCode.BadUserAccessDenied, f"user {credentials.user[:64]!r}: wrong name or password"
             )
         return role
 
-    def _on_session_closed(self, session: ServerSession, delete_subscriptions: bool) -> None:  # noqa: FBT001 - a callback
-        for one in self._sets:
-            one.session_closed(session, delete_subscriptions=delete_subscriptions)
+    # a callback
+    def _on_session_closed(self, session: ServerSession, delete_subscriptions: bool) -> None:  # noqa: FBT001
+        for service_set in self._sets:
+            service_set.session_closed(session, delete_subscriptions=delete_subscriptions)
 
-    # Time
+    # Timers
 
     def look_at_timers(self) -> None:
-        """Something may be due earlier than before."""
+        """Reschedule the timer, because something may now be due earlier."""
         if self._alarm is not None:
             self._alarm.set(self.next_timer_ns())
 
     def next_timer_ns(self) -> int | None:
-        """When `on_timer` is due, by the monotonic clock."""
+        """Return the monotonic time at which `on_timer` is next due."""
         due = [
             self._certificate_ns,
             self._users_ns,
             self.sessions.next_end_ns(),
-            *(one.next_timer_ns() for one in self._sets),
+            *(service_set.next_timer_ns() for service_set in self._sets),
         ]
-        return min((one for one in due if one is not None), default=None)
+        return min((time_ns for time_ns in due if time_ns is not None), default=None)
 
     def on_timer(self, now_ns: int) -> None:
-        """Something is due."""
+        """Run the periodic checks, session expiry and service timers that are due."""
         try:
             if self._users_ns <= now_ns:
                 self._users_ns = now_ns + USERS_NS
@@ -359,31 +380,31 @@ class OpcUaServer:
                 self._certificate_ns = now_ns + LOOK_EVERY_NS
                 self._look_at_certificate()
             self.sessions.expire(now_ns)
-            for one in self._sets:
-                due_ns = one.next_timer_ns()
+            for service_set in self._sets:
+                due_ns = service_set.next_timer_ns()
                 if due_ns is not None and due_ns <= now_ns:
-                    one.tick(now_ns)
-        except Exception:  # noqa: BLE001 - a fault of ours with one client: the others are served
-            _log.exception("a timer of the OPC UA server failed", extra={"link": self.name})
+                    service_set.tick(now_ns)
+        except Exception:  # noqa: BLE001 - a bug that affects one client must not stop service to the others
+            _log.exception("OPC UA server timer failed", extra={"link": self.name})
             if self._alarm is not None:
                 self._alarm.set(now_ns + AFTER_FAULT_NS)
         else:
             self.look_at_timers()
 
     def _look_at_users(self) -> None:
-        """Who was removed is cut off, and who may do less can do less."""
+        """Close the sessions of removed users and apply role changes to the others."""
         try:
             self.sessions.look_at_users()
         except UsersError as error:
-            _log.error("the users cannot be read", extra={"link": self.name, "reason": str(error)})
+            _log.error("cannot read the user store", extra={"link": self.name, "reason": str(error)})
 
     def _look_at_certificate(self) -> None:
-        """Say in time that it ends: every client has to trust the next one."""
+        """Warn well before the certificate expires, because every client must trust the new one."""
         ends_ns, now_ns = self.endpoints.identity.ends_ns, self.clock.wall_ns()
         if self._certificate_alarm.look(ends_ns, now_ns):
             days = max(ends_ns - now_ns, 0) // DAY_NS
             facts = {"link": self.name, "days_left": days, "next": "gateway opcua renew"}
-            _log.warning("the certificate of the OPC UA server ends soon", extra=facts)
+            _log.warning("the OPC UA server certificate expires soon", extra=facts)
             self._point_services.warn(
-                f"the server's certificate ends in {days} days: clients have to trust another"
+                f"the server certificate expires in {days} days: clients will have to trust a new one"
             )

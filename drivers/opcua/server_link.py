@@ -1,4 +1,4 @@
-"""What users write for the server: where it listens, who may connect, and which points clients see."""
+"""Configuration models of the OPC UA server: listen address, access control and exposed points."""
 
 from __future__ import annotations
 
@@ -24,11 +24,13 @@ def _several(value: object) -> object:
 
 
 class OpcUaServerLink(ServerLink):
-    """An OPC UA server. SCADA, MES and historians browse, read and write points of the gateway."""
+    """An OPC UA server through which SCADA, MES and historians browse, read and write the
+    gateway's points.
+    """
 
     driver: Literal["opcua"] = Field(description="The protocol of the link.")
     listen: Annotated[HostPort, Host(default_port=PORT, port_low=0)] = Field(
-        description=f"Address and port to listen on: `0.0.0.0` for all; without a port {PORT}."
+        description=f"Address and port to listen on. Use `0.0.0.0` for all interfaces. Default port: {PORT}."
     )
     security: Annotated[
         list[SecurityName],
@@ -45,37 +47,42 @@ class OpcUaServerLink(ServerLink):
     ] = Field(
         ["sign_encrypt", "sign"],
         validate_default=True,
-        description="What clients may choose from: sign_encrypt, sign, none. With none anybody can listen "
-        "in, and clients need no certificate.",
+        description="Security modes offered to clients: sign_encrypt, sign, none. With none, traffic is "
+        "unencrypted and clients need no certificate.",
     )
     policies: list[PolicyName] = Field(
         ["Basic256Sha256", "Aes128-Sha256-RsaOaep", "Aes256-Sha256-RsaPss"],
         min_length=1,
-        description="The algorithms that clients may choose from.",
+        description="Security policies offered to clients.",
     )
     anonymous: Literal["refuse", "viewer", "operator"] = Field(
         "refuse",
-        description="Clients that log in without a user. refuse; viewer: they read; operator: they also "
+        description="Access for anonymous clients. refuse: no access; viewer: read only; operator: may also "
         "write points with `write: true`.",
     )
     certificates: Text | None = Field(
         None,
         min_length=1,
-        description="Folder of the server's certificate, made at the first start, and of those of clients: "
-        "`trusted`, `rejected`. Default: `opcua/LINK` in the state directory.",
+        description="Folder for the server's certificate, which is created at the first start, and for "
+        "client certificates (`trusted`, `rejected`). Default: `opcua/LINK` in the state directory.",
     )
     uri: Text | None = Field(
         None,
         min_length=1,
-        description="URI of the server and of its namespace, by which clients remember nodes. Default: "
-        "`urn:edge-gateway:GATEWAY`.",
+        description="Application URI of the server and URI of its namespace, which clients use to identify "
+        "nodes. Default: `urn:edge-gateway:GATEWAY`.",
     )
     allow: list[NetworkField] = Field(
-        default_factory=list, description="Who may connect: addresses or networks. Default: anybody."
+        default_factory=list, description="Addresses or networks that may connect. Default: all."
     )
-    connections: int = Field(64, ge=1, le=CONNECTIONS_MAX, description="Most connections at once.")
+    connections: int = Field(
+        64, ge=1, le=CONNECTIONS_MAX, description="Maximum number of concurrent connections."
+    )
     connections_per_peer: int | None = Field(
-        None, ge=1, description="Most connections from one address. Default: all, until others need room."
+        None,
+        ge=1,
+        description="Maximum number of connections from one address. Default: no limit until other clients "
+        "need a connection.",
     )
 
     def wire(self) -> str | None:
@@ -88,14 +95,14 @@ class OpcUaServerLink(ServerLink):
         return str(self.listen)
 
     records_events: ClassVar[bool] = True
-    guard: ClassVar[str] = "no security: none, anonymous: viewer, or allow: with who may connect"
+    guard: ClassVar[str] = "security: without none, anonymous: viewer, or allow: with the permitted clients"
 
     def open_to_anybody(self) -> HostPort | None:
         is_open = "none" in self.security and self.anonymous == "operator" and not self.allow
         return self.listen if is_open else None
 
     def application_uri(self, gateway: str) -> str:
-        """The URI of the server with the name of this gateway."""
+        """Return the configured application URI, or the default one for the gateway with this name."""
         return self.uri or f"urn:edge-gateway:{gateway}"
 
     def problems(self) -> Iterable[Problem]:
@@ -105,23 +112,23 @@ class OpcUaServerLink(ServerLink):
 
 
 class OpcUaExposure(Exposure):
-    """Points of the gateway on one OPC UA server."""
+    """The gateway's points that one OPC UA server exposes."""
 
     methods: dict[str, MethodModel] = Field(
         default_factory=dict,
-        description="Methods of devices that clients can call, by `device/method`: `{press-1/start: {writes: "
-        "{press-1/mode: 1}}}`.",
+        description="Device methods that clients can call, keyed by `device/method`: `{press-1/start: "
+        "{writes: {press-1/mode: 1}}}`.",
     )
 
 
 class OpcUaExposed(Exposed):
-    """One point as a variable. Its NodeId is `device/tag`."""
+    """A point exposed as an OPC UA variable. Its NodeId is `device/tag`."""
 
     type: Literal["int16", "uint16", "int32", "uint32", "int64", "uint64", "float32", "float64"] | None = (
         Field(
             None,
-            description="Type of the variable, for clients that do not know all. Default: int64 for whole "
-            "numbers, float64 for others.",
+            description="Data type of the variable, for clients that do not support every type. Default: "
+            "int64 for integers, float64 for other numbers.",
         )
     )
 
@@ -131,4 +138,4 @@ class OpcUaExposed(Exposed):
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.stride:
-            yield Problem(("stride",), "stride", "no stride: points have names, and no addresses")
+            yield Problem(("stride",), "stride", "no stride: OPC UA points have names, not addresses")

@@ -1,7 +1,8 @@
-"""What a set of services of the server looks like (Part 4, 5), and what it sees of a client's session.
+"""The interfaces of the server's service sets (Part 4, 5) and of the client session that they see.
 
-A set is an object with `services`: a function for each type of request. The server looks after message and
-session, checks that the session is activated, and fills request handle and time into the response's header.
+A service set has `services`, which maps each request type to a handler. The server decodes the message, looks
+up the session, checks that it is activated, and fills in the request handle and timestamp of the response
+header.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from gateway.core.role import Role
 
 
 class ServiceError(Exception):
-    """The whole service fails: the client gets a ServiceFault with this status code."""
+    """A service request failed as a whole. The client receives a ServiceFault with this status code."""
 
     def __init__(self, status_code: StatusCode, reason: str = "") -> None:
         super().__init__(f"{name_of(status_code)}{reason and ': '}{reason}")
@@ -28,65 +29,71 @@ class Session(Protocol):
 
     @property
     def id(self) -> NodeId:
-        """Its node, known to everybody: no secret."""
+        """The session's node ID, which is public, unlike its authentication token."""
 
     @property
     def name(self) -> str:
-        """As the client calls it."""
+        """The session name that the client chose."""
 
     @property
     def client(self) -> str:
-        """Where it comes from, for logs and the issuer of commands."""
+        """The client's address, used in logs and as the issuer of commands."""
 
     @property
     def user(self) -> str:
-        """Who is logged in; empty where nobody said."""
+        """The name of the logged-in user, or empty for an anonymous session."""
 
     @property
     def role(self) -> Role:
-        """What the user may do."""
+        """The role of the session's user."""
 
     @property
     def locale_ids(self) -> Sequence[str]:
-        """Languages that the client wants, the best first."""
+        """The client's preferred locales, most preferred first."""
 
     @property
     def response_size_max(self) -> int:
-        """Octets that a response to this client may have."""
+        """The maximum size in bytes of a response to this client."""
 
     @property
     def is_connected(self) -> bool:
-        """Whether a client is there to take answers."""
+        """Whether the session has a connection on which responses can be sent."""
 
     def answer(self, request: Structure, response: Structure | ServiceError) -> bool:
-        """The late answer to a request whose service returned None. False where nobody waits for it."""
+        """Send the deferred response to a request whose handler returned None.
+
+        Return False if the client is no longer waiting for it.
+        """
 
 
 Service: TypeAlias = Callable[[Any, Any, int], Structure | None]
-"""`(session, request, now_ns) -> response`; None: `session.answer(request, response)` comes later.
+"""A request handler: `(session, request, now_ns) -> response`.
 
-`now_ns` is the wall clock's time, as in a DataValue. Raises ServiceError where the whole service fails.
+A handler that returns None must call `session.answer(request, response)` later. `now_ns` is wall-clock time,
+as in a DataValue. A handler raises ServiceError if the whole request fails.
 """
 
 
 class ServiceSet(Protocol):
-    """Some of the server's services. Its methods are called in turn, never at once.
+    """A group of the server's services. Its methods are never called concurrently.
 
-    Whoever derives from it has methods that do nothing, and no timer.
+    Subclasses inherit default methods that do nothing and set no timer.
     """
 
     @property
     def services(self) -> Mapping[type[Structure], Service]:
-        """By type of request: `{structures.ReadRequest: self.read}`."""
+        """The handler for each request type, such as `{structures.ReadRequest: self.read}`."""
 
-    def session_closed(self, session: Session, *, delete_subscriptions: bool) -> None:  # noqa: ARG002 - for those that have something to do
-        """By the client, or timed out; then `delete_subscriptions` is false."""
+    def session_closed(self, session: Session, *, delete_subscriptions: bool) -> None:  # noqa: ARG002 - hook
+        """Handle a session that was closed or timed out. `delete_subscriptions` is false after a timeout."""
         return
 
     def next_timer_ns(self) -> int | None:
-        """When `tick` is due, by the monotonic clock; None: not before the next request."""
+        """Return the monotonic time at which `tick` is due, or None if nothing is due before the next
+        request.
+        """
         return None
 
-    def tick(self, monotonic_ns: int) -> None:  # noqa: ARG002 - as above
-        """The time has come."""
+    def tick(self, monotonic_ns: int) -> None:  # noqa: ARG002 - used by overrides
+        """Do the work that is due. Called when the time from `next_timer_ns` is reached."""
         return

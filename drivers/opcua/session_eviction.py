@@ -1,4 +1,4 @@
-"""The listener policy for a full session table: chooses the session that makes room for a new one."""
+"""The eviction policy for a full session table: choose which session is closed to admit a new one."""
 
 from __future__ import annotations
 
@@ -26,10 +26,11 @@ SessionT = TypeVar("SessionT", bound=Candidate)
 
 
 def choose_evicted(candidates: Collection[SessionT], subscribers: Container[object] = ()) -> SessionT | None:
-    """Return the longest idle session of the peer that holds most, or None if all must stay.
+    """Return the longest idle session of the peer with the most sessions, or None if none may be evicted.
 
-    Within a peer, sessions with a subscription or a request in progress come last, and a peer never loses
-    its only such session. Programs on one host are distinguished by their connections.
+    Within a peer, sessions with a subscription or a request in progress are chosen last, and such a session
+    is never evicted if it is the peer's only one. Programs on one host are distinguished by their
+    connections.
     """
     by_host = Counter(session.host for session in candidates)
     by_link = Counter(session.link for session in candidates)

@@ -1,4 +1,6 @@
-"""Sessions: created, activated, continued on another channel, closed, and forgotten (Part 4, 5.7)."""
+"""The session lifecycle: creation, activation, transfer to another channel, closing and expiry
+(Part 4, 5.7).
+"""
 
 from __future__ import annotations
 
@@ -24,12 +26,12 @@ from gateway.core.peer_log import PeerLog
 from gateway.core.role import Role
 
 _log = logging.getLogger("gateway.opcua")
-# Limit (OPC UA): Sessions at the server.
-# Beyond: The longest idle session of the peer that holds most is closed, one with a subscription last.
-# `BadTooManySessions` if each session is the only one of its peer and has a subscription.
+# Limit (OPC UA): Sessions on the server.
+# Beyond: The longest idle session of the peer with the most sessions is closed; sessions with a subscription
+# go last. `BadTooManySessions` if each session is its peer's only one and has a subscription.
 SESSIONS_MAX: Final = 100
-# Limit (OPC UA): Further sessions that wait for activation while the session table is full.
-# Beyond: The oldest of the peer that holds most is closed.
+# Limit (OPC UA): Additional sessions waiting for activation while the session table is full.
+# Beyond: The oldest session of the peer with the most sessions is closed.
 RESERVE_MAX: Final = 8
 # Limit (OPC UA): Time between creating and activating a session.
 # Beyond: The session is closed.
@@ -38,57 +40,57 @@ TIMEOUT_MIN_MS: Final = 10_000.0
 # Limit (OPC UA): Timeout of an idle session.
 # Beyond: The requested timeout is revised.
 TIMEOUT_MAX_MS: Final = 3_600_000.0
-# Limit (OPC UA): Requests of one session that wait for their response.
+# Limit (OPC UA): Pending requests of one session.
 # Beyond: `BadTooManyOperations`.
 WAITING_MAX: Final = 200
 
 
 class Call(NamedTuple):
-    """What an answer goes back to."""
+    """Identifies the request that a response belongs to."""
 
     request_id: int
     request_handle: int
-    service: str  # its request's name
+    service: str  # the name of the request type
 
 
 class Link(Protocol):
-    """The connection on which a session talks now."""
+    """The connection that a session currently uses."""
 
     @property
     def name(self) -> str:
-        """Host and port."""
+        """The client's host and port."""
 
     @property
     def policy_uri(self) -> str:
-        """Of its channel."""
+        """The URI of the channel's security policy."""
 
     @property
     def mode(self) -> SecurityMode:
-        """Of its channel."""
+        """The channel's security mode."""
 
     @property
     def certificate(self) -> bytes | None:
-        """The client's."""
+        """The client's certificate, or None on a channel without security."""
 
     @property
     def response_size_max(self) -> int:
-        """Octets."""
+        """The size in bytes of the largest response that the client accepts."""
 
     def admit(self) -> None:
-        """A session is activated on it."""
+        """Record that a session was activated on this connection."""
 
     def respond(self, call: Call, response: Structure | ServiceError) -> None:
-        """Send an answer."""
+        """Send a response, or a ServiceFault if `response` is an error."""
 
 
 class _Waiting(NamedTuple):
-    request: Structure  # kept, so that its id stays its own
+    request: Structure  # kept alive so that its id() is not reused
     link: Link
     call: Call
 
 
 class ServerSession:
-    """One client's session, as `services.Session` has it."""
+    """One client's session. Implements `services.Session`."""
 
     def __init__(self, number: int, token: NodeId, name: str, link: Link, nonce: bytes) -> None:
         self.id: Final = NodeId(1, number)
@@ -99,22 +101,23 @@ class ServerSession:
         self.certificate: Final = link.certificate
         self.nonce = nonce
         self.timeout_ns = 0
-        self.size_max = 0  # of a response; 0: no limit of its own
-        self.heard_ns = 0  # monotonic
+        self.size_max = 0  # maximum response size that the client requested; 0 for no limit
+        self.heard_ns = 0  # monotonic time of the last request
         self.user = ""
         self.role = Role.VIEWER
         self.locale_ids: Sequence[str] = ()
         self.is_activated = False
-        self.requests: Final[Counter[str]] = Counter()  # by service, and those of them that failed:
+        # request count per service; `failures` counts the failed ones
+        self.requests: Final[Counter[str]] = Counter()
         self.failures: Final[Counter[str]] = Counter()
-        self.begun_ns = 0  # monotonic
-        self.description = structures.ApplicationDescription()  # of the client, by itself
+        self.begun_ns = 0  # monotonic creation time
+        self.description = structures.ApplicationDescription()  # as sent by the client
         self.endpoint_url = ""
         self._waiting: dict[int, _Waiting] = {}  # by id() of the request, at most WAITING_MAX
 
     @property
     def host(self) -> str:
-        """The address of its client, without the port."""
+        """The client's address, without the port."""
         return self.client.rpartition(":")[0]
 
     @property
@@ -123,52 +126,54 @@ class ServerSession:
 
     @property
     def response_size_max(self) -> int:
-        """Octets: as its connection takes, and as it asked for itself."""
+        """The maximum response size in bytes: the lower of the connection's limit and the session's limit."""
         size = self.link.response_size_max if self.link is not None else 0
         return min(size, self.size_max) if self.size_max else size
 
     @property
     def ends_ns(self) -> int:
-        """When it is forgotten, by the monotonic clock."""
+        """The monotonic time at which the session expires."""
         return self.heard_ns + (self.timeout_ns if self.is_activated else UNACTIVATED_NS)
 
     def wait(self, request: Structure, link: Link, call: Call) -> None:
-        """`answer` may come later."""
+        """Register a pending request, so that `answer` can respond to it later."""
         self._waiting[id(request)] = _Waiting(request, link, call)
 
     def forget(self, request: Structure) -> None:
-        """It was answered at once."""
+        """Remove a pending request that was handled immediately."""
         self._waiting.pop(id(request), None)
 
     @property
     def waiting(self) -> int:
-        """Requests without an answer yet."""
+        """The number of pending requests."""
         return len(self._waiting)
 
     def answer(self, request: Structure, response: Structure | ServiceError) -> bool:
-        found = self._waiting.pop(id(request), None)
-        if found is None or found.link is not self.link:
+        pending = self._waiting.pop(id(request), None)
+        if pending is None or pending.link is not self.link:
             return False
         if isinstance(response, ServiceError):
-            self.failures[found.call.service] += 1
-        found.link.respond(found.call, response)
+            self.failures[pending.call.service] += 1
+        pending.link.respond(pending.call, response)
         return True
 
     def cancel(self, request_handle: int) -> int:
-        """Answer requests with this handle now. How many there were."""
-        found = [one for one in self._waiting.values() if one.call.request_handle == request_handle]
-        for one in found:
-            self.answer(one.request, ServiceError(StatusCode.BadRequestCancelledByClient))
-        return len(found)
+        """Cancel the pending requests with this handle and return how many there were."""
+        matching = [
+            pending for pending in self._waiting.values() if pending.call.request_handle == request_handle
+        ]
+        for pending in matching:
+            self.answer(pending.request, ServiceError(StatusCode.BadRequestCancelledByClient))
+        return len(matching)
 
     def leave(self) -> None:
-        """The connection is gone: nobody waits for these answers."""
+        """Detach the session from its connection and discard its pending requests."""
         self.link = None
         self._waiting.clear()
 
 
 class Sessions:
-    """All of a server."""
+    """The session table of a server."""
 
     def __init__(
         self,
@@ -181,10 +186,11 @@ class Sessions:
         sessions_max: int = SESSIONS_MAX,
         message_size_max: int = 0,
     ) -> None:
-        """`closed(session, delete_subscriptions)` is told of each that ends.
+        """Create an empty session table.
 
-        `subscribers()`: the sessions that have a subscription.
-        `message_size_max`: octets that a request may have, as clients are told.
+        `closed(session, delete_subscriptions)` is called for each session that ends. `subscribers()` returns
+        the sessions that have a subscription. `message_size_max` is the maximum request size in bytes that is
+        announced to clients.
         """
         self._message_size_max: Final = message_size_max
         self.sessions_max: Final = sessions_max
@@ -200,11 +206,11 @@ class Sessions:
         self._by_token: dict[NodeId, ServerSession] = {}
         self._count = 0
         self.timed_out = 0
-        self.aborted = 0  # the connection was lost before they were activated, or others needed the room
+        self.aborted = 0  # sessions that were evicted, or disconnected before activation
 
     @property
     def created(self) -> int:
-        """How many there were."""
+        """The total number of sessions created."""
         return self._count
 
     def __len__(self) -> int:
@@ -218,16 +224,23 @@ class Sessions:
     def create(
         self, link: Link, request: structures.CreateSessionRequest, url: str, now_ns: int
     ) -> structures.CreateSessionResponse:
-        """`url`: where the client reached us."""
+        """Handle CreateSession. `url` is the address that the client connected to."""
         endpoints, nonce = self._endpoints, request.client_nonce or b""
         if not endpoints.allows_sessions(link.mode):
-            raise ServiceError(StatusCode.BadSecurityPolicyRejected, "a session without security")
+            raise ServiceError(
+                StatusCode.BadSecurityPolicyRejected, "sessions without security are not allowed"
+            )
         if link.certificate is not None:
             if len(nonce) < NONCE_SIZE:
-                raise ServiceError(StatusCode.BadNonceInvalid, f"a nonce of {len(nonce)} octets")
-            sent = request.client_certificate or b""  # perhaps with its issuers
+                raise ServiceError(
+                    StatusCode.BadNonceInvalid, f"the client nonce is too short: {len(nonce)} bytes"
+                )
+            sent = request.client_certificate or b""  # may be followed by its issuers
             if not sent.startswith(link.certificate):
-                raise ServiceError(StatusCode.BadCertificateInvalid, "another certificate than the channel's")
+                raise ServiceError(
+                    StatusCode.BadCertificateInvalid,
+                    "the client certificate differs from that of the channel",
+                )
             check_client(link.certificate, request.client_description.application_uri, endpoints)
         self._make_room(now_ns)
         self._count += 1
@@ -237,7 +250,7 @@ class Sessions:
         )
         low, high = TIMEOUT_MIN_MS, TIMEOUT_MAX_MS
         timeout_ms = request.requested_session_timeout
-        timeout_ms = min(max(timeout_ms, low), high) if timeout_ms > 0 else high  # also for NaN
+        timeout_ms = min(max(timeout_ms, low), high) if timeout_ms > 0 else high  # NaN also gets the maximum
         session.timeout_ns = int(timeout_ms * 1e6)
         session.heard_ns = session.begun_ns = now_ns
         session.size_max = request.max_response_message_size
@@ -255,7 +268,7 @@ class Sessions:
         )
 
     def _signature(self, link: Link, nonce: bytes) -> structures.SignatureData:
-        """That the key of our certificate is ours."""
+        """Return the signature that proves that the server holds the private key of its certificate."""
         policy = POLICIES.get(link.policy_uri)
         if policy is None or link.certificate is None:
             return structures.SignatureData()
@@ -267,14 +280,15 @@ class Sessions:
     def begin_activation(
         self, link: Link, request: structures.ActivateSessionRequest
     ) -> tuple[ServerSession, Login | Password]:
-        """Who the client says it is. A password is still to be compared."""
+        """Validate an ActivateSession request and return the session and the user's identity.
+
+        If the identity is a `Password`, the caller must still check it.
+        """
         session = self._by_token.get(request.request_header.authentication_token)
         if session is None:
-            raise ServiceError(
-                StatusCode.BadSessionIdInvalid, "the session is unknown, or was too long silent"
-            )
+            raise ServiceError(StatusCode.BadSessionIdInvalid, "the session is unknown or has timed out")
         if session.certificate != link.certificate or (not session.is_activated and session.link is not link):
-            raise ServiceError(StatusCode.BadSecurityChecksFailed, "a session of another client")
+            raise ServiceError(StatusCode.BadSecurityChecksFailed, "the session belongs to another client")
         self._check_signature(link, session, request.client_signature)
         proof = Proof(link.policy_uri, link.mode, session.nonce)
         return session, read_token(request, proof, self._endpoints, self._users)
@@ -286,10 +300,13 @@ class Sessions:
         if policy is None or link.certificate is None:
             return
         key = x509.load_der_x509_certificate(link.certificate).public_key()
-        assert isinstance(key, rsa.RSAPublicKey)  # the channel was opened with it
+        assert isinstance(key, rsa.RSAPublicKey)  # already validated when the channel was opened
         data = self._endpoints.identity.certificate + session.nonce
         if not verify(policy, key, data, signature.signature or b""):
-            raise ServiceError(StatusCode.BadApplicationSignatureInvalid, "not signed with the client's key")
+            raise ServiceError(
+                StatusCode.BadApplicationSignatureInvalid,
+                "the signature does not match the client's certificate",
+            )
 
     def activate(
         self,
@@ -299,11 +316,11 @@ class Sessions:
         request: structures.ActivateSessionRequest,
         now_ns: int,
     ) -> structures.ActivateSessionResponse:
-        """From now on it talks on this connection."""
+        """Activate a session for an authenticated user and attach it to `link`."""
         if session.token not in self._by_token:
-            raise ServiceError(StatusCode.BadSessionClosed, "it ended meanwhile")
+            raise ServiceError(StatusCode.BadSessionClosed, "the session was closed during the login")
         if session.is_activated and session.link is not link and session.user != login.user:
-            raise ServiceError(StatusCode.BadIdentityTokenRejected, "a session of another user")
+            raise ServiceError(StatusCode.BadIdentityTokenRejected, "the session belongs to another user")
         if not session.is_activated:
             self._make_room_to_activate(session, now_ns)
         if session.link is not link:
@@ -313,7 +330,7 @@ class Sessions:
         is_login = not session.is_activated or session.user != login.user
         if is_login and self._login_log.is_due(session.host, (login, link.mode), now_ns):
             facts = {"client": link.name, "user": login.user or "anonymous", "role": login.role.name.lower()}
-            _log.info("an OPC UA client logged in", extra=facts | {"security": link.mode.name.lower()})
+            _log.info("OPC UA client logged in", extra=facts | {"security": link.mode.name.lower()})
         session.user, session.role = login
         link.admit()
         session.locale_ids = tuple(locale for locale in request.locale_ids if locale)
@@ -323,26 +340,27 @@ class Sessions:
         return structures.ActivateSessionResponse(server_nonce=session.nonce)
 
     def find(self, link: Link, header: structures.RequestHeader, now_ns: int) -> ServerSession:
-        """The session of a request. Raises ServiceError."""
+        """Return the activated session that a request belongs to. Raises ServiceError."""
         session = self._by_token.get(header.authentication_token)
         if session is None or session.link is not link:
-            raise ServiceError(
-                StatusCode.BadSessionIdInvalid, "the session is unknown, or was too long silent"
-            )
+            raise ServiceError(StatusCode.BadSessionIdInvalid, "the session is unknown or has timed out")
         if not session.is_activated:
             self.close(session, delete_subscriptions=True)
-            raise ServiceError(StatusCode.BadSessionNotActivated, "a request before the session is activated")
+            raise ServiceError(StatusCode.BadSessionNotActivated, "the session has not been activated")
         session.heard_ns = now_ns
         return session
 
     def close(self, session: ServerSession, *, delete_subscriptions: bool) -> None:
-        """Forget it."""
+        """Close a session and remove it from the table."""
         if self._by_token.pop(session.token, None) is not None:
             self._closed(session, delete_subscriptions)
             session.leave()
 
     def look_at_users(self) -> None:
-        """Whoever is logged in has the role of now, or none: then the session ends. Raises UsersError."""
+        """Update each session's role from the user store, and close the sessions of removed users.
+
+        Raises UsersError.
+        """
         roles = self._users.roles()
         for session in self:
             if not session.user:
@@ -353,10 +371,10 @@ class Sessions:
             else:
                 session.role = role
 
-    # Time
+    # Disconnection and expiry
 
     def lost(self, link: Link) -> None:
-        """A connection is gone. Its sessions wait for the client to come back; new ones do not."""
+        """Handle a lost connection. Activated sessions stay open for a reconnect; the others are closed."""
         for session in self:
             if session.link is link:
                 session.leave()
@@ -365,18 +383,21 @@ class Sessions:
                     self.close(session, delete_subscriptions=True)
 
     def next_end_ns(self) -> int | None:
-        """When `expire` is due."""
+        """Return the monotonic time at which the next session expires, or None if there are no sessions."""
         return min((session.ends_ns for session in self._by_token.values()), default=None)
 
     def expire(self, now_ns: int) -> None:
-        """Forget those of which nothing was heard."""
+        """Close the sessions that have timed out."""
         for session in self:
             if session.ends_ns <= now_ns:
                 self.timed_out += 1
                 self.close(session, delete_subscriptions=False)
 
     def _make_room(self, now_ns: int) -> None:
-        """Make room for a session that is not activated yet, and so may not displace a connected user."""
+        """Free a slot for a new session.
+
+        It is not activated yet, so it must not displace a connected user.
+        """
         self.expire(now_ns)
         if len(self) < self.sessions_max:
             return
@@ -398,12 +419,15 @@ class Sessions:
             raise self._refusal()
         if self._peer_log.is_due(chosen.host, "evicted", now_ns):
             facts = {"client": chosen.client, "limit": self.sessions_max}
-            _log.warning("OPC UA session closed to make room, logged once an hour per peer", extra=facts)
+            _log.warning(
+                "OPC UA session closed because the session table is full; logged once an hour per peer",
+                extra=facts,
+            )
         self._evict(chosen)
 
     def _longest_disconnected(self) -> ServerSession | None:
-        gone = (session for session in self if not session.is_connected)
-        return min(gone, key=lambda session: session.heard_ns, default=None)
+        disconnected = (session for session in self if not session.is_connected)
+        return min(disconnected, key=lambda session: session.heard_ns, default=None)
 
     def _evict(self, session: ServerSession) -> None:
         """Close a session. Its subscriptions remain for a transfer."""

@@ -1,4 +1,4 @@
-"""Structures of OPC UA as objects: each is compiled when it is first used, from `wire/structure_table.py`."""
+"""Classes for OPC UA structures. Each is compiled from `wire/structure_table.py` on first use."""
 
 from __future__ import annotations
 
@@ -23,18 +23,22 @@ from drivers.opcua.wire.structure_source import (
 from drivers.opcua.wire.values import ExtensionObject, NodeId
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
-_BINARY_BODY: Final = 1  # the encoding octet of an extension object (Part 6, 5.2.2.15)
-_COMPILING: Final = threading.RLock()  # large messages are decoded on threads, and each class must exist once
+_BINARY_BODY: Final = 1  # encoding byte of an extension object with a binary body (Part 6, 5.2.2.15)
+# large messages are decoded in threads, and each class must be created only once
+_COMPILING: Final = threading.RLock()
 
 
 class Structure(msgspec.Struct, gc=False):
-    """One with fields of the standard in snake_case. A field that is left out is zero, null or empty."""
+    """Base class of the standard's structures.
 
-    ENCODING: ClassVar[NodeId]  # what its octets are called
+    Field names are in snake_case and default to zero, null or empty.
+    """
+
+    ENCODING: ClassVar[NodeId]  # the NodeId of the structure's binary encoding
     write: ClassVar[Write]
 
     def write_extension(self, out: Out) -> None:
-        """As an extension object, which says its type and length."""
+        """Encode the structure as an extension object, which includes its type and length."""
         parts: list[bytes] = []
         type(self).write(self, parts.append)
         binary.write_node_id(self.ENCODING, out)
@@ -43,7 +47,7 @@ class Structure(msgspec.Struct, gc=False):
 
 
 def encode(message: Structure) -> bytes:
-    """A message: the NodeId of its encoding, then its fields. Raises LocalProtocolError."""
+    """Encode a message as the NodeId of its encoding followed by its fields. Raises LocalProtocolError."""
     parts: list[bytes] = []
     try:
         binary.write_node_id(message.ENCODING, parts.append)
@@ -54,22 +58,28 @@ def encode(message: Structure) -> bytes:
 
 
 def decode(data: bytes) -> Structure:
-    """The reverse. Raises RemoteProtocolError for what is broken, unknown or longer than it should be."""
+    """Decode a message.
+
+    Raises RemoteProtocolError if it is malformed, of an unknown type or has trailing bytes.
+    """
     try:
         type_id, at = binary.read_node_id(data, 0, 0)
         read = _reader(type_id)
         if read is None:
-            raise RemoteProtocolError(f"a message of the unknown type {type_id}")
+            raise RemoteProtocolError(f"unknown message type {type_id}")
         message, at = read(data, at, 0)
     except BROKEN as error:
-        raise RemoteProtocolError(f"a message cannot be decoded: {error}") from error
+        raise RemoteProtocolError(f"cannot decode message: {error}") from error
     if at != len(data):
-        raise RemoteProtocolError(f"{type(message).__name__} has {len(data)} octets, {at} expected")
+        raise RemoteProtocolError(f"{type(message).__name__} has {len(data)} bytes, expected {at}")
     return message
 
 
 def decode_start(data: bytes) -> tuple[str, int]:
-    """What a request that cannot be decoded was to be, empty where nobody knows, and its handle."""
+    """Return the type name and request handle of a request that cannot be decoded.
+
+    The name is empty if unknown.
+    """
     try:
         type_id, at = binary.read_node_id(data, 0, 0)
         name = _name_of(type_id)
@@ -80,27 +90,29 @@ def decode_start(data: bytes) -> tuple[str, int]:
 
 
 def decode_extension(value: ExtensionObject) -> Structure | ExtensionObject:
-    """What is in an extension object, for example of a Variant; as it is where its type is not known."""
+    """Return the structure in an extension object, such as one from a Variant, or `value` if its type is
+    unknown.
+    """
     try:
         return _open(value, 0)
     except BROKEN as error:
-        raise RemoteProtocolError(f"an extension object cannot be decoded: {error}") from error
+        raise RemoteProtocolError(f"cannot decode extension object: {error}") from error
 
 
 def find_type(name: str) -> type[Any] | None:
-    """The class of a structure or an enumeration of the standard."""
+    """Return the class of the standard structure or enumeration with this name, or None."""
     return _compile(name)[0] if find_definition(name) else _enumeration(name)
 
 
 @cache
 def _enumeration(name: str) -> type[Any] | None:
-    found = find_members(name)
-    if found is None:
+    definition = find_members(name)
+    if definition is None:
         return None
-    is_flags, members = found
+    is_flags, members = definition
     base: Any = IntFlag if is_flags else IntEnum
-    made: type[Any] = base(name, members)
-    return made
+    enum_class: type[Any] = base(name, members)
+    return enum_class
 
 
 @cache
@@ -115,19 +127,23 @@ def _compile_once(name: str) -> tuple[type[Structure], Read[Any], Write]:
     assert definition is not None, name
     kind = _class(definition)
     names: dict[str, Any] = {name: kind, "pack": struct.pack, "unpack": struct.unpack_from}
-    names |= {each: value for each, value in vars(binary).items() if each.startswith(("read_", "write_"))}
+    names |= {
+        function_name: value
+        for function_name, value in vars(binary).items()
+        if function_name.startswith(("read_", "write_"))
+    }
     names |= {"ticks": binary.ticks, "time_of": binary.time_of}
     names |= {"read_extension": _read_extension, "write_extension": binary.write_extension_object}
     for field in definition.fields:
         if field.is_structure:
             _, names[f"read_{field.type}"], names[f"write_{field.type}"] = _compile(field.type)
-    exec(source_of(definition), names)  # noqa: S102 - of the standard's table, no text of a user is in it
+    exec(source_of(definition), names)  # noqa: S102 - generated from the standard's table, without user input
     kind.write = names[f"write_{name}"]
     return kind, names[f"read_{name}"], names[f"write_{name}"]
 
 
 def _class(definition: Definition) -> type[Structure]:
-    return msgspec.defstruct(  # type: ignore[return-value] # it derives from what `bases` says
+    return msgspec.defstruct(  # type: ignore[return-value] # derives from Structure through `bases`
         definition.name,
         [(field.name, Any, _default(field)) for field in definition.fields],
         bases=(Structure,),
@@ -164,7 +180,8 @@ def _read_extension(data: bytes, at: int, depth: int) -> tuple[Structure | Exten
     if value is None:
         return None, end
     if value.body is None and data[binary.read_node_id(data, at, depth)[1]] == _BINARY_BODY:
-        # Siemens panels and CNCs write -1 instead of the length. The body follows, and its type delimits it.
+        # Siemens panels and CNCs write -1 instead of the length. The body follows, and its type determines
+        # where it ends.
         read = _reader(value.type_id)
         if read is not None:
             check_depth(depth + 1)
@@ -179,5 +196,5 @@ def _open(value: ExtensionObject, depth: int) -> Structure | ExtensionObject:
     check_depth(depth)
     structure, at = read(value.body, 0, depth)
     if at != len(value.body):
-        raise ValueError(f"{type(structure).__name__} has {len(value.body)} octets, {at} expected")
+        raise ValueError(f"{type(structure).__name__} has {len(value.body)} bytes, expected {at}")
     return structure

@@ -1,6 +1,6 @@
-"""The structures and enumerations of OPC UA by their names in the standard: `structures.ReadRequest(…)`.
+"""The OPC UA structures and enumerations under their standard names, as in `structures.ReadRequest(…)`.
 
-Each is made when it is first asked for. `structures.pyi` tells mypy what there is.
+Each class is created on first access. `structures.pyi` declares them for mypy.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ __all__ = ["Structure", "decode", "decode_extension", "decode_start", "encode"]
 
 
 def __getattr__(name: str) -> Any:
-    found = None if name.startswith("_") else find_type(name)
-    if found is None:
+    cls = None if name.startswith("_") else find_type(name)
+    if cls is None:
         raise AttributeError(f"OPC UA has no type {name}")
-    globals()[name] = found  # from now on it is an attribute as any other
-    return found
+    globals()[name] = cls  # cache it, so that later lookups bypass __getattr__
+    return cls

@@ -1,4 +1,4 @@
-"""Long answers are made in turns, so that one client's large request holds up nobody."""
+"""Build large responses in batches, so that one client's large request does not block the event loop."""
 
 from __future__ import annotations
 
@@ -15,38 +15,40 @@ from gateway.core.tasks import Launch
 
 _FILLED: Final = object()
 ENCODED_PARTS_TURN: Final = 5_000
-"""Fields that are encoded in one turn: a few milliseconds."""
+"""Number of fields to encode before yielding to the event loop. This takes a few milliseconds."""
 
 
 def answer_in_turns(
     session: Session, request: Structure, response: Structure, turns: Iterator[None], launch: Launch
 ) -> Structure | None:
-    """The response if `turns` fills it in one; None if it goes out later, as a service returns it.
+    """Return `response` if `turns` fills it without yielding; otherwise return None and send it from a task.
 
-    `turns` yields whenever others should have their turn, and raises ServiceError where the service fails.
+    `turns` yields whenever other tasks should run, and raises ServiceError if the request fails.
     """
     if next(turns, _FILLED) is _FILLED:
         return response
 
     async def finish() -> None:
-        answer: Structure | ServiceError = ServiceError(StatusCode.BadInternalError)
+        outcome: Structure | ServiceError = ServiceError(StatusCode.BadInternalError)
         try:
             for _ in turns:
                 await asyncio.sleep(0)
             for _ in encode_results(response):
                 await asyncio.sleep(0)
-            answer = response
+            outcome = response
         except ServiceError as error:
-            answer = error
+            outcome = error
         finally:
-            session.answer(request, answer)
+            session.answer(request, outcome)
 
-    launch("opcua long answer", finish())
+    launch("opcua large response", finish())
     return None
 
 
 def encode_results(response: Structure) -> Iterator[None]:
-    """Replace a list of result structures by its encoding, which can take longer than computing it."""
+    """Encode a response's list of results in place, in batches, because encoding can take longer than
+    computing it.
+    """
     results = getattr(response, "results", None)
     if not (isinstance(results, list) and results and isinstance(results[0], Structure)):
         return
@@ -57,9 +59,10 @@ def encode_results(response: Structure) -> Iterator[None]:
         try:
             type(result).write(result, parts.append)
         except BROKEN:
-            return  # the connection meets the same error, logs it and responds with BadEncodingError
+            return  # the connection will hit the same error, log it and respond with BadEncodingError
         if len(parts) >= ENCODED_PARTS_TURN:
             encoded.append(b"".join(parts))
             parts.clear()
             yield
-    response.results = EncodedArray(len(results), b"".join(encoded + parts))  # type: ignore[attr-defined] # checked above
+    # checked above
+    response.results = EncodedArray(len(results), b"".join(encoded + parts))  # type: ignore[attr-defined]

@@ -1,4 +1,4 @@
-"""Write (Part 4, 5.10.4): each value becomes a command, and its result a status code."""
+"""The Write service (Part 4, 5.10.4). Each value becomes a command, and each result becomes a status code."""
 
 from __future__ import annotations
 
@@ -23,34 +23,37 @@ from gateway.core.tasks import Launch
 # Limit (OPC UA): Nodes in one Write request to the server.
 # Beyond: `BadTooManyOperations`.
 NODES_MAX: Final = 1_000
-"""Values in one request."""
+"""Maximum number of values in one request."""
 
 UNDER_WAY_MAX: Final = 2_000
-"""Commands of all clients."""
+"""Maximum number of commands in progress, over all clients."""
 
 TURN: Final = 50
-"""Commands for one device before other tasks run. A command that is refused at once never waits."""
+"""Number of commands for one device before yielding to the event loop.
+
+An immediate rejection never yields.
+"""
 
 COMMANDS: Final = Bound(
     noun="opcua_server_commands",
     unit="commands",
-    what="commands by clients that are in progress",
-    beyond="further ones are refused",
+    what="client commands in progress",
+    beyond="further commands are rejected",
     lost="refused",
     labels=("server",),
 )
 
 Refused: TypeAlias = Callable[[str, int, str], None]
-"""Is told of each refusal: host of the client, status code, what was refused."""
+"""A callback for each rejection. Its arguments are the client's host, the status code and a description."""
 
 
 class WriteService(ServiceSet):
-    """The service of one server. What a client commanded goes on when its session ends."""
+    """The Write service of a server. Commands in progress continue after their session ends."""
 
     def __init__(
         self, space: AddressSpace, *, server: str, command_service: CommandService, launch: Launch
     ) -> None:
-        """`server`: name of the link, for the audit file."""
+        """`server` is the name of the link, which is recorded in the audit file."""
         self._space: Final = space
         self._server: Final = server
         self._command_service: Final = command_service
@@ -61,15 +64,15 @@ class WriteService(ServiceSet):
 
     @property
     def services(self) -> Mapping[type[Structure], Service]:
-        """As `ServiceSet.services`."""
+        """The handler for each request type."""
         return {structures.WriteRequest: self.write}
 
     def level(self) -> Level:
-        """How many commands are under way."""
+        """Return the number of commands in progress and its limit."""
         return COMMANDS.at(self._under_way, UNDER_WAY_MAX, self._crowded_out)
 
     def write(self, session: Session, request: structures.WriteRequest, _now_ns: int) -> None:
-        """The answer comes when every command has its result."""
+        """Handle Write. The response is sent when every command has a result."""
         count = len(request.nodes_to_write)
         check_count(count, NODES_MAX)
         if self._under_way + count > UNDER_WAY_MAX:
@@ -79,62 +82,65 @@ class WriteService(ServiceSet):
         self._launch("opcua write", self._write(session, request))
 
     async def _write(self, session: Session, request: structures.WriteRequest) -> None:
-        """Values for one device one after the other, as the client listed them; devices beside each other."""
+        """Execute the writes and respond.
+
+        Each device is written in request order; devices are written concurrently.
+        """
         count = len(request.nodes_to_write)
         results: list[int] = [StatusCode.BadInternalError] * count
         by_device: dict[str, list[tuple[int, ServedPoint, Any]]] = {}
         try:
-            for place, one in enumerate(request.nodes_to_write):
-                found = self._check(session, one)
-                if isinstance(found, StatusCode):
-                    results[place] = found
-                    self._tell(session, found, f"a write to {one.node_id.identifier!r:.200}")
+            for index, item in enumerate(request.nodes_to_write):
+                target = self._check(session, item)
+                if isinstance(target, StatusCode):
+                    results[index] = target
+                    self._tell(session, target, f"write to {item.node_id.identifier!r:.200}")
                 else:
-                    value = one.value.value.value if one.value.value is not None else None
-                    by_device.setdefault(found.point.device, []).append((place, found, value))
-            await asyncio.gather(*[self._command(session, own, results) for own in by_device.values()])
+                    value = item.value.value.value if item.value.value is not None else None
+                    by_device.setdefault(target.point.device, []).append((index, target, value))
+            await asyncio.gather(*[self._command(session, writes, results) for writes in by_device.values()])
         finally:
             self._under_way -= count
             session.answer(request, structures.WriteResponse(results=results))
 
-    def _check(self, session: Session, one: structures.WriteValue) -> ServedPoint | StatusCode:
-        """What can be refused without asking the gateway or the device.
+    def _check(self, session: Session, item: structures.WriteValue) -> ServedPoint | StatusCode:
+        """Return the point to write, or a status code if the write can be rejected without issuing a command.
 
-        A source time is left aside: many clients always send one, and the device's answer has its own.
+        A source timestamp is ignored: many clients always send one, and the device supplies its own.
         """
-        node = self._space.find(one.node_id)
+        node = self._space.find(item.node_id)
         if node is None:
             return StatusCode.BadNodeIdUnknown
-        if one.attribute_id != AttributeId.VALUE or node.node_class != NodeClass.VARIABLE:
-            has_it = attribute(node, one.attribute_id, may_write=False) is not None
-            return StatusCode.BadNotWritable if has_it else StatusCode.BadAttributeIdInvalid
+        if item.attribute_id != AttributeId.VALUE or node.node_class != NodeClass.VARIABLE:
+            has_attribute = attribute(node, item.attribute_id, may_write=False) is not None
+            return StatusCode.BadNotWritable if has_attribute else StatusCode.BadAttributeIdInvalid
         if node.point is None or not node.is_writable:
             return StatusCode.BadNotWritable
         if session.role < Role.OPERATOR:
             return StatusCode.BadUserAccessDenied
-        written = one.value
-        if one.index_range:
-            return StatusCode.BadIndexRangeNoData  # it has no parts
+        written = item.value
+        if item.index_range:
+            return StatusCode.BadIndexRangeNoData  # index ranges are not supported for writes
         if written.status or written.server_time_ns is not None:
-            return StatusCode.BadWriteNotSupported  # both are ours to say
+            return StatusCode.BadWriteNotSupported  # only the server sets the status and the server timestamp
         variant = written.value
         if variant is None or variant.type is not node.point.type or isinstance(variant.value, list | tuple):
             return StatusCode.BadTypeMismatch
         return StatusCode.BadTypeMismatch if is_garbled(variant.value) else node.point
 
     async def _command(
-        self, session: Session, own: Sequence[tuple[int, ServedPoint, Any]], results: list[int]
+        self, session: Session, writes: Sequence[tuple[int, ServedPoint, Any]], results: list[int]
     ) -> None:
         issuer = issuer_of(self._server, session)
-        for count, (place, found, value) in enumerate(own, 1):
+        for count, (index, target, value) in enumerate(writes, 1):
             if not count % TURN:
                 await asyncio.sleep(0)
             result = await self._command_service.command(
-                found.point.device, found.point.tag, value, issuer=issuer, role=session.role
+                target.point.device, target.point.tag, value, issuer=issuer, role=session.role
             )
-            results[place] = status_of_result(result)
-            if results[place]:
-                self._tell(session, results[place], f"a write to {found.name}: {result.reason}")
+            results[index] = status_of_result(result)
+            if results[index]:
+                self._tell(session, results[index], f"write to {target.name}: {result.reason}")
 
     def _tell(self, session: Session, status: int, reason: str) -> None:
         self.on_refused(host_of(session), status, reason)

@@ -1,4 +1,4 @@
-"""The gateway's alarms as OPC UA conditions (Part 9): events, nodes and methods.
+"""The gateway's alarms as OPC UA conditions (Part 9), with their events, nodes and methods.
 
-Start with `conditions`.
+Start reading at `conditions`.
 """

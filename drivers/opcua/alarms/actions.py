@@ -1,4 +1,4 @@
-"""Each method of the standard that changes an alarm, and what it is for the alarm engine."""
+"""The standard methods that change an alarm, mapped to operations of the alarm engine."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from gateway.core.alarms import Alarms, AlarmState
 from gateway.core.role import Role
 
 SHELVING: Final = "ShelvingState"
-"""The part of an alarm that has the methods of shelving. Clients may call them on the alarm itself too."""
+"""The child of an alarm that has the shelving methods. Clients may also call them on the alarm itself."""
 
 _SHELVED_MS_MAX: Final = 366 * 86_400_000.0
 _EVENT: Final = (
@@ -24,17 +24,23 @@ _EVENT: Final = (
 )
 
 Act: TypeAlias = Callable[[Alarms, AlarmState, str, Sequence[Any]], Awaitable[StatusCode | str]]
-"""`(alarms, alarm, who, arguments)`. Returns a status, or why the alarm engine refused; "" if it is done."""
+"""An action handler: `(alarms, alarm, issuer, arguments)`.
+
+It returns a status code, or the alarm engine's rejection reason, which is "" on success.
+"""
 
 
 class Action(msgspec.Struct, frozen=True, kw_only=True):
-    """One method. `refused`: the status where the alarm engine refuses."""
+    """A standard alarm method.
+
+    `refused` is the status to return if the alarm engine rejects the operation.
+    """
 
     name: str
     act: Act
     refused: StatusCode = StatusCode.BadInvalidState
     inputs: tuple[Argument, ...] = ()
-    part: str = ""  # of the alarm, which has the method
+    part: str = ""  # the alarm's child that has the method; empty for the alarm itself
     role: Role = Role.OPERATOR
 
 
@@ -99,7 +105,10 @@ async def _enable(*_: Any) -> StatusCode | str:
 
 
 async def _disable(*_: Any) -> StatusCode | str:
-    """An alarm is there or not by the configuration. Who wants quiet takes it out of service."""
+    """Reject Disable, because only the configuration enables alarms.
+
+    Take an alarm out of service to silence it.
+    """
     return StatusCode.BadNotSupported
 
 
@@ -121,4 +130,4 @@ ACTIONS: Final[Mapping[int, Action]] = {
         refused=StatusCode.BadShelvingTimeOutOfRange,
     ),
 }
-"""By the number of the method's node."""
+"""The standard alarm methods, by the numeric ID of the method's node."""

@@ -1,4 +1,4 @@
-"""One alarm as a condition: its type and its fields (Part 9, 5.5 to 5.8)."""
+"""Map an alarm to an OPC UA condition: its type and its event fields (Part 9, 5.5 to 5.8)."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ CONDITION: Final = NodeId(0, 2782)
 LEVEL: Final = NodeId(0, 9482)  # ExclusiveLevelAlarmType
 RATE_OF_CHANGE: Final = NodeId(0, 9623)
 OFF_NORMAL: Final = NodeId(0, 10637)
-SYSTEM_OFF_NORMAL: Final = NodeId(0, 11753)  # what is to be used where a device does not answer (5.14.2)
-INSTRUMENT_DIAGNOSTIC: Final = NodeId(0, 18347)  # a fault that a device reports of itself
+SYSTEM_OFF_NORMAL: Final = NodeId(0, 11753)  # the type prescribed for a device that does not respond (5.14.2)
+INSTRUMENT_DIAGNOSTIC: Final = NodeId(0, 18347)  # a fault that the device itself reports
 
 _PROCESS_CLASS: Final = NodeId(0, 11164), "ProcessConditionClassType"
 _CLASSES: Final = {
@@ -35,7 +35,7 @@ _SEVERITIES: Final = {
     AlarmPriority.HIGH: 700,
     AlarmPriority.URGENT: 900,
 }
-_LIMITS: Final = {  # the field with the limit, and the state of its machine
+_LIMITS: Final = {  # per condition: the limit field, and the node and name of its limit state
     "high_high": ("HighHighLimit", NodeId(0, 9329), "HighHigh"),
     "high": ("HighLimit", NodeId(0, 9331), "High"),
     "low": ("LowLimit", NodeId(0, 9333), "Low"),
@@ -48,31 +48,36 @@ _TYPES: Final = dict.fromkeys(_LIMITS, LEVEL) | {
     SILENT: SYSTEM_OFF_NORMAL,
     FLOOD: SYSTEM_OFF_NORMAL,
 }
-_ID_PART: Final = 8  # octets
+_ID_PART: Final = 8  # bytes in each half of an EventId
 
 
 def condition_type(state: AlarmState) -> NodeId:
-    """The type of its node and of its events."""
+    """Return the condition type of an alarm's node and events."""
     return _TYPES.get(state.condition, INSTRUMENT_DIAGNOSTIC)
 
 
 def device_of(state: AlarmState) -> str:
-    """The device that it is about; empty for what is about the gateway."""
+    """Return the alarm's device, or an empty string for an alarm about the gateway itself."""
     return "" if state.condition == FLOOD else state.device
 
 
 def source_of(state: AlarmState) -> NodeId:
-    """The node that it is about: a tag, a device, or the server."""
+    """Return the alarm's source node: a tag, a device or the server."""
     return SERVER if state.condition == FLOOD else own(state.source)
 
 
 def event_id(state: AlarmState) -> bytes:
-    """Names this change of this alarm, also after a restart and when it is told again."""
+    """Return the EventId of the alarm's latest change.
+
+    It stays the same across restarts and when it is resent.
+    """
     return state.sequence.to_bytes(_ID_PART, "big") + _digest(state.name)
 
 
 def sequence_of(state: AlarmState, id_: bytes) -> int | None:
-    """Which change of this alarm an EventId names; None if it is of another one, or from before its onset."""
+    """Return the sequence number in an EventId, or None if it belongs to another alarm or
+    precedes the onset.
+    """
     if len(id_) != 2 * _ID_PART or id_[_ID_PART:] != _digest(state.name):
         return None
     sequence = int.from_bytes(id_[:_ID_PART], "big")
@@ -84,7 +89,7 @@ def _digest(name: str) -> bytes:
 
 
 def condition_event(state: AlarmState, now_ns: int) -> Event:
-    """The event of its last change. `now_ns`: the wall clock."""
+    """Return the event for the alarm's latest change. `now_ns` is wall-clock time."""
     severity = _SEVERITIES[state.priority]
     event = make_event(
         condition_type(state),
@@ -105,12 +110,15 @@ def _text(text: str | None) -> Variant:
 
 
 def _two_state(name: str, no: str, yes: str) -> tuple[dict[str, Variant], dict[str, Variant]]:
-    """Both states of a TwoStateVariable, made once: an alarm has many of them."""
-    both = [
+    """Return the fields of a TwoStateVariable for false and for true.
+
+    Precomputed, because an alarm has many.
+    """
+    states = [
         {name: _text(text), f"{name}/Id": Variant(BuiltInType.BOOLEAN, is_true)}
         for is_true, text in ((False, no), (True, yes))
     ]
-    return both[0], both[1]
+    return states[0], states[1]
 
 
 _BOOLEAN: Final = (Variant(BuiltInType.BOOLEAN, False), Variant(BuiltInType.BOOLEAN, True))
@@ -121,9 +129,9 @@ _SUPPRESSED: Final = _two_state("SuppressedState", "Unsuppressed", "Suppressed")
 _OUT_OF_SERVICE: Final = _two_state("OutOfServiceState", "In Service", "Out of Service")
 _LATCHED: Final = _two_state("LatchedState", "Unlatched", "Latched")
 _NO_NODE: Final = Variant(BuiltInType.NODE_ID, NULL_NODE_ID)
-_ALIKE: Final = {  # of all alarms
+_ALIKE: Final = {  # fields that are the same for all alarms
     **_two_state("EnabledState", "Disabled", "Enabled")[True],
-    "BranchId": _NO_NODE,  # there are no older states that wait
+    "BranchId": _NO_NODE,  # condition branches are not supported
     "ConditionSubClassId": Variant(BuiltInType.NODE_ID, []),
     "ConditionSubClassName": Variant(BuiltInType.LOCALIZED_TEXT, []),
 }
@@ -140,7 +148,7 @@ def _fields(state: AlarmState, severity: int, now_ns: int) -> dict[str, Variant]
         "Retain": _BOOLEAN[state.is_retained],
         "Quality": Variant(BuiltInType.STATUS_CODE, status_of(state.quality)),
         "Quality/SourceTimestamp": Variant(BuiltInType.DATE_TIME, state.source_time_ns),
-        "LastSeverity": Variant(BuiltInType.UINT16, severity),  # an alarm keeps its priority
+        "LastSeverity": Variant(BuiltInType.UINT16, severity),  # an alarm's priority never changes
         "LastSeverity/SourceTimestamp": changed,
         "Comment": _text(state.comment or None),
         "Comment/SourceTimestamp": changed,
@@ -161,7 +169,7 @@ def _fields(state: AlarmState, severity: int, now_ns: int) -> dict[str, Variant]
     if state.condition in _LIMITS:
         fields |= _limit(state)
     else:
-        fields["NormalState"] = _NO_NODE  # no node has it as its value
+        fields["NormalState"] = _NO_NODE  # no node holds the normal state
     return fields
 
 
@@ -178,13 +186,16 @@ def _shelving(state: AlarmState, now_ns: int) -> dict[str, Variant]:
 
 
 def _limit(state: AlarmState) -> dict[str, Variant]:
-    """The limit, and its state; while the alarm is not active, the machine is in none (5.8.19.3)."""
+    """Return the limit and the LimitState fields.
+
+    The state is null while the alarm is inactive (5.8.19.3).
+    """
     field, node, name = _LIMITS[state.condition]
     is_active = state.is_active
-    found = {
+    fields = {
         "LimitState/CurrentState": _text(name) if is_active else NULL_VARIANT,
         "LimitState/CurrentState/Id": Variant(BuiltInType.NODE_ID, node) if is_active else NULL_VARIANT,
     }
     if state.limit is not None:
-        found[field] = Variant(BuiltInType.DOUBLE, float(state.limit))
-    return found
+        fields[field] = Variant(BuiltInType.DOUBLE, float(state.limit))
+    return fields

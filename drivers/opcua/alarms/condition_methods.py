@@ -1,4 +1,4 @@
-"""What people do to alarms through the methods of the standard (Part 9, 5.5 to 5.8)."""
+"""The standard methods with which operators acknowledge, shelve and refresh alarms (Part 9, 5.5 to 5.8)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _log = logging.getLogger("gateway.opcua")
 
 
 class ConditionMethods:
-    """Of one server."""
+    """The alarm methods of a server."""
 
     def __init__(
         self,
@@ -39,7 +39,7 @@ class ConditionMethods:
         subscribing: Subscribing,
         server: str,
     ) -> None:
-        """`server`: name of the link, for the audit file."""
+        """`server` is the name of the link, which is recorded in the audit file."""
         self._conditions: Final = conditions
         self._nodes: Final = nodes
         self._events: Final = events
@@ -47,74 +47,83 @@ class ConditionMethods:
         self._server: Final = server
 
     def method(self, object_id: NodeId, number: int) -> Method | None:
-        """A method of the standard on an alarm, on its ShelvingState, or on the type of all conditions."""
+        """Return the standard method `number` of an alarm, its ShelvingState or ConditionType, or None."""
         if object_id == CONDITION:
             return self._refreshing(number)
-        found = self._nodes.split(object_id.identifier) if object_id.namespace else None
-        known = ACTIONS.get(number)
-        if found is None or known is None or found[1] not in {"", known.part}:
+        alarm_and_path = self._nodes.split(object_id.identifier) if object_id.namespace else None
+        action = ACTIONS.get(number)
+        if alarm_and_path is None or action is None or alarm_and_path[1] not in {"", action.part}:
             return None
         return Method(
-            name=known.name,
-            owner=found[0].name,
-            inputs=known.inputs,
-            role=known.role,
-            call=partial(self._act, found[0].name, known),
+            name=action.name,
+            owner=alarm_and_path[0].name,
+            inputs=action.inputs,
+            role=action.role,
+            call=partial(self._act, alarm_and_path[0].name, action),
         )
 
     def of_device(self, device: str) -> Iterator[Method]:
-        """`Acknowledge`, for clients that know no conditions."""
+        """Yield the `Acknowledge` method of a device with alarms, for clients that do not
+        support conditions.
+        """
         if self._conditions.has_alarms(device):
             yield Method(
                 name=f"{device}/Acknowledge",
                 owner=device,
-                description="Acknowledges an alarm of the device, or all of them.",
+                description="Acknowledges one alarm of the device, or all of them.",
                 inputs=(
                     Argument(
-                        name="Alarm", type=BuiltInType.STRING, description="Such as temp:high; empty for all"
+                        name="Alarm",
+                        type=BuiltInType.STRING,
+                        description="Alarm name, such as temp:high; empty for all",
                     ),
                     Argument(name="Comment", type=BuiltInType.STRING),
                 ),
-                outputs=(Argument(name="Acknowledged", type=_NUMBER, description="How many"),),
+                outputs=(
+                    Argument(name="Acknowledged", type=_NUMBER, description="Number of alarms acknowledged"),
+                ),
                 call=partial(self._acknowledge_device, device),
             )
 
-    async def _act(self, name: str, known: Action, session: Session, values: Sequence[Any]) -> Result:
+    async def _act(self, name: str, action: Action, session: Session, values: Sequence[Any]) -> Result:
         state, alarms = self._conditions.find(name), self._conditions.alarms
         if state is None or alarms is None:
             return Result(StatusCode.BadNodeIdUnknown)
-        found = await known.act(alarms, state, issuer_of(self._server, session), values)
-        if isinstance(found, StatusCode):
-            return Result(found)
-        if found:
-            self._log_refusal(name, session, found)
-        return Result(known.refused if found else StatusCode.Good)
+        outcome = await action.act(alarms, state, issuer_of(self._server, session), values)
+        if isinstance(outcome, StatusCode):
+            return Result(outcome)
+        if outcome:
+            self._log_refusal(name, session, outcome)
+        return Result(action.refused if outcome else StatusCode.Good)
 
     async def _acknowledge_device(self, device: str, session: Session, values: Sequence[Any]) -> Result:
         label, comment = values
         alarms = self._conditions.alarms
-        waiting = [one for one in self._conditions.of_device(device) if not one.is_acknowledged]
+        unacknowledged = [state for state in self._conditions.of_device(device) if not state.is_acknowledged]
         if label:
             names = (f"{device}/{label}", f"{device}:{label}")
-            if not any(self._conditions.find(one) for one in names):
+            if not any(self._conditions.find(alarm_name) for alarm_name in names):
                 return Result(
                     StatusCode.BadInvalidArgument, arguments=(StatusCode.BadNotFound, StatusCode.Good)
                 )
-            waiting = [one for one in waiting if one.name in names]
+            unacknowledged = [state for state in unacknowledged if state.name in names]
         count = 0
-        for one in waiting if alarms is not None else ():
+        for state in unacknowledged if alarms is not None else ():
             assert alarms is not None
-            refusal = await alarms.acknowledge(
-                one.name, by=issuer_of(self._server, session), comment=comment or "", sequence=one.sequence
+            rejection = await alarms.acknowledge(
+                state.name,
+                by=issuer_of(self._server, session),
+                comment=comment or "",
+                sequence=state.sequence,
             )
-            if refusal:
-                self._log_refusal(one.name, session, refusal)
-            count += not refusal
+            if rejection:
+                self._log_refusal(state.name, session, rejection)
+            count += not rejection
         return Result(outputs=[Variant(_NUMBER, count)])
 
     def _log_refusal(self, name: str, session: Session, reason: str) -> None:
         facts = {"link": self._server, "alarm": name, "client": session.client, "reason": reason}
-        _log.info("an alarm stays as it is", extra=facts)
+        _log.info("alarm operation rejected", extra=facts)
 
     # Refresh
 
@@ -129,10 +138,12 @@ class ConditionMethods:
         )
 
     async def _refresh(self, session: Session, values: Sequence[Any]) -> Result:
-        """The current state of each retained alarm once more, for one subscription or one item of it."""
+        """Resend the current state of each retained alarm to one subscription, or to one of its monitored
+        items.
+        """
         try:
             items = self._subscribing.event_items(session, *values)
             await self._events.refresh(items)
-        except Refused as refused:
-            return Result(refused.status)
+        except Refused as error:
+            return Result(error.status)
         return Result()

@@ -1,9 +1,7 @@
-"""Alarms as objects of their devices: `s=press-1/temp:high`, with the children that their type declares.
+"""Alarms as object nodes under their devices, with the child nodes that their type declares.
 
-| NodeId | what |
-|---|---|
-| `s=press-1/temp:high` | an alarm |
-| `s=press-1/temp:high/AckedState/Id` | what it says, by browse path |
+`s=press-1/temp:high` is the NodeId of an alarm. `s=press-1/temp:high/AckedState/Id` is one of its fields,
+named by its browse path.
 """
 
 from __future__ import annotations
@@ -29,7 +27,7 @@ _CHILDREN: Final = frozenset({HAS_COMPONENT, HAS_PROPERTY})
 
 
 class ConditionNodes:
-    """Makes them when somebody asks."""
+    """Creates the nodes of alarms and their fields on demand."""
 
     def __init__(self, conditions: Conditions, standard: StandardNodes) -> None:
         self._conditions: Final = conditions
@@ -37,7 +35,9 @@ class ConditionNodes:
         self._declaration: Final = functools.lru_cache(maxsize=512)(self._find_declaration)
 
     def split(self, identifier: object) -> tuple[AlarmState, str] | None:
-        """The alarm that a NodeId belongs to, and the path below it; empty for the alarm itself."""
+        """Return the alarm that a NodeId belongs to and the path below it, which is empty for the alarm
+        itself.
+        """
         if not isinstance(identifier, str):
             return None
         source, _, rest = identifier.partition(":")
@@ -46,11 +46,11 @@ class ConditionNodes:
         return None if state is None else (state, path)
 
     def find(self, identifier: object) -> Node | None:
-        """An alarm, or one of its children."""
-        found = self.split(identifier)
-        if found is None:
+        """Return the node of an alarm or of one of its children, or None."""
+        alarm_and_path = self.split(identifier)
+        if alarm_and_path is None:
             return None
-        state, path = found
+        state, path = alarm_and_path
         node_id = own(f"{state.name}/{path}" if path else state.name)
         if not path:
             return Node(
@@ -63,18 +63,20 @@ class ConditionNodes:
             )
         fields = self._conditions.event(state).fields
         declared = self._declaration(condition_type(state), path)
-        if declared is None or not any(one == path or one.startswith(f"{path}/") for one in fields):
+        if declared is None or not any(
+            field_path == path or field_path.startswith(f"{path}/") for field_path in fields
+        ):
             return None
         node = self._standard.find(declared.target.identifier)
-        assert node is not None  # the type refers to it
+        assert node is not None  # the condition type references this node
         return msgspec.structs.replace(node, node_id=node_id, value=fields.get(path))
 
     def references(self, identifier: object) -> Iterator[Reference]:
-        """Of a node that `find` finds."""
-        found = self.split(identifier)
-        if found is None:
+        """Yield the references of an alarm node or of one of its children."""
+        alarm_and_path = self.split(identifier)
+        if alarm_and_path is None:
             return
-        state, path = found
+        state, path = alarm_and_path
         kind = condition_type(state)
         if path:
             parent = path.rpartition("/")[0]
@@ -83,7 +85,7 @@ class ConditionNodes:
                 return
             yield Reference(declared.type, False, own(f"{state.name}/{parent}" if parent else state.name))
             node = self._standard.find(declared.target.identifier)
-            assert node is not None  # as above
+            assert node is not None  # the condition type references this node
             kind = node.type_definition
         else:
             yield Reference(HAS_CONDITION, False, source_of(state))
@@ -92,7 +94,11 @@ class ConditionNodes:
         yield Reference(HAS_TYPE_DEFINITION, True, kind)
         start = f"{path}/" if path else ""
         fields = self._conditions.event(state).fields
-        names = [one.removeprefix(start).partition("/")[0] for one in fields if one.startswith(start)]
+        names = [
+            field_path.removeprefix(start).partition("/")[0]
+            for field_path in fields
+            if field_path.startswith(start)
+        ]
         for name in dict.fromkeys(names):
             declared = self._declaration(condition_type(state), start + name)
             if declared is not None:
@@ -102,17 +108,20 @@ class ConditionNodes:
                 yield Reference(HAS_COMPONENT, True, NodeId(0, number))
 
     def references_of(self, source: str) -> Iterator[Reference]:
-        """From a tag or a device to its alarms; from the server for an empty name."""
+        """Yield the HasCondition references from a tag or device to its alarms.
+
+        An empty name means the server.
+        """
         for state in self._conditions.of_source(source) if source else self._conditions.of_device(source):
             yield Reference(HAS_CONDITION, True, own(state.name))
 
     def components_of(self, device: str) -> Iterator[Reference]:
-        """From a device to all alarms of it and its tags."""
+        """Yield the HasComponent references from a device to its own alarms and those of its tags."""
         for state in self._conditions.of_device(device):
             yield Reference(HAS_COMPONENT, True, own(state.name))
 
     def child(self, device: str, name: QualifiedName) -> Reference | None:
-        """From a device to one of its alarms, by its browse name."""
+        """Return the reference from a device to the alarm with this browse name, or None."""
         label = name.name or ""
         for identifier in (f"{device}/{label}", f"{device}:{label}"):
             if name.namespace == NAMESPACE and self._conditions.find(identifier) is not None:
@@ -120,27 +129,29 @@ class ConditionNodes:
         return None
 
     def _find_declaration(self, kind: NodeId, path: str) -> Reference | None:
-        """Where a type or one of those above it declares a child."""
-        above: NodeId | None = kind
-        while above is not None:
-            found: Reference | None = Reference(0, True, above)
+        """Return the reference with which a type or one of its supertypes declares the child at `path`."""
+        current_type: NodeId | None = kind
+        while current_type is not None:
+            declaration: Reference | None = Reference(0, True, current_type)
             for name in path.split("/"):
-                found = None if found is None else self._below(found.target, name)
-            if found is not None:
-                return found
-            references = self._standard.references(above.identifier)
-            above = next((one.target for one in references if one[:2] == (HAS_SUBTYPE, False)), None)
+                declaration = None if declaration is None else self._below(declaration.target, name)
+            if declaration is not None:
+                return declaration
+            references = self._standard.references(current_type.identifier)
+            current_type = next(
+                (reference.target for reference in references if reference[:2] == (HAS_SUBTYPE, False)), None
+            )
         return None
 
     def _below(self, node_id: NodeId, name: str) -> Reference | None:
-        for one in self._standard.references(node_id.identifier):
-            if one.is_forward and one.type in _CHILDREN:
-                node = self._standard.find(one.target.identifier)
+        for reference in self._standard.references(node_id.identifier):
+            if reference.is_forward and reference.type in _CHILDREN:
+                node = self._standard.find(reference.target.identifier)
                 if node is not None and node.name.name == name:
-                    return one
+                    return reference
         return None
 
 
 def _label(state: AlarmState) -> str:
-    """`temp:high`; of the device itself `silent`."""
+    """Return an alarm's browse name, such as `temp:high`, or `silent` for an alarm of the device itself."""
     return state.name.removeprefix(state.device)[1:]

@@ -1,4 +1,4 @@
-"""The gateway's alarms, as far as the clients of one server see their tags and devices."""
+"""The gateway's alarms, restricted to the tags and devices that one server exposes."""
 
 from __future__ import annotations
 
@@ -13,14 +13,17 @@ from gateway.core.clock import Clock
 
 
 class _Index(NamedTuple):
-    """Names of alarms: there may be very many, and a client browses each tag."""
+    """Alarm names by source and by device.
+
+    Indexed because there may be many alarms and a client browses every tag.
+    """
 
     sources: dict[str, list[str]]
     devices: dict[str, list[str]]
 
 
 class Conditions:
-    """Finds alarms and tells of their changes. There are none before `serve`."""
+    """Looks up the exposed alarms and reports their changes. There are no alarms until `serve` is called."""
 
     def __init__(self, space: AddressSpace, clock: Clock) -> None:
         self._space: Final = space
@@ -29,72 +32,83 @@ class Conditions:
         self.alarms: Alarms | None = None
 
     def serve(self, alarms: Alarms) -> None:
-        """As `AlarmServer.serve_alarms`."""
+        """Set the alarm engine whose alarms are exposed."""
         self.alarms, self._names = alarms, None
 
     def adapt(self) -> None:
-        """A reload brought other tags, and perhaps other alarms."""
+        """Discard the index after a reload, which may have changed tags and alarms."""
         self._names = None
 
     def find(self, name: str) -> AlarmState | None:
-        """One alarm by its name; None if clients see no such alarm."""
-        found = None if self.alarms is None else self.alarms.find(name)
-        return found if found is not None and self._is_shown(found) else None
+        """Return the alarm with this name, or None if it does not exist or is not exposed."""
+        state = None if self.alarms is None else self.alarms.find(name)
+        return state if state is not None and self._is_shown(state) else None
 
     def of_source(self, source: str) -> list[AlarmState]:
-        """Those of a tag, or of a device itself, also normal ones."""
+        """Return the alarms of a tag, or of a device itself, including those in the normal state."""
         names = dict.fromkeys(self._index.sources.get(source, ()))
         if "/" not in source:
             names |= self._reported(source)
-        return self._found(one for one in names if one.startswith(f"{source}:"))
+        return self._found(name for name in names if name.startswith(f"{source}:"))
 
     def of_device(self, device: str) -> list[AlarmState]:
-        """Those of a device and its tags; those of the gateway for an empty name."""
+        """Return the alarms of a device and its tags, or those of the gateway if `device` is empty."""
         names = dict.fromkeys(self._index.devices.get(device, ()))
         return self._found(names | self._reported(device))
 
     def has_alarms(self, device: str) -> bool:
-        """Whether `of_device` finds any."""
+        """Return whether a device or any of its tags has alarms."""
         return device in self._index.devices or bool(self._reported(device))
 
     def _reported(self, device: str) -> dict[str, None]:
-        """Faults that a device reports of itself are known only since then."""
+        """Return the names of a device's current alarms.
+
+        Faults that it reports itself are not in the index.
+        """
         current = () if self.alarms is None else self.alarms.current()
-        return dict.fromkeys([one.name for one in current if one.source == device])
+        return dict.fromkeys([state.name for state in current if state.source == device])
 
     def _found(self, names: Iterable[str]) -> list[AlarmState]:
-        return [found for name in names if (found := self.find(name)) is not None]
+        return [state for name in names if (state := self.find(name)) is not None]
 
     @property
     def _index(self) -> _Index:
-        """Of all configured alarms; made when it is asked for."""
+        """The index of all configured alarms, built on first use."""
         if self._names is None:
             self._names = _Index({}, {})
-            for one in () if self.alarms is None else self.alarms.configured():
-                self._names.sources.setdefault(one.source, []).append(one.name)
-                self._names.devices.setdefault(device_of(one), []).append(one.name)
+            for state in () if self.alarms is None else self.alarms.configured():
+                self._names.sources.setdefault(state.source, []).append(state.name)
+                self._names.devices.setdefault(device_of(state), []).append(state.name)
         return self._names
 
     def retained(self) -> list[AlarmState]:
-        """As `StateEvents.retained`: the list of alarms."""
+        """Return the exposed alarms that are retained, that is, those that belong in a
+        client's alarm list.
+        """
         current = () if self.alarms is None else self.alarms.current()
-        return [one for one in current if one.is_retained and self._is_shown(one)]
+        return [state for state in current if state.is_retained and self._is_shown(state)]
 
     def event(self, state: AlarmState) -> Event:
-        """As `StateEvents.event`."""
+        """Return the event for an alarm's latest change."""
         return condition_event(state, self._clock.wall_ns())
 
     def watch(self, report: Callable[[Event], None]) -> Callable[[], None]:
-        """As `StateEvents.watch`."""
+        """Call `report` with an event for each change of an exposed alarm.
 
-        def told(state: AlarmState) -> None:
+        Return a function that unsubscribes.
+        """
+
+        def on_change(state: AlarmState) -> None:
             if self._is_shown(state):
                 report(self.event(state))
 
-        return (lambda: None) if self.alarms is None else self.alarms.subscribe(told)
+        return (lambda: None) if self.alarms is None else self.alarms.subscribe(on_change)
 
     def _is_shown(self, state: AlarmState) -> bool:
-        """An alarm says the value of its tag: nobody gets more than is exposed."""
+        """Return whether the alarm's source is exposed.
+
+        An alarm reveals its tag's value, so others are hidden.
+        """
         points = self._space.points.points
         if "/" in state.source:
             return points.place(state.source) is not None

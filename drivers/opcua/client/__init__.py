@@ -1,4 +1,5 @@
-"""The OPC UA client, on asyncua: subscriptions, history after an outage, writes and method calls.
+"""The OPC UA client, built on asyncua: subscriptions, history backfill after an outage, writes and method
+calls.
 
-Start with `driver`.
+Start reading at `driver`.
 """

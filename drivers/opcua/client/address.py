@@ -1,4 +1,4 @@
-"""Where a value is in a server: a NodeId with the URI of its namespace, or a path of names."""
+"""Parse the address of a value in a server: a NodeId, optionally with a namespace URI, or a browse path."""
 
 from __future__ import annotations
 
@@ -22,11 +22,13 @@ _NAMES: Final = re.compile(r"(?:&.|[^/&])+", re.DOTALL)
 
 
 class NodeAddress(NamedTuple):
-    """As users write it. A path has names and no identifier; it begins at the `root` of the device."""
+    """A node address from the configuration: either a NodeId, or a browse path relative to the device's
+    `root`.
+    """
 
     text: str
-    uri: str | None = None  # of the namespace
-    namespace: int = 0  # where there is no URI
+    uri: str | None = None  # namespace URI
+    namespace: int = 0  # namespace index, used if there is no URI
     identifier: Identifier = 0
     path: tuple[str, ...] = ()
 
@@ -35,50 +37,53 @@ class NodeAddress(NamedTuple):
 
 
 def parse_address(text: str) -> NodeAddress:
-    """Raises ValueError. In a path `&/` and `&&` stand for the characters themselves (Part 4, A.2)."""
+    """Parse a NodeId or browse path.
+
+    Raises ValueError. In a path, `&/` and `&&` escape `/` and `&` (Part 4, A.2).
+    """
     if text.startswith("/"):
         return NodeAddress(text, path=parse_names(text))
     uri, namespace, rest = split_namespace(text)
-    found = _IDENTIFIER.fullmatch(rest)
-    if found is None:
-        raise ValueError("no NodeId")
-    return NodeAddress(text, uri, namespace, _identifier(found["type"], found["id"]))
+    match = _IDENTIFIER.fullmatch(rest)
+    if match is None:
+        raise ValueError("not a NodeId")
+    return NodeAddress(text, uri, namespace, _identifier(match["type"], match["id"]))
 
 
 def parse_names(path: str) -> tuple[str, ...]:
-    """Of `/Press/Temperature`. Raises ValueError."""
+    """Return the unescaped browse names of a path such as `/Press/Temperature`. Raises ValueError."""
     return tuple([re.sub("&(.)", r"\1", name, flags=re.DOTALL) for name in split_path(path)])
 
 
 def split_path(path: str) -> list[str]:
-    """The names as they are written, with `&`. Raises ValueError."""
+    """Split a path into its browse names, keeping the `&` escapes. Raises ValueError."""
     if not path.startswith("/"):
-        raise ValueError("a path without / in front")
+        raise ValueError("the path does not start with /")
     names = _NAMES.findall(path)
     if not names or "/" + "/".join(names) != path:
-        raise ValueError("a path with an empty name")
+        raise ValueError("the path contains an empty name")
     return names
 
 
 def path_text(names: Iterable[str]) -> str:
-    """A path as users write it."""
+    """Join browse names into a path, escaping special characters."""
     return "".join("/" + re.sub("([&/*?])", r"&\1", name) for name in names)
 
 
 def has_wildcard(path: str) -> bool:
-    """Whether it has a `*` that stands for something else."""
+    """Return whether a path contains an unescaped `*`."""
     return "*" in re.sub("&.", "", path, flags=re.DOTALL)
 
 
 def split_namespace(text: str) -> tuple[str | None, int, str]:
-    """The URI of the namespace, or its number where there is none, and what stands behind it."""
-    found = _NAMESPACE.match(text)
-    assert found is not None  # it may be empty
-    namespace = int(found["index"] or 0)
+    """Split a NodeId string into its namespace URI (or None), its namespace index and the remaining text."""
+    match = _NAMESPACE.match(text)
+    assert match is not None  # the pattern also matches an empty string
+    namespace = int(match["index"] or 0)
     if namespace > 0xFFFF:
-        raise ValueError("namespaces have numbers up to 65535")
-    uri = found["uri"] and found["uri"].replace("%3B", ";").replace("%25", "%")  # Part 6, 5.1.12
-    return uri, namespace, text[found.end() :]
+        raise ValueError("the namespace index must be at most 65535")
+    uri = match["uri"] and match["uri"].replace("%3B", ";").replace("%25", "%")  # Part 6, 5.1.12
+    return uri, namespace, text[match.end() :]
 
 
 def _identifier(kind: str, text: str) -> Identifier:
@@ -90,9 +95,9 @@ def _identifier(kind: str, text: str) -> Identifier:
         try:
             return base64.b64decode(text, validate=True)
         except binascii.Error as error:
-            raise ValueError(f"no base64: {error}") from None
+            raise ValueError(f"invalid base64: {error}") from None
     if not text.isascii() or not text.isdigit() or int(text) > 0xFFFF_FFFF:
-        raise ValueError("i= has a number up to 4294967295")
+        raise ValueError("i= requires an integer from 0 to 4294967295")
     return int(text)
 
 

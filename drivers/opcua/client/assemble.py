@@ -1,4 +1,4 @@
-"""From the configuration of one link and its devices to a client that reads them."""
+"""Build an OPC UA client from the configuration of a link and its devices."""
 
 from __future__ import annotations
 
@@ -22,50 +22,50 @@ from gateway.core.point import Layout
 from gateway.core.ports import Sink
 from gateway.pipeline.flow.report import deadband_of
 
-if TYPE_CHECKING:  # it imports asyncua, which may be missing
+if TYPE_CHECKING:  # the driver module imports asyncua, which may not be installed
     from drivers.opcua.client.driver import OpcUaClient
 
 
 class LinkParts(msgspec.Struct, frozen=True):
-    """Everything of one link that needs no I/O."""
+    """The compiled configuration of a client link: all parts that can be built without I/O."""
 
     link: LinkSpec
     devices: tuple[tuple[DeviceSpec, Layout], ...]
     periods_ns: dict[str, int]  # by scan class
     problems: tuple[Problem, ...] = ()
-    findings: Findings = msgspec.field(default_factory=Findings)  # while the server is read
+    findings: Findings = msgspec.field(default_factory=Findings)  # filled in by the running driver
 
     @property
     def layouts(self) -> tuple[Layout, ...]:
-        """One for each device."""
+        """The layout of each device."""
         return tuple(layout for _, layout in self.devices)
 
     @property
     def fault_devices(self) -> tuple[str, ...]:
-        """As `FaultReportingLink.fault_devices`: the certificate that it shows to the server may end."""
+        """The alarm sources of this link, used to report that its client certificate expires."""
         model = self.link.model
         return (link_source(self.link.name),) if getattr(model, "security", "none") != "none" else ()
 
     @property
     def reports_current_values(self) -> bool:
-        """As `CurrentValueLink`: the last notification is the server's value, whatever its time."""
+        """Always true: the last notification is the server's current value, regardless of its timestamp."""
         return True
 
     def reports(self) -> str:
-        """What comes over the link, for people who plan."""
+        """Return a one-line, human-readable summary of the points that the link receives."""
         points, count = sum(map(len, self.layouts)), len(self.devices)
         devices = counted(count, "device")
-        return f"{points} points of {devices}, which the server reports by itself"
+        return f"{points} points of {devices}, reported by the server through subscriptions"
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> OpcUaClient:
-        """As `CompiledLink.make_driver`."""
+        """Create the client. Implements `CompiledLink.make_driver`."""
         from drivers.opcua.client.driver import OpcUaClient
         from drivers.opcua.client.items import Device, Item
         from drivers.opcua.client.tag_finder import TagFinder
 
         model = self.link.model
         assert isinstance(model, OpcUaLink)
-        stations, items, models, read_back_ns, at_once = [], [], [], {}, {}
+        stations, items, models, read_back_ns, max_concurrent = [], [], [], {}, {}
         for device, layout in self.devices:
             assert isinstance(device.model, OpcUaDevice)
             models.append((device.name, device.model))
@@ -80,7 +80,7 @@ class LinkParts(msgspec.Struct, frozen=True):
             )
             station = Device(DeviceHealth(device.name), batcher)
             stations.append(station)
-            at_once[device.name] = device.model.commands_at_once
+            max_concurrent[device.name] = device.model.commands_at_once
             for column, point in enumerate(layout.points):
                 tag = device.tags[point.tag].model
                 assert isinstance(tag, OpcUaTag)
@@ -107,7 +107,7 @@ class LinkParts(msgspec.Struct, frozen=True):
             stations,
             items,
             read_back_ns=read_back_ns,
-            at_once=at_once,
+            at_once=max_concurrent,
             findings=self.findings,
             finder=TagFinder(self.link.name, models),
             sink=sink,
@@ -116,15 +116,15 @@ class LinkParts(msgspec.Struct, frozen=True):
 
 
 def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[str, ScanClass]) -> LinkParts:
-    """One layout for each device."""
+    """Compile a client link, with one layout per device."""
     with suppress(
         ImportError
-    ):  # a broken one shows again where the driver is made, and costs this link alone
-        import asyncua  # noqa: F401 - now, on the thread that reads a configuration: it takes half a second
+    ):  # a broken installation fails again in `make_driver`, which affects only this link
+        import asyncua  # noqa: F401 - takes 0.5 s, so import it on the configuration thread
 
     layouts = []
     for device in devices:
         points = [tag.point for tag in device.tags.values()]
         layout = Layout(device=device.name, scan="", points=points, attributes=device.attributes)
         layouts.append((device, layout))
-    return LinkParts(link, tuple(layouts), {name: one.every_ns for name, one in scans.items()})
+    return LinkParts(link, tuple(layouts), {name: scan.every_ns for name, scan in scans.items()})

@@ -1,4 +1,4 @@
-"""Calls methods: a tag stands for one, and a command to it is a call."""
+"""Method calls: a tag can represent a method, and a command to that tag calls it."""
 
 from __future__ import annotations
 
@@ -27,93 +27,111 @@ from gateway.core.point import Value
 
 
 class WrongCall(UnknownNode):
-    """The method is there, and cannot be called as the tag says."""
+    """The method exists but cannot be called as the tag is configured."""
 
     quality = q.BAD | q.CONFIG_FAULT
 
 
 class Caller:
-    """Of one session."""
+    """Resolves and calls methods in one session."""
 
     def __init__(self, session: ServerSession, types: TypeFinder) -> None:
         self._session: Final = session
         self._types: Final = types
 
     async def find(self, item: Item, finder: NodeFinder) -> Method:
-        """The method of a tag. Raises UnknownNode, also where its arguments are not those of the server."""
-        assert item.node is not None  # it was found
-        assert item.call is not None  # it stands for a method
-        if item.address.path:  # a method can belong to many objects: the path says to which
+        """Resolve a tag's method.
+
+        Raises UnknownNode, also if the configured arguments do not match the server's.
+        """
+        assert item.node is not None  # the caller has resolved the node
+        assert item.call is not None  # only called for method tags
+        if item.address.path:  # a method can belong to several objects; the path selects one
             owner = await finder.find_parent(item.address, item.root)
         else:
             owners = await self._session.browse(item.node, reference=HAS_COMPONENT, inverse=True)
             if len(owners) != 1:
-                raise WrongCall(f"{len(owners)} objects have this method, expected one: write its path")
+                raise WrongCall(
+                    f"{len(owners)} objects have this method, expected one: address it by its path"
+                )
             owner = owners[0].node_id.node_id
-        takes = await self._arguments(item.node)
-        given = item.call.given
-        if given is not None and len(given) != len(takes):
-            expected = ", ".join(map(str, takes)) or "none"
-            raise WrongCall(f"call has {counted(len(given), 'argument')}, the method takes {expected}")
-        return Method(owner, item.node, takes)
+        parameters = await self._arguments(item.node)
+        arguments = item.call.given
+        if arguments is not None and len(arguments) != len(parameters):
+            expected = ", ".join(map(str, parameters)) or "none"
+            raise WrongCall(
+                f"call has {counted(len(arguments), 'argument')}, but the method takes {expected}"
+            )
+        return Method(owner, item.node, parameters)
 
     async def _arguments(self, method: NodeId) -> tuple[StructureField, ...]:
-        """What it takes. One without a description takes nothing."""
-        for one in await self._session.browse(method, reference=HAS_PROPERTY):
-            if one.browse_name.name == "InputArguments":
-                (found,) = await self._session.read([one.node_id.node_id])
-                listed = found.value.value if found.value is not None and found.value.is_array else []
+        """Return a method's input arguments. A method without an InputArguments property has none."""
+        for reference in await self._session.browse(method, reference=HAS_PROPERTY):
+            if reference.browse_name.name == "InputArguments":
+                (data,) = await self._session.read([reference.node_id.node_id])
+                listed = data.value.value if data.value is not None and data.value.is_array else []
                 described = [
-                    structures.decode_extension(each) if isinstance(each, ExtensionObject) else each
-                    for each in listed
+                    structures.decode_extension(element) if isinstance(element, ExtensionObject) else element
+                    for element in listed
                 ]
-                return tuple([await self._argument(*each) for each in enumerate(described, 1)])
+                return tuple([await self._argument(*numbered) for numbered in enumerate(described, 1)])
         return ()
 
-    async def _argument(self, place: int, described: Any) -> StructureField:
+    async def _argument(self, position: int, described: Any) -> StructureField:
         if not isinstance(described, structures.Argument):
-            raise WrongCall("the server describes its arguments in a way that cannot be read")
+            raise WrongCall("cannot decode the server's description of the method's arguments")
         try:
             kind = await self._types.kind_of(described.data_type)
         except ValueError as error:
             raise WrongCall(str(error)) from None
-        return StructureField(described.name or str(place), kind, described.value_rank)
+        return StructureField(described.name or str(position), kind, described.value_rank)
 
     def prepare(self, item: Item, value: Value) -> ua.CallMethodRequest:
-        """Raises ValueError where the method does not take it."""
+        """Build the call request for a command's value.
+
+        Raises ValueError if it does not match the method's arguments.
+        """
         method, call = item.method, item.call
         assert method is not None
         assert call is not None
-        given = _all_of(method, value) if call.given is None else call.with_value(value)
+        arguments = _all_of(method, value) if call.given is None else call.with_value(value)
         sent = []
-        for takes, one in zip(method.takes, given, strict=True):
+        for parameter, argument in zip(method.takes, arguments, strict=True):
             try:
-                variant = variant_of(takes.kind, one, is_array=takes.rank >= 0, rank=takes.rank)
+                variant = variant_of(
+                    parameter.kind, argument, is_array=parameter.rank >= 0, rank=parameter.rank
+                )
                 sent.append(library_variant(variant))
             except ValueError as error:
-                raise ValueError(f"{takes.name}: {error}") from None
+                raise ValueError(f"{parameter.name}: {error}") from None
         return ua.CallMethodRequest(library_id(method.owner), library_id(method.node), sent)
 
     async def call(self, item: Item, prepared: ua.CallMethodRequest) -> Value:
-        """Return the output: None, a value, or a list of several. Raises as `Writer.write`."""
+        """Call the method and return its output: None, one value or a list.
+
+        Raises the same errors as `Writer.write`.
+        """
         request: Any = ua.CallRequest()
         request.Parameters.MethodsToCall = [prepared]
         result = await send(self._session, request)
         assert item.method is not None
-        wrong = [
-            f"{takes.name}: {name_of(status)}"
-            for takes, status in zip(item.method.takes, result.input_argument_results, strict=False)
+        argument_errors = [
+            f"{parameter.name}: {name_of(status)}"
+            for parameter, status in zip(item.method.takes, result.input_argument_results, strict=False)
             if status & BAD
         ]
-        check_status(result.status_code, wrong)
-        await self._types.learn([DataValue(one) for one in result.output_arguments])
-        found = [field_shown(one, self._types.types) for one in result.output_arguments]
-        return found if len(found) > 1 else next(iter(found), None)
+        check_status(result.status_code, argument_errors)
+        await self._types.learn([DataValue(output) for output in result.output_arguments])
+        outputs = [field_shown(output, self._types.types) for output in result.output_arguments]
+        return outputs if len(outputs) > 1 else next(iter(outputs), None)
 
 
 def _all_of(method: Method, value: Value) -> Sequence[Value]:
-    """All arguments in order, or by their names."""
-    names = [one.name for one in method.takes]
+    """Return the arguments in order, from a list or from a dict keyed by name.
+
+    Raises ValueError on a mismatch.
+    """
+    names = [parameter.name for parameter in method.takes]
     expected = ", ".join(map(str, method.takes)) or "none"
     if isinstance(value, dict):
         if value.keys() != set(names):

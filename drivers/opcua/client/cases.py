@@ -1,4 +1,4 @@
-"""What cases of maps and configurations ask of this driver: DataValues to values, and a command to one."""
+"""Support for the test cases of device maps and configurations: decode DataValues and encode commands."""
 
 from __future__ import annotations
 
@@ -16,47 +16,54 @@ from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
 
 MODEL: Final = {"driver": "opcua", "url": "opc.tcp://127.0.0.1", "security": "none"}
-"""A link that a site for cases can have; nothing is opened."""
+"""The link configuration for the site that runs test cases. No connection is opened."""
 DEVICE: Final[dict[str, object]] = {}
-"""What a device of it needs besides its link."""
+"""The settings that a device in that site needs in addition to its link."""
 
 
-def read_case(parts: CompiledLink, given: Mapping[str | int, Given]) -> Reading:
-    """Tag → (value, quality) of every tag whose node is given: as `at` has it, with a DataValue as bytes.
+def read_case(parts: CompiledLink, inputs: Mapping[str | int, Given]) -> Reading:
+    """Return the value and quality of each tag that has an input.
 
-    Raises ValueError, for people.
+    Raises ValueError with a user-facing message.
+
+    `inputs` maps a node address, as written in `at`, to an encoded DataValue.
     """
     assert isinstance(parts, LinkParts)
-    shown: Reading = {}
+    reading: Reading = {}
     for device, _ in parts.devices:
         for name, spec in device.tags.items():
             assert isinstance(spec.model, OpcUaTag)
-            data = given.get(spec.model.at.text)
+            data = inputs.get(spec.model.at.text)
             if data is not None:
                 read = read_steps(parts, device.name, name, _octets(data, spec.model))
-                shown[name] = read.value, read.quality
-    return shown
+                reading[name] = read.value, read.quality
+    return reading
 
 
 def write_case(
-    parts: CompiledLink, tag: str, value: Value, given: Mapping[str | int, Given]
+    parts: CompiledLink, tag: str, value: Value, inputs: Mapping[str | int, Given]
 ) -> tuple[bytes, ...]:
-    """The DataValue that is written, in the type of the one that is given. Raises ValueError, for people."""
+    """Return the encoded DataValue that a command would write, in the type of the node's value in `inputs`.
+
+    Raises ValueError with a user-facing message.
+    """
     assert isinstance(parts, LinkParts)
     ((device, _),) = parts.devices
     model = device.tags[tag].model
     assert isinstance(model, OpcUaTag)
-    data = given.get(model.at.text)
+    data = inputs.get(model.at.text)
     if data is None:
-        raise ValueError(f"found nothing at {model.at}, expected its value now in 'given': it has the type")
+        raise ValueError(
+            f"found nothing at {model.at}, expected its current value in 'given' to determine the type"
+        )
     try:
-        now = read_data_value(_octets(data, model), 0, 0)[0].value
+        current = read_data_value(_octets(data, model), 0, 0)[0].value
     except BROKEN as error:
-        raise ValueError(f"found no DataValue at {model.at} ({error}), expected one") from None
-    if now is None:
-        raise ValueError(f"found no value at {model.at}, expected one: it has the type")
+        raise ValueError(f"found invalid data at {model.at} ({error}), expected a DataValue") from None
+    if current is None:
+        raise ValueError(f"found no value at {model.at}, expected a value to determine the type")
     octets: list[bytes] = []
-    write_data_value(DataValue(variant_of(now.type, value, is_array=now.is_array)), octets.append)
+    write_data_value(DataValue(variant_of(current.type, value, is_array=current.is_array)), octets.append)
     return (b"".join(octets),)
 
 

@@ -1,4 +1,6 @@
-"""Opens and closes sessions: address, security policy, server certificate and login."""
+"""Open and close client sessions: choose the URL and security policy, check the server certificate and log
+in.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,7 @@ _MODES: Final = {
     "sign": ua.MessageSecurityMode.Sign,
     "none": ua.MessageSecurityMode.None_,
 }
-_POLICIES: Final = {  # the strongest first
+_POLICIES: Final = {  # strongest first
     "Aes256-Sha256-RsaPss": security_policies.SecurityPolicyAes256Sha256RsaPss,
     "Aes128-Sha256-RsaOaep": security_policies.SecurityPolicyAes128Sha256RsaOaep,
     "Basic256Sha256": security_policies.SecurityPolicyBasic256Sha256,
@@ -39,9 +41,12 @@ _POLICIES: Final = {  # the strongest first
 async def open_session(
     model: OpcUaLink, trust: ServerTrust, left: LeftSession
 ) -> AsyncIterator[ServerSession]:
-    """With the first address that answers. Raises `LinkError` with what each of them said.
+    """Open a session at the first URL that works, and close it on exit.
 
-    `left`: of the session before; this one is kept there where it cannot be closed.
+    Raises `LinkError` with each URL's error.
+
+    `left` holds the previous session if that could not be closed. The new session is stored there if closing
+    fails.
     """
     reasons: list[str] = []
     for url in (model.url, *model.standby):
@@ -50,7 +55,7 @@ async def open_session(
                 client, is_reactivated = await _connect(url, model, trust, left)
             break
         except TimeoutError:
-            reasons.append(f"{url}: no answer within {model.timeout_ns / 1e9:g} s")
+            reasons.append(f"{url}: no response within {model.timeout_ns / 1e9:g} s")
         except (OSError, LinkError, ua.UaError) as error:
             reasons.append(f"{url}: {in_words(error)}")
     else:
@@ -64,32 +69,32 @@ async def open_session(
 
 
 async def try_address(url: str, model: OpcUaLink, trust: ServerTrust) -> str:
-    """Open a session at `url` and close it again. Return why that failed, or an empty string."""
+    """Open a session at `url` and close it again. Return the error message, or an empty string on success."""
     try:
         async with asyncio.timeout(wait_s(model)):
             client, _ = await _connect(url, model, trust, LeftSession())
     except TimeoutError:
-        return f"no answer within {model.timeout_ns / 1e9:g} s"
+        return f"no response within {model.timeout_ns / 1e9:g} s"
     except (OSError, LinkError, ua.UaError) as error:
-        # It may be another address of the server whose only session the link has.
+        # The URL may lead to the same server, and the link may already hold the only session it allows.
         return "" if getattr(error, "code", None) == StatusCode.BadTooManySessions else in_words(error)
     await _leave(client, is_silent=False)
     return ""
 
 
 def wait_s(model: OpcUaLink) -> float:
-    """How long one address may take: finding out about its security, then a session."""
+    """Return the timeout for connecting to one URL, which covers endpoint discovery and opening a session."""
     return 2 * model.timeout_ns / 1e9 + 1
 
 
 async def _connect(url: str, model: OpcUaLink, trust: ServerTrust, left: LeftSession) -> tuple[Client, bool]:
-    """Return a client with an active session, and whether that is the session in `left`."""
+    """Return a client with an active session, and whether that is the reactivated session from `left`."""
     timeout_s = model.timeout_ns / 1e9
     client = new_client(url, timeout_s)
     if model.security != "none":
-        identity, own, client.application_uri = await asyncio.to_thread(trust.open_identity)
+        identity, own_certificate, client.application_uri = await asyncio.to_thread(trust.open_identity)
         policy, server = await _agree(url, model, trust, timeout_s)
-        client.security_policy = policy(server, own, identity.key, _MODES[model.security])
+        client.security_policy = policy(server, own_certificate, identity.key, _MODES[model.security])
         client.uaclient.set_security(client.security_policy)
     password = certificate = None
     if model.password_file is not None:
@@ -115,25 +120,34 @@ async def _connect(url: str, model: OpcUaLink, trust: ServerTrust, left: LeftSes
 async def _agree(
     url: str, model: OpcUaLink, trust: ServerTrust, timeout_s: float
 ) -> tuple[Any, x509.Certificate]:
-    """The policy, and the server's certificate. Its endpoints' own addresses do not matter."""
+    """Return the security policy to use and the validated server certificate.
+
+    The endpoints' URLs are ignored.
+    """
     offered = await new_client(url, timeout_s).connect_and_get_server_endpoints()
-    found = {one.SecurityPolicyUri: one for one in offered if one.SecurityMode == _MODES[model.security]}
+    endpoints_by_policy = {
+        endpoint.SecurityPolicyUri: endpoint
+        for endpoint in offered
+        if endpoint.SecurityMode == _MODES[model.security]
+    }
     for name, policy in _POLICIES.items():
         is_allowed = name == model.policy if model.policy else name not in DEPRECATED_POLICIES
-        if is_allowed and policy.URI in found:
-            certificate = found[policy.URI].ServerCertificate
+        if is_allowed and policy.URI in endpoints_by_policy:
+            certificate = endpoints_by_policy[policy.URI].ServerCertificate
             return policy, await asyncio.to_thread(trust.check, certificate, url, model)
-    offers = sorted({f"{_mode(one.SecurityMode)} {_name(one.SecurityPolicyUri)}" for one in offered})
-    wanted = f"{model.security} {model.policy or ''}".strip()
-    reason = f"the server does not offer {wanted}; it has {', '.join(offers) or 'nothing'}"
-    deprecated = [name for name in DEPRECATED_POLICIES if _POLICIES[name].URI in found]
+    offers = sorted(
+        {f"{_mode(endpoint.SecurityMode)} {_name(endpoint.SecurityPolicyUri)}" for endpoint in offered}
+    )
+    requested = f"{model.security} {model.policy or ''}".strip()
+    reason = f"the server does not offer {requested}; it offers {', '.join(offers) or 'nothing'}"
+    deprecated = [name for name in DEPRECATED_POLICIES if _POLICIES[name].URI in endpoints_by_policy]
     if deprecated and model.policy is None:
-        reason += f". A deprecated policy is used only if the link names it: policy: {deprecated[0]}"
+        reason += f". A deprecated policy is used only if the link specifies it: policy: {deprecated[0]}"
     raise LinkError(reason)
 
 
 def _mode(mode: ua.MessageSecurityMode) -> str:
-    return next((name for name, one in _MODES.items() if one == mode), str(mode))
+    return next((name for name, candidate in _MODES.items() if candidate == mode), str(mode))
 
 
 def _name(policy_uri: str | None) -> str:
@@ -141,7 +155,10 @@ def _name(policy_uri: str | None) -> str:
 
 
 async def _leave(client: Client, *, is_silent: bool) -> bool:
-    """Close the session, so that the server has room for the next one. Whether the server knows of it."""
+    """Close the session to free its slot on the server, and disconnect.
+
+    Return whether the server confirmed.
+    """
     connection, is_closed = client.uaclient, False
     try:
         if not is_silent and connection.protocol is not None and not connection.protocol.is_closed:

@@ -1,4 +1,4 @@
-"""Finds the description of a structure in the type dictionaries of a server (Part 3, 5.8.4 in 1.03)."""
+"""Look up the description of a structure in a server's type dictionaries (Part 3, 5.8.4 in version 1.03)."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ _BINARY_TYPE_SYSTEM: Final = NodeId(0, 93)
 
 
 class DictionaryFinder:
-    """The dictionaries of one session. Each is read once, when it is first needed."""
+    """The type dictionaries of one session. Each is read once, on first use."""
 
     def __init__(self, source: NodeSource) -> None:
         self._source: Final = source
-        self._parsed: Final[dict[NodeId, Dictionary | str]] = {}  # a text: why it is unusable
+        self._parsed: Final[dict[NodeId, Dictionary | str]] = {}  # a string is the reason why it is unusable
 
     async def structure(self, encoding: NodeId) -> StructureType | None:
         """Return the structure with this encoding, or None if no dictionary describes it.
 
-        If the description cannot be used, the result's `problem` says why.
+        If the description cannot be used, the result's `problem` gives the reason.
         """
         description = next(iter(await targets(self._source, encoding, _HAS_DESCRIPTION)), None)
         if description is None:
@@ -69,7 +69,7 @@ class DictionaryFinder:
         return None
 
     async def _dictionaries(self) -> list[NodeId]:
-        """Return all dictionaries except that of the standard."""
+        """Return all dictionaries except the standard one."""
         nodes = await targets(self._source, _BINARY_TYPE_SYSTEM, HIERARCHICAL)
         return [node for node in nodes if node.namespace]
 
@@ -78,11 +78,11 @@ class DictionaryFinder:
             (data,) = await self._source.read([node])
             document = None if data.value is None else data.value.value
             if not isinstance(document, bytes):
-                return f"the server does not return its type dictionary: {name_of(data.status)}"
+                return f"cannot read the server's type dictionary: {name_of(data.status)}"
             try:
                 self._parsed[node] = await asyncio.to_thread(
                     parse_dictionary, document
-                )  # it may have megabytes
+                )  # it may be megabytes in size
             except ValueError as error:
                 self._parsed[node] = str(error)
         return self._parsed[node]

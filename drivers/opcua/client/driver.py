@@ -1,4 +1,4 @@
-"""Reads one OPC UA server and writes to it."""
+"""The OPC UA client driver, which reads from and writes to one server."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ COMMANDS, SELECTIONS = command_bounds("opcua_client", "servers")
 
 
 class OpcUaClient(DeviceCommands[Item, None]):
-    """One link. `run` until cancelled."""
+    """The OPC UA client of one link. `run` keeps it connected until it is cancelled."""
 
     def __init__(
         self,
@@ -73,11 +73,12 @@ class OpcUaClient(DeviceCommands[Item, None]):
         sink: Sink,
         clock: Clock,
     ) -> None:
-        """`read_back_ns`: how long to wait for the value of those that are read back.
+        """Create a client.
 
-        `findings` are filled in.
+        `read_back_ns` is the read-back timeout of each tag whose writes are verified. The client fills in
+        `findings` while it runs.
         """
-        self.frames: Final = FrameLog(message_words)  # as they are before encryption
+        self.frames: Final = FrameLog(message_words)  # messages are recorded unencrypted
         self._name: Final = name
         self._model: Final = model
         self._stations: Final = tuple(stations)
@@ -97,7 +98,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
             items, self._revisions, findings.polled, clock=clock, keep_alive_ns=model.keep_alive_ns
         )
         self._session: ServerSession | None = None
-        self._requests_before = 0  # of earlier sessions
+        self._requests_before = 0  # requests made in earlier sessions
         self._monitoring: Monitoring | None = None
         self._writer: Writer | None = None
         self._caller: Caller | None = None
@@ -131,36 +132,36 @@ class OpcUaClient(DeviceCommands[Item, None]):
         self.levels: Final[Callable[[], tuple[Level, ...]]] = commands.levels
 
     def store_in(self, state: Path) -> None:
-        """As `KeepsFiles.store_in`."""
+        """Keep the link's certificates and its record of unread history in the state directory."""
         folder = state / FOLDER / self._name
         self._trust = ServerTrust(folder, self._clock)
         self._unread.store_in(folder)
 
     def recall_from(self, history: PastValues) -> None:
-        """As `ReadsHistory.recall_from`."""
+        """Set the gateway's history, from which the last recorded value of each tag is looked up."""
         self._unread.recall_from(history)
 
     def report_tags_to(self, take_tags: TakeTags) -> None:
-        """As `TagFindingDriver.report_tags_to`."""
+        """Set the callback that receives discovered tags."""
         self._finder.take_tags = take_tags
 
     def report_faults_to(self, alarms: ReportedAlarms) -> None:
-        """As `FaultReportingDriver.report_faults_to`: certificates expire."""
+        """Set where the expiry alarms for the client and server certificates are reported."""
         self._certificate_alarm.alarms = self._expiry.alarms = alarms
 
     def find_tags(self) -> None:
-        """As `TagFindingDriver.find_tags`."""
+        """Request a new tag discovery on the server."""
         self._finder.ask()
 
     async def run(self) -> None:
-        """As `LinkDriver.run`."""
+        """Connect to the server and read from it, reconnecting as needed, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._reports.run())
             tasks.create_task(self._keep_connected())
             tasks.create_task(self._look_at_certificate())
 
     def report(self, now_ns: int) -> LinkReport:
-        """As `LinkDriver.report`."""
+        """Return the status report of the link."""
         session = self._session
         requests = self._requests_before + (0 if session is None else session.requests)
         report = self._reports.report(self._connection, WireCounts(requests=requests))
@@ -180,23 +181,23 @@ class OpcUaClient(DeviceCommands[Item, None]):
         return msgspec.structs.replace(report, warning=warning, counters=counters)
 
     def read_now(self, device: str) -> None:
-        """As `AskableDriver.read_now`."""
+        """Read all tags of a device now. If the link is down, reconnect without waiting for the backoff."""
         self._connection.hurry()
         if self._monitoring is not None:
             self._ask([item for item in self._items if item.station.health.name == device])
 
-    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - all are behind one server
-        """As `LinkDriver.offline_reason`."""
+    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - all devices share one server
+        """Return why the link is down, or an empty string if it is up."""
         return "" if self._connection.state is LinkState.UP else self._connection.reason_down
 
     def last_of(self, device: str, tag: str) -> DataValue | None:
-        """What the server said last of a tag."""
-        place = (
+        """Return the last DataValue received for a tag, or None."""
+        last_values = (
             item.last for item in self._items if (item.station.health.name, item.point.tag) == (device, tag)
         )
-        return next(place, None)
+        return next(last_values, None)
 
-    # One session
+    # Session handling
 
     async def _keep_connected(self) -> None:
         await self._unread.begin()
@@ -211,14 +212,14 @@ class OpcUaClient(DeviceCommands[Item, None]):
             try:
                 session = await stack.enter_async_context(opened)
             except Exception as error:
-                self._lose(in_words(error))  # also where there never was a connection
+                self._lose(in_words(error))  # also if no connection was ever established
                 raise
             finally:
                 self._check_certificates()
             yield session
 
     async def _look_at_certificate(self) -> None:
-        """A session may last for years."""
+        """Check certificate expiry daily, because a session may last for years."""
         while True:
             await asyncio.sleep(LOOK_EVERY_NS / 1e9)
             self._check_certificates()
@@ -233,10 +234,10 @@ class OpcUaClient(DeviceCommands[Item, None]):
         self._check_certificates()
         return error
 
-    def _note(self, url: str, way: Way, octets: Callable[[], bytes], fault: str) -> None:
-        """For `gateway frames`, while somebody looks."""
+    def _note(self, url: str, direction: Way, octets: Callable[[], bytes], error: str) -> None:
+        """Record a message for `gateway frames` if a capture is active."""
         if self.frames.until_ns:
-            self.frames.add(self._clock.monotonic_ns(), way, octets(), urlsplit(url).netloc, fault)
+            self.frames.add(self._clock.monotonic_ns(), direction, octets(), urlsplit(url).netloc, error)
 
     async def _work(self, session: ServerSession) -> None:
         session.note = partial(self._note, session.url)
@@ -277,7 +278,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
                 await monitoring.run()
         except* TimeoutError:
             session.is_silent = True
-            raise LinkError(f"no answer within {session.timeout_s:g} s") from None
+            raise LinkError(f"no response within {session.timeout_s:g} s") from None
         finally:
             self._session = self._monitoring = self._writer = self._caller = None
             self._requests_before += session.requests
@@ -301,11 +302,15 @@ class OpcUaClient(DeviceCommands[Item, None]):
 
     # Commands
 
-    async def operate(self, command: Command, target: Item, selection: None) -> CommandResult | None:  # noqa: ARG002 - there are none
-        """As `DeviceCommands.operate`."""
+    # there are none
+    async def operate(self, command: Command, target: Item, selection: None) -> CommandResult | None:  # noqa: ARG002
+        """Write a value or call a method.
+
+        Return None after a successful write, otherwise the command's result.
+        """
         writer, caller, node = self._writer, self._caller, target.node
-        is_known = node is not None if target.call is None else target.method is not None
-        if writer is None or caller is None or node is None or not is_known:
+        is_resolved = node is not None if target.call is None else target.method is not None
+        if writer is None or caller is None or node is None or not is_resolved:
             return self._offline(command, target.station.faults.get(target.point.tag, ""))
         if target.call is not None:
             return await self._call(caller, command, target)
@@ -322,7 +327,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
         return None
 
     async def _call(self, caller: Caller, command: Command, target: Item) -> CommandResult:
-        """Its result has what the method returns."""
+        """Call a tag's method. The command's result contains the method's output."""
         try:
             prepared = caller.prepare(target, command.value)
         except ValueError as error:
@@ -335,22 +340,28 @@ class OpcUaClient(DeviceCommands[Item, None]):
         return command.result(Outcome.SENT, value=returned)
 
     def _offline(self, command: Command, reason: str) -> CommandResult:
-        """Nothing was sent."""
+        """Return the result for a command that was not sent because the server or node is unavailable."""
         reason = reason or self._connection.reason_down
         return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE, is_passing=True)
 
     def objection(self, target: Item, value: Value) -> str:
-        """As `DeviceCommands.objection`."""
+        """Return why `value` is rejected, or an empty string.
+
+        A method that takes no value is called with true.
+        """
         if target.call is not None and not target.call.has_value and value is not True:
             return "found false, expected true, which calls the method"
         return ""
 
     def waits(self, target: Item) -> bool:
-        """As `DeviceCommands.waits`."""
+        """Return whether a command for a busy point waits instead of being rejected.
+
+        Boolean commands do not wait.
+        """
         return target.kind is not ValueType.BOOL
 
     def read_back(self, target: Item, value: Value) -> ReadBack | None:
-        """As `DeviceCommands.read_back`."""
+        """Return how to verify a write by reading it back, or None if the tag has no read-back."""
         within_ns = self._read_back_ns.get(target)
         if within_ns is None:
             return None
@@ -363,7 +374,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
         )
 
     def _ask(self, items: Sequence[Item]) -> None:
-        """Read these tags now, whatever else is going on."""
+        """Start a background task that reads these tags now."""
         monitoring = self._monitoring
         if monitoring is not None:
             task = asyncio.get_running_loop().create_task(self._read(monitoring, items))
@@ -378,12 +389,12 @@ class OpcUaClient(DeviceCommands[Item, None]):
 
 
 def _failure(command: Command, error: Exception) -> CommandResult:
-    """Of what was sent."""
+    """Return the result for a command that was sent and failed."""
     if isinstance(error, RejectedError):
-        return command.result(Outcome.REJECTED, f"the server refused it: {error}", cause=RefusalCause.DEVICE)
+        return command.result(Outcome.REJECTED, f"rejected by the server: {error}", cause=RefusalCause.DEVICE)
     if isinstance(error, UnconfirmedError):
-        return command.result(Outcome.UNKNOWN, f"the server did not confirm it: {error}")
-    return command.result(Outcome.UNKNOWN, f"no answer: {in_words(error)}")
+        return command.result(Outcome.UNKNOWN, f"not confirmed by the server: {error}")
+    return command.result(Outcome.UNKNOWN, f"no response: {in_words(error)}")
 
 
 async def _nothing_is_polled(_layout: Layout) -> Reading:

@@ -1,4 +1,6 @@
-"""What a command says, in the type that the server has: what is read can be written back as it is."""
+"""Convert a command's value to the node's OPC UA type, so that a value that was read can be written back
+unchanged.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +30,8 @@ from drivers.opcua.wire.values import (
 from gateway.core.point import Value
 
 _FRACTIONS: Final = frozenset({BuiltInType.FLOAT, BuiltInType.DOUBLE})
-_SINGLE_MAX: Final = 3.4028235e38  # the largest Float as tags show it
-_EXACT_FLOATS: Final = 2**53  # from here on, a float may be an integer that was rounded
+_SINGLE_MAX: Final = 3.4028235e38  # the largest Float, rounded as tags display it
+_EXACT_FLOATS: Final = 2**53  # a float of this magnitude or more may be a rounded integer
 _NEVER_FROM_NS: Final = 253_402_300_799 * 10**9  # 9999-12-31T23:59:59Z
 _NULLABLE: Final = frozenset(
     {
@@ -47,18 +49,18 @@ _EPOCH: Final = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 def variant_of(
     kind: BuiltInType | StructureType, value: Value, *, is_array: bool = False, rank: int = 0
 ) -> Variant:
-    """Convert a command's value. Raises ValueError with what the server takes.
+    """Convert a command's value to a Variant. Raises ValueError, which says what the server accepts.
 
-    Nested lists are a multi-dimensional array. `rank` above 0 is the number of dimensions that it must have.
+    Nested lists are a multi-dimensional array. A `rank` above 0 is the required number of dimensions.
     """
     sent = BuiltInType.EXTENSION_OBJECT if isinstance(kind, StructureType) else kind
     if not is_array:
         if isinstance(value, list) and sent is not BuiltInType.VARIANT:
-            raise ValueError(f"found an array, the server has a single {kind.name} there")
-        made = encodable(kind, value)
-        return made if isinstance(made, Variant) else Variant(sent, made)
+            raise ValueError(f"found an array, but the server expects a single {kind.name}")
+        scalar = encodable(kind, value)
+        return scalar if isinstance(scalar, Variant) else Variant(sent, scalar)
     if not isinstance(value, list):
-        raise ValueError(f"found {_found(value)}, the server has an array of {kind.name} there")
+        raise ValueError(f"found {_found(value)}, but the server expects an array of {kind.name}")
     if rank <= 0:  # the elements of an array of Variants may be arrays themselves
         rank = 1 if sent is BuiltInType.VARIANT else rank_of(value)
     elements, dimensions = flatten(value, rank)
@@ -72,7 +74,10 @@ def variant_of(
 
 
 def encodable(kind: BuiltInType | StructureType, value: Value) -> Any:
-    """A single value as our codec has it. Raises ValueError with what the server takes."""
+    """Convert a scalar to the form that the codec encodes.
+
+    Raises ValueError, which says what the server accepts.
+    """
     if isinstance(kind, StructureType):
         return write_structure(kind, value, encodable)
     if kind is BuiltInType.VARIANT:
@@ -85,36 +90,36 @@ def encodable(kind: BuiltInType | StructureType, value: Value) -> Any:
         return bool(value)
     if kind in _FRACTIONS and isinstance(value, int | float) and not isinstance(value, bool):
         if abs(value) > (_SINGLE_MAX if kind is BuiltInType.FLOAT else sys.float_info.max):
-            raise ValueError(f"the server has a {kind.name} there, which is too small for it")
+            raise ValueError(f"the value is out of range for the server's type {kind.name}")
         return float(value)
     if kind is BuiltInType.BYTE_STRING and isinstance(value, str | bytes):
-        try:  # within an object bytes come as text
+        try:  # inside an object, bytes arrive as base64 text
             return value if isinstance(value, bytes) else base64.b64decode(value, validate=True)
         except binascii.Error:
             raise ValueError(f"found {value!r}, expected base64 text") from None
     if isinstance(value, str) and kind in _FROM_TEXT:
-        if REPLACEMENT in value:  # it would overwrite the characters that could not be read
-            raise ValueError(f"found {value!r}, expected a text without the replacement character U+FFFD")
+        if REPLACEMENT in value:  # writing it back would overwrite the characters that could not be decoded
+            raise ValueError(f"found {value!r}, expected text without the replacement character U+FFFD")
         try:
             return _FROM_TEXT[kind](value)
         except (ValueError, KeyError, AttributeError, OverflowError):
             raise ValueError(f"found {value!r}, expected {_EXAMPLES[kind]}") from None
-    raise ValueError(f"the server has a {kind.name} there, which cannot be {_found(value)}")
+    raise ValueError(f"cannot convert {_found(value)} to the server's type {kind.name}")
 
 
 def _whole(kind: BuiltInType, value: Value) -> int:
     if not isinstance(value, int | float) or (isinstance(value, float) and not value.is_integer()):
-        raise ValueError(f"the server has a {kind.name} there, which cannot be {_found(value)}")
+        raise ValueError(f"cannot convert {_found(value)} to the server's type {kind.name}")
     low, high = WHOLE[kind]
     if not low <= value <= high:
-        raise ValueError(f"the server has a {kind.name} there, from {low} to {high}")
+        raise ValueError(f"the value is out of range for the server's type {kind.name}: {low} to {high}")
     if isinstance(value, float) and abs(value) >= _EXACT_FLOATS:
         raise ValueError(f"found the float {value!r}, which may be rounded, expected an integer: type: int")
     return int(value)
 
 
 def _any(value: Value) -> Variant:
-    """Where the server takes any type."""
+    """Return a Variant whose type is inferred from the value, for a node that accepts any type."""
     if value is None:
         return NULL_VARIANT
     if isinstance(value, list):
@@ -130,11 +135,11 @@ def _any(value: Value) -> Variant:
         return Variant(BuiltInType.STRING, encodable(BuiltInType.STRING, value))
     if isinstance(value, bytes):
         return Variant(BuiltInType.BYTE_STRING, value)
-    raise ValueError(f"found {_found(value)}, and the server does not say which type it has there")
+    raise ValueError(f"found {_found(value)}, but the server does not specify the type to write it as")
 
 
 def _any_array(array: list[Value]) -> Variant:
-    """Return an array of one type if that changes no element, else an array of Variants."""
+    """Return an array of a single type if that is lossless, otherwise an array of Variants."""
     try:
         elements, dimensions = flatten(array, rank_of(array))
     except ValueError:  # ragged: an array of arrays
@@ -151,7 +156,7 @@ def _any_array(array: list[Value]) -> Variant:
 
 
 def _time(text: str) -> int:
-    """To the nanosecond, which `datetime` does not have."""
+    """Parse an ISO 8601 time with nanosecond precision, which `datetime` lacks."""
     fraction = _FRACTION.search(text)
     moment = datetime.datetime.fromisoformat(_FRACTION.sub("", text))
     if moment.tzinfo is None:
@@ -164,16 +169,16 @@ def _time(text: str) -> int:
 
 
 def _node(text: str) -> NodeId:
-    found = parse_address(text)
-    if found.path or found.uri is not None:
-        raise ValueError("no plain NodeId")
-    return NodeId(found.namespace, found.identifier)
+    address = parse_address(text)
+    if address.path or address.uri is not None:
+        raise ValueError("not a NodeId with a namespace index")
+    return NodeId(address.namespace, address.identifier)
 
 
 def _expanded_node(text: str) -> ExpandedNodeId:
     address = parse_address(text)
     if address.path:
-        raise ValueError("no NodeId")
+        raise ValueError("not a NodeId")
     return ExpandedNodeId(NodeId(address.namespace, address.identifier), address.uri)
 
 

@@ -1,4 +1,6 @@
-"""Asks a server for events, and has each one as a value: a structure of the fields that a tag names."""
+"""Request events from a server, and convert each to a structured value with the fields that
+its tag selects.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +19,17 @@ from gateway.core.errors import LinkError
 BASE_EVENT: Final = 2041
 CONDITION_TYPE: Final = 2782
 CONDITION_REFRESH: Final = 3875
-_ALWAYS: Final = ("EventId", "Time", "EventType")  # in front of a tag's own fields
+_ALWAYS: Final = ("EventId", "Time", "EventType")  # always selected, before the tag's own fields
 _OVERFLOW: Final = NodeId(0, 3035)  # EventQueueOverflowEventType
-_AROUND: Final = frozenset({NodeId(0, 2787), NodeId(0, 2788)})  # of a refresh: where it begins and ends
+# RefreshStartEventType and RefreshEndEventType
+_AROUND: Final = frozenset({NodeId(0, 2787), NodeId(0, 2788)})
 
 
 def event_filter(item: Item, finder: NodeFinder) -> ua.EventFilter:
-    """The select clauses of a tag, for all events of its node. Raises UnknownNode for a namespace."""
+    """Return a filter that selects a tag's fields from all events of its node.
+
+    Raises UnknownNode if a field's namespace does not exist on the server.
+    """
     clauses = [_clause([ua.QualifiedName(name, 0)]) for name in _ALWAYS]
     for field in item.events:
         namespace = field.namespace if field.uri is None else finder.namespace(field.uri)
@@ -38,28 +44,33 @@ def _clause(path: Sequence[ua.QualifiedName]) -> ua.SimpleAttributeOperand:
 
 
 async def ask_for_conditions(session: ServerSession, subscription: int) -> None:
-    """Have alarms reported that are active already (Part 9, 5.5.7). Those that were seen are not repeated."""
+    """Call ConditionRefresh to receive alarms that are already active (Part 9, 5.5.7).
+
+    Duplicates are dropped later.
+    """
     request: Any = ua.CallRequest()
-    asked = ua.CallMethodRequest(
+    call = ua.CallMethodRequest(
         ua.NodeId(CONDITION_TYPE, 0),
         ua.NodeId(CONDITION_REFRESH, 0),
         [ua.Variant(subscription, ua.VariantType.UInt32)],
     )
-    request.Parameters.MethodsToCall = [asked]
-    with suppress(ua.UaStatusCodeError):  # a server without alarms does not know it
+    request.Parameters.MethodsToCall = [call]
+    with suppress(ua.UaStatusCodeError):  # a server without alarms does not have this method
         await session.ask(request)
 
 
-def events_of(found: Iterable[tuple[Item, Any]]) -> tuple[list[tuple[Item, DataValue]], int]:
-    """Each event as a value with its own time, and how often the server says that it lost some.
+def events_of(events: Iterable[tuple[Item, Any]]) -> tuple[list[tuple[Item, DataValue]], int]:
+    """Return each event as a value with the event's time, and the number of queue overflow events.
 
-    `found`: tags with an `EventFieldList` or a `HistoryEventFieldList` each.
+    `events` contains pairs of a tag and an `EventFieldList` or `HistoryEventFieldList`.
     """
     values: list[tuple[Item, DataValue]] = []
     overflows = 0
-    for item, event in found:
+    for item, event in events:
         if len(event.event_fields) != len(_ALWAYS) + len(item.events):
-            raise LinkError(f"an event has {len(event.event_fields)} fields, not those that were asked for")
+            raise LinkError(
+                f"an event has {len(event.event_fields)} fields, which does not match the requested fields"
+            )
         identity, time, kind, *fields = event.event_fields
         if kind.value == _OVERFLOW:
             overflows += 1

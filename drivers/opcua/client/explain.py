@@ -1,4 +1,4 @@
-"""What the client tells of a tag's way: the node and what the server said of it. See `core/way.py`."""
+"""The client's steps for `gateway explain`: a tag's node and the server's value for it. See `core/way.py`."""
 
 from __future__ import annotations
 
@@ -20,41 +20,45 @@ from gateway.core.point import Value
 from gateway.core.quality import GOOD
 from gateway.core.way import Read, Shown, Step
 
-if TYPE_CHECKING:  # it imports asyncua
+if TYPE_CHECKING:  # the driver module imports asyncua
     from drivers.opcua.client.driver import OpcUaClient
 
 
 def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
-    """`data`: a DataValue as it travels (Part 6, 5.2.2.17). Raises ValueError."""
+    """Return the steps that turn `data`, an encoded DataValue (Part 6, 5.2.2.17), into a reading.
+
+    Raises ValueError.
+    """
     assert isinstance(parts, LinkParts)
-    spec, layout = next(one for one in parts.devices if one[0].name == device)
+    spec, layout = next(entry for entry in parts.devices if entry[0].name == device)
     model = spec.tags[tag].model
     assert isinstance(model, OpcUaTag)
     try:
-        found, at = read_data_value(data, 0, 0)
+        data_value, at = read_data_value(data, 0, 0)
     except BROKEN as error:
         raise ValueError(f"found {data.hex(' ')}, expected a DataValue: {error}") from None
     if at != len(data):
-        raise ValueError(f"found {len(data)} bytes, expected a DataValue, which ends after {at}")
+        raise ValueError(f"found {len(data)} bytes, expected a single DataValue of {at} bytes")
     if model.events:
-        value, quality, reason = event_shown(model.events, found, parts.findings.types)
-    elif model.call is not None and found.value is not None:  # see `Item.note_call`
-        value, quality, reason = msgspec.json.decode(found.value.value), GOOD, ""
+        value, quality, reason = event_shown(model.events, data_value, parts.findings.types)
+    elif model.call is not None and data_value.value is not None:  # see `Item.note_call`
+        value, quality, reason = msgspec.json.decode(data_value.value.value), GOOD, ""
     else:
-        value, quality, reason = shown(model.value_type(), found, parts.findings.types)
-    kind, polled = _kind(model, found), parts.findings.polled.get(layout.points[layout.index[tag]].name)
-    time = "" if found.source_time_ns is None else f", {time_text(found.source_time_ns)}"
+        value, quality, reason = shown(model.value_type(), data_value, parts.findings.types)
+    kind, polled = _kind(model, data_value), parts.findings.polled.get(layout.points[layout.index[tag]].name)
+    time = "" if data_value.source_time_ns is None else f", {time_text(data_value.source_time_ns)}"
     steps = [
         Step(name="node", how=str(model.at) + (f", polled: {polled}" if polled else "")),
-        Step(name=kind, how=reason or f"{name_of(found.status)}{time}", value=_plain(value)),
+        Step(name=kind, how=reason or f"{name_of(data_value.status)}{time}", value=_plain(value)),
     ]
     value, quality = judged(value, quality, limits_of(spec, layout).get(layout.index[tag]))
     return Read(steps, value, quality)
 
 
-def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> bytes | None:  # noqa: ARG001 - as every driver has it
-    """What the server said last."""
-    client: OpcUaClient = driver  # type: ignore[assignment] # `LinkParts` made it
+# as every driver has it
+def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> bytes | None:  # noqa: ARG001
+    """Return the last DataValue received for a tag, encoded, or None."""
+    client: OpcUaClient = driver  # type: ignore[assignment] # created by `LinkParts`
     data = client.last_of(device, tag)
     if data is None:
         return None
@@ -64,26 +68,29 @@ def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> byte
 
 
 def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: bytes | None) -> list[Step]:
-    """The write. Raises ValueError."""
+    """Return the step that describes how `value` would be written or passed to a method.
+
+    Raises ValueError.
+    """
     assert isinstance(parts, LinkParts)
-    spec = next(one for one, _ in parts.devices if one.name == device).tags[tag]
+    spec = next(device_spec for device_spec, _ in parts.devices if device_spec.name == device).tags[tag]
     assert isinstance(spec.model, OpcUaTag)
     if spec.model.call is not None:
         return [Step(name="call", how=f"{spec.model.at} {spec.model.call}", value=_plain(value))]
     kind = None if data is None else read_data_value(data, 0, 0)[0].value
-    how = "in the node's own type" if kind is None else f"as {kind.type.name.lower()}"
-    return [Step(name="write", how=f"{spec.model.at}, {how}", value=_plain(value))]
+    type_text = "in the node's data type" if kind is None else f"as {kind.type.name.lower()}"
+    return [Step(name="write", how=f"{spec.model.at}, {type_text}", value=_plain(value))]
 
 
-def _kind(model: OpcUaTag, found: DataValue) -> str:
+def _kind(model: OpcUaTag, data_value: DataValue) -> str:
     if model.events:
         return "event"
     if model.call is not None:
         return "last call"
-    if found.value is None:
+    if data_value.value is None:
         return "nothing"
-    is_structure = found.value.type is BuiltInType.EXTENSION_OBJECT
-    return "structure" if is_structure else found.value.type.name.lower()
+    is_structure = data_value.value.type is BuiltInType.EXTENSION_OBJECT
+    return "structure" if is_structure else data_value.value.type.name.lower()
 
 
 def _plain(value: Value) -> Shown:

@@ -1,4 +1,4 @@
-"""What a server said of itself: for `gateway explain`, which has no connection of its own."""
+"""Information learned from a server, kept for `gateway explain`, which has no connection of its own."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from drivers.opcua.wire.values import NodeId
 
 
 class Findings(msgspec.Struct):
-    """Of one session; the next one fills it anew."""
+    """The structure types and polled tags found in the current session. Each session fills it in again."""
 
-    types: dict[NodeId, StructureType | str] = {}  # as `values.Types`
-    polled: dict[str, str] = {}  # device/tag → why the server does not report it by itself
+    types: dict[NodeId, StructureType | str] = {}  # see `values.Types`
+    polled: dict[str, str] = {}  # device/tag → why it is polled instead of subscribed

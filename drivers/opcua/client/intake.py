@@ -1,4 +1,4 @@
-"""Turns the values that a server sends, live or from its history, into batches."""
+"""Convert the values that a server sends, live or from its history, into batches."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from gateway.core.point import Value
 from gateway.core.ports import Receipt, Sink
 from gateway.core.quality import Quality
 
-RECEIPTS_MAX: Final = 1000  # of batches that are not on disk yet
+RECEIPTS_MAX: Final = 1000  # receipts kept for batches that are not on disk yet
 WARN_NS: Final = 600_000_000_000  # how long the status shows that values were lost
 TIME_MAX_NS: Final = 1 << 63  # the journal stores times as int64
 _Columns: TypeAlias = tuple[list[int], list[Value], list[Quality], list[int], list[int | None]]
@@ -32,14 +32,17 @@ _log = logging.getLogger("gateway.link")
 
 
 class Intake:
-    """Makes batches of what a server tells."""
+    """Converts the values received from a server into batches and passes them to the sink."""
 
     def __init__(
         self, link: str, sink: Sink, clock: Clock, count: Callable[[int], None], types: Types
     ) -> None:
-        """`count(values)` is told how many came. `types`: of the server, as they are known."""
-        self.overflows = 0  # times that the server's queue for a tag was too short
-        self._overflow_ns = 0  # the last of them
+        """`count(n)` is called with the number of values passed on.
+
+        `types` holds the server's known structure types.
+        """
+        self.overflows = 0  # number of times that the server's queue for a tag overflowed
+        self._overflow_ns = 0  # monotonic time of the last overflow
         self.link: Final = link
         self.unreadable: Final[set[Item]] = set()  # tags whose nodes must be looked up again
         self._sink: Final = sink
@@ -47,47 +50,54 @@ class Intake:
         self._count: Final = count
         self._types: Final = types
         self._held: Final[dict[Item, DataValue]] = {}
-        self._ahead: Final[dict[Item, Mark]] = {}  # the history was before the reports, up to here
+        # per tag, how far the history is ahead of the notifications
+        self._ahead: Final[dict[Item, Mark]] = {}
         self._receipts: Final[deque[Receipt]] = deque(maxlen=RECEIPTS_MAX)
 
     def take(
-        self, found: Iterable[tuple[Item, DataValue]], cause: Cause, *, behind: Container[Item] | None = None
+        self,
+        received: Iterable[tuple[Item, DataValue]],
+        cause: Cause,
+        *,
+        behind: Container[Item] | None = None,
     ) -> None:
-        """Pass on values, which are in order.
+        """Pass on values, which must be in order.
 
-        `behind` is given for values that the server queued during an outage. It has the tags for which the
-        server is known to have a newer value than these.
+        `behind` is given for values that the server queued during an outage. It contains the tags for which
+        the server is known to have a newer value than these.
         """
         if self._ahead and cause is Cause.EVENT:
-            found = self._catch_up([*found])
+            received = self._catch_up([*received])
         if self._held and cause is not Cause.HISTORY:
-            found = self._join([*found])
+            received = self._join([*received])
         if behind is not None:
-            found = self._take_superseded([*found], behind)
-        self._pass_on(found, cause)
+            received = self._take_superseded([*received], behind)
+        self._pass_on(received, cause)
 
     def _pass_on(
-        self, found: Iterable[tuple[Item, DataValue]], cause: Cause, *, is_late: bool = False
+        self, received: Iterable[tuple[Item, DataValue]], cause: Cause, *, is_late: bool = False
     ) -> None:
-        for station, (places, values, qualities, native, times) in self._convert(found, cause).items():
-            self._count(len(places))
+        for station, (column_indices, values, qualities, native, times) in self._convert(
+            received, cause
+        ).items():
+            self._count(len(column_indices))
             self._begin(station, cause)
             station.batcher.add(
-                places,
+                column_indices,
                 values=values,
                 quality=qualities,
                 native=native,
                 times=times,
-                doubts=[q.GOOD] * len(places),
+                doubts=[q.GOOD] * len(column_indices),
             )
             self._put(station, is_late=is_late)
 
-    def _convert(self, found: Iterable[tuple[Item, DataValue]], cause: Cause) -> dict[Device, _Columns]:
-        """Return the values to pass on, by device. This is the loop that runs for each value."""
+    def _convert(self, received: Iterable[tuple[Item, DataValue]], cause: Cause) -> dict[Device, _Columns]:
+        """Return the values to pass on, by device. This is the hot loop that runs for each value."""
         is_live = cause is not Cause.HISTORY
         rows: dict[Device, _Columns] = {}
         overflows, faulty = 0, set[Device]()
-        for item, data in found:
+        for item, data in received:
             _, status, time_ns, _ = data
             station = item.station
             if item.events and not item.is_first(data):
@@ -98,7 +108,7 @@ class Intake:
                 item.hear(data)
             try:
                 value, quality, reason = item.shown(data, self._types)
-            except Exception as error:  # noqa: BLE001 - one value must not cost the other tags their link
+            except Exception as error:  # noqa: BLE001 - one bad value must not take the link down
                 value, quality = None, q.BAD | q.INVALID
                 reason = f"the value cannot be converted: {type(error).__name__}: {error}"
             if status and is_live and is_unreadable(status):
@@ -128,13 +138,13 @@ class Intake:
         return rows
 
     def _take_superseded(
-        self, backlog: Sequence[tuple[Item, DataValue]], behind: Container[Item]
+        self, backlog: Sequence[tuple[Item, DataValue]], outdated: Container[Item]
     ) -> list[tuple[Item, DataValue]]:
-        """Pass on the values that have a successor as history, and return the rest, which is current."""
+        """Pass on superseded values as history, and return the rest, which are current."""
         last = {item: index for index, (item, _) in enumerate(backlog)}
         current, superseded = [], []
         for index, (item, data) in enumerate(backlog):
-            if item.events or (index == last[item] and item not in behind):
+            if item.events or (index == last[item] and item not in outdated):
                 current.append((item, data))
             else:
                 item.hear(data)
@@ -143,62 +153,67 @@ class Intake:
         return current
 
     def report_clock(self, devices: Iterable[str], server_ns: int) -> None:
-        """As `device_clock.report_clock`."""
+        """Report the server's time as the clock of these devices. See `device_clock.report_clock`."""
         report_clock(self._sink, devices, server_ns)
 
     def hold(self, item: Item, data: DataValue) -> None:
-        """The last value of the history: it may still be true, which the first live one will say."""
+        """Hold back a tag's last history value until the first live value shows whether it is
+        still current.
+        """
         self._held[item] = data
 
     def take_back(self, item: Item) -> DataValue | None:
-        """What was held, if nothing came live since."""
+        """Remove and return the held value, or None if there is none because a live value has arrived."""
         return self._held.pop(item, None)
 
     def newest(self, item: Item) -> Mark:
-        """What is known of a tag, from the server or from its history."""
-        held = self._held.get(item)
-        return item.newest if held is None else mark_of(held)
+        """Return the mark of a tag's newest known value, live or from the history."""
+        held_value = self._held.get(item)
+        return item.newest if held_value is None else mark_of(held_value)
 
     def forget(self) -> None:
-        """A session is over. What was held is read again in the next one."""
+        """Reset at the end of a session. Held values are read again in the next session."""
         self._held.clear()
         self._ahead.clear()
 
-    def _join(self, found: Sequence[tuple[Item, DataValue]]) -> Iterable[tuple[Item, DataValue]]:
-        """Live values without those that the history had. What is true now is live, whoever said it."""
-        told: dict[Item, list[DataValue]] = {item: [] for item, _ in found if item in self._held}
-        joined = [one for one in found if one[0] not in told]
-        for item, data in found:
-            if item in told:
-                told[item].append(data)
+    def _join(self, received: Sequence[tuple[Item, DataValue]]) -> Iterable[tuple[Item, DataValue]]:
+        """Merge live values with held history values, dropping duplicates.
+
+        The current value always counts as live.
+        """
+        live_values: dict[Item, list[DataValue]] = {item: [] for item, _ in received if item in self._held}
+        joined = [pair for pair in received if pair[0] not in live_values]
+        for item, data in received:
+            if item in live_values:
+                live_values[item].append(data)
         late: list[tuple[Item, DataValue]] = []
         overlapping: list[Item] = []
-        for item, values in told.items():
-            held = self._held.pop(item)
-            new = after(values, mark_of(held), is_known=False)
+        for item, values in live_values.items():
+            held_value = self._held.pop(item)
+            new = after(values, mark_of(held_value), is_known=False)
             if new:
-                late.append((item, held))
+                late.append((item, held_value))
             else:
-                self._ahead[item] = mark_of(held)
+                self._ahead[item] = mark_of(held_value)
             if len(new) < len(values):
                 overlapping.append(item)
-            joined += [(item, data) for data in new or [held]]
+            joined += [(item, data) for data in new or [held_value]]
         if late:
             self.take(late, Cause.HISTORY)
-            for item, held in late:
-                item.note_time(held)
-        for item in overlapping:  # nothing is missing between history and present
+            for item, held_value in late:
+                item.note_time(held_value)
+        for item in overlapping:  # nothing is missing between the history and the live values
             item.gaps.pop()
         return joined
 
-    def _catch_up(self, found: Sequence[tuple[Item, DataValue]]) -> list[tuple[Item, DataValue]]:
-        """Reports of before what the history had already are none any more."""
-        told: dict[Item, list[DataValue]] = {}
-        for item, data in found:
+    def _catch_up(self, received: Sequence[tuple[Item, DataValue]]) -> list[tuple[Item, DataValue]]:
+        """Drop the notifications that the history has already delivered."""
+        live_values: dict[Item, list[DataValue]] = {}
+        for item, data in received:
             if item in self._ahead:
-                told.setdefault(item, []).append(data)
-        left = [one for one in found if one[0] not in told]
-        for item, values in told.items():
+                live_values.setdefault(item, []).append(data)
+        left = [pair for pair in received if pair[0] not in live_values]
+        for item, values in live_values.items():
             new = after(values, self._ahead[item], is_known=False)
             if new:
                 del self._ahead[item]
@@ -206,7 +221,7 @@ class Intake:
         return left
 
     def note_call(self, item: Item, value: Value) -> None:
-        """A method was called with this."""
+        """Publish the value with which a method was called as the value of its tag."""
         item.last = DataValue(Variant(BuiltInType.BYTE_STRING, msgspec.json.encode(value)))
         self._begin(item.station, Cause.EVENT)
         item.station.batcher.add(
@@ -215,7 +230,7 @@ class Intake:
         self._put(item.station)
 
     def miss(self, items: Mapping[Item, Quality]) -> None:
-        """These cannot be read; or again, and nothing came yet."""
+        """Set the quality of tags that cannot be read, or that are readable again but have no value yet."""
         for item, quality in items.items():
             self._begin(item.station, Cause.INTEGRITY)
             item.station.batcher.mark([item.column], quality)
@@ -245,18 +260,18 @@ class Intake:
             await is_committed.wait()
 
     def say_overflow(self, count: int) -> None:
-        """The server lost something for want of room, so many times."""
+        """Count overflows of the server's queues, and log the first one."""
         if not self.overflows:
-            advice = "a shorter scan, or a longer sampling"
+            advice = "a shorter scan period or a longer sampling interval"
             _log.warning(
-                "server lost values: its queue was too short", extra={"link": self.link, "expected": advice}
+                "the server lost values: its queue overflowed", extra={"link": self.link, "expected": advice}
             )
         self.overflows += count
         self._overflow_ns = self._clock.monotonic_ns()
 
     def warning(self, now_ns: int) -> str:
-        """For people who look while values are lost, or soon after."""
+        """Return a status warning if values were lost recently, otherwise an empty string."""
         if not self.overflows or now_ns - self._overflow_ns > WARN_NS:
             return ""
         times = counted(self.overflows, "time")
-        return f"the server's queues were too short {times}: values are lost"
+        return f"the server's queues overflowed {times}: values were lost"

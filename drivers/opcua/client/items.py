@@ -1,4 +1,4 @@
-"""The tags of a link, and what is known of each: monitored by the server, polled, or not to be read now."""
+"""The tags of a client link and their state: monitored by the server, polled, or currently unreadable."""
 
 from __future__ import annotations
 
@@ -20,9 +20,10 @@ from gateway.core.batch import Cause
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.quality import Quality
 
-EVENTS_SEEN_MAX: Final = 10_000  # for each tag
-NAMED_MAX: Final = 10  # tags in a line for people
-STEP_BACK_NS: Final = 60_000_000_000  # so much earlier than before is no late value: a clock was set
+EVENTS_SEEN_MAX: Final = 10_000  # event IDs remembered per tag
+NAMED_MAX: Final = 10  # maximum number of tags named in one message
+# a timestamp this much older than the last one means that the clock was set back
+STEP_BACK_NS: Final = 60_000_000_000
 _UNREADABLE: Final = frozenset(
     {
         StatusCode.BadNodeIdUnknown,
@@ -39,16 +40,16 @@ _log = logging.getLogger("gateway.link")
 
 
 class Device:
-    """One device."""
+    """The health, batcher and tag errors of one device on a client link."""
 
     def __init__(self, health: DeviceHealth, batcher: EventBatcher) -> None:
         self.health: Final = health
         self.batcher: Final = batcher
-        self.faults: dict[str, str] = {}  # by tag, why it cannot be read or shown
-        self._changed: dict[str, str] = {}  # what nobody was told yet
+        self.faults: dict[str, str] = {}  # by tag, why it cannot be read or converted
+        self._changed: dict[str, str] = {}  # changes to `faults` that have not been logged yet
 
     def fault(self, tag: str, reason: str) -> None:
-        """What is wrong with a tag; empty: nothing any more. `say_faults` tells people."""
+        """Set a tag's error, or clear it if `reason` is empty. `say_faults` logs the changes."""
         if self.faults.get(tag, "") == reason:
             return
         self._changed[tag] = reason
@@ -58,7 +59,9 @@ class Device:
             del self.faults[tag]
 
     def say_faults(self) -> None:
-        """One line for all tags that changed: a server that has just started may know none of them."""
+        """Log all changed tag errors in one line, because all tags can fail at once on a server that just
+        started.
+        """
         if not self._changed:
             return
         changed, self._changed = self._changed, {}
@@ -72,32 +75,34 @@ class Device:
         self.show_faults()
 
     def show_faults(self) -> None:
-        """What the status says of the device while its server answers."""
+        """Show the tag errors as the device's status reason while the server is connected."""
         self.health.reason = tag_list(self.faults)
 
 
-def tag_list(faults: Mapping[str, str]) -> str:
-    """Tags for people, each with what is wrong with it."""
-    names = [f"{tag}: {why}" if why else tag for tag, why in islice(faults.items(), NAMED_MAX)]
-    more = len(faults) - len(names)
+def tag_list(errors: Mapping[str, str]) -> str:
+    """Format tags and their errors as one line, naming at most `NAMED_MAX` tags."""
+    names = [f"{tag}: {reason}" if reason else tag for tag, reason in islice(errors.items(), NAMED_MAX)]
+    more = len(errors) - len(names)
     return "; ".join(names) + (f" and {more} more tags" if more else "")
 
 
 def is_unreadable(status: int) -> bool:
-    """Return whether a status says that the node is gone or closed to this client, so a retry may help."""
+    """Return whether a status means that the node is missing or inaccessible, so that a later
+    retry may help.
+    """
     return status & CODE_MASK in _UNREADABLE
 
 
 class Method(NamedTuple):
-    """As the server has it."""
+    """A method as the server defines it."""
 
-    owner: NodeId  # the object
+    owner: NodeId  # the object that the method is called on
     node: NodeId
     takes: tuple[StructureField, ...]
 
 
 class Item:
-    """One tag: a variable, a method or the events of a node."""
+    """The state of one tag, which represents a variable, a method or the events of a node."""
 
     def __init__(
         self,
@@ -114,11 +119,11 @@ class Item:
         call: MethodArguments | None = None,
         events: Sequence[EventField] = (),
     ) -> None:
-        """`call`: it is a method. `events`: the fields of each event."""
+        """`call` is set for a method tag. `events` lists the event fields of an event tag."""
         self.station: Final = station
         self.point: Final = point
         self.column: Final = column
-        self.kind: Final = kind  # of the server's value, before an expression
+        self.kind: Final = kind  # type of the server's value, before any expression is applied
         self.address: Final = address
         self.root: Final = root
         self.period_ns: Final = period_ns
@@ -127,55 +132,62 @@ class Item:
         self.call: Final = call
         self.events: Final = tuple(events)
         self.last: DataValue | None = None  # for `gateway explain`
-        self.source_ns = 0  # the latest time that the server gave, also of sessions before
-        self.source_value: Any = None  # of the last value with this time
-        self.gaps: Final[list[Span]] = []  # what the history has of them is still to be read
-        self.seen: Final[dict[str, None]] = {}  # ids of the last events
+        self.source_ns = 0  # the latest source timestamp, kept across sessions
+        self.source_value: Any = None  # the last value with that timestamp
+        self.gaps: Final[list[Span]] = []  # time spans that must still be read from the server's history
+        self.seen: Final[dict[str, None]] = {}  # IDs of the most recent events
         self.begin_session()
 
     def begin_session(self) -> None:
-        """Everything that a session told is forgotten."""
+        """Reset the state that is specific to a session."""
         self.node: NodeId | None = None
         self.method: Method | None = None
-        self.past: Value = None  # what the history said last
-        self.compares = False  # the server does not do deadbands, or it is polled
+        self.past: Value = None  # the last value read from the history
+        self.compares = False  # filter changes locally: the tag is polled, or the server has no deadbands
         self.begin_gap()
 
     def begin_gap(self) -> None:
-        """Note that values since the last one may be missing."""
+        """Record that values since the last one may be missing."""
         if self.source_ns and not self.is_behind:
             self.gaps.append(Span(self.newest))
 
     @property
     def is_behind(self) -> bool:
-        """Whether nothing came live yet since the last session ended."""
+        """Whether no live value has arrived since the last session ended."""
         return bool(self.gaps) and self.gaps[-1].end is None
 
     @property
     def newest(self) -> Mark:
-        """The last value that was passed on."""
+        """The mark of the last value that was passed on."""
         return mark_at(self.source_ns, self.source_value)
 
     def hear(self, data: DataValue) -> None:
-        """Something came live."""
+        """Record a live value, which ends the open gap if there is one."""
         self.last = data
-        if self.gaps and not self.events and self.gaps[-1].end is None:  # events are known by their ids
+        # events are deduplicated by ID instead
+        if self.gaps and not self.events and self.gaps[-1].end is None:
             newest = self.newest
-            if after([data], newest, is_known=False):  # there may be others in between
+            if after([data], newest, is_known=False):  # values in between may be missing
                 self.gaps[-1].begin, self.gaps[-1].end = newest, mark_of(data)
             else:
                 self.gaps.pop()
         self.note_time(data)
 
     def note_time(self, data: DataValue) -> None:
-        """It was passed on: from there on everything comes, now or from the history."""
+        """Record the timestamp of a value that was passed on.
+
+        Later values are delivered live or from the history.
+        """
         time_ns = data.source_time_ns
         if time_ns is not None and (time_ns >= self.source_ns or 0 < time_ns < self.source_ns - STEP_BACK_NS):
             self.source_ns = time_ns
             self.source_value = None if data.value is None else data.value.value
 
     def is_news(self, value: Value, quality: Quality, cause: Cause) -> bool:
-        """Whether it differs enough from what came before. Mostly the server sees to that."""
+        """Return whether a value differs enough from the previous one.
+
+        Usually the server has already filtered it.
+        """
         if cause is not Cause.HISTORY:
             return not self.compares or self.station.batcher.is_news(self.column, value, quality)
         before = self.past
@@ -190,7 +202,7 @@ class Item:
         return True
 
     def is_first(self, data: DataValue) -> bool:
-        """False for an event that was seen before."""
+        """Record an event's ID and return whether it is new."""
         identity = str(data.value.value[0].value) if data.value else ""
         if identity in self.seen:
             return False
@@ -200,14 +212,14 @@ class Item:
         return True
 
     def shown(self, data: DataValue, types: Types) -> TagValue:
-        """As the tag has it."""
+        """Convert a DataValue to the tag's value, quality and error reason."""
         if self.events:
             return event_shown(self.events, data, types)
         return shown(self.kind, data, types)
 
 
 def event_shown(fields: Sequence[EventField], data: DataValue, types: Types) -> TagValue:
-    """An event, of which `event_items` made a value, with its fields by their names."""
+    """Convert an event value built by `event_items` to a tag value with its fields keyed by name."""
     assert data.value is not None
     _, *values = data.value.value
     named = zip(fields, values, strict=False)

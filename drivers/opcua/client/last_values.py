@@ -1,4 +1,4 @@
-"""Where the last run of the gateway ended: from there on a server's history is read."""
+"""Find where the gateway's previous run ended, which is where the backfill from a server's history starts."""
 
 from __future__ import annotations
 
@@ -15,15 +15,18 @@ from gateway.core.history import Question
 from gateway.core.samples import Gap, GapReason, Sample
 from gateway.pipeline.journal.historian import LIMIT_MAX
 
-JUST_STARTED_NS: Final = 600_000_000_000  # the end of the time off lies at most so far back
-LOOK_BACK_NS: Final = 60_000_000_000  # before the end of the last run
+JUST_STARTED_NS: Final = 600_000_000_000  # the gateway's downtime must have ended at most this long ago
+LOOK_BACK_NS: Final = 60_000_000_000  # margin before the end of the previous run
 
 Marks: TypeAlias = Mapping[str, Sequence[Mark]]
-"""By device/tag, in the order in which they were recorded."""
+"""The marks of recorded values by device/tag, in the order in which they were recorded."""
 
 
 async def last_stop(history: PastValues, started_ns: int) -> int | None:
-    """When the last run of the gateway ended; None: it did not just start. Raises as `recall`."""
+    """Return when the gateway's previous run ended, or None if the gateway did not start recently.
+
+    Raises HistoryError or TimeoutError.
+    """
     rows = await _rows(history, from_ns=started_ns - JUST_STARTED_NS, to_ns=started_ns, devices=frozenset())
     offs = [row for row in rows if isinstance(row, Gap) and row.why is GapReason.OFF]
     return min(offs[-1].from_ns, offs[-1].to_ns) if offs else None
@@ -32,39 +35,45 @@ async def last_stop(history: PastValues, started_ns: int) -> int | None:
 async def recall(
     items: Iterable[Item], history: PastValues, *, lost_ns: int, ahead_ns: int, silence_ns: int, is_new: bool
 ) -> None:
-    """Set each tag's last time to that in the journal, if it is later.
+    """Set each tag's last timestamp to the one in the journal, if that is later.
 
-    A tag without a value in the last minute before the end had none then that is missing: its history is
-    read from the beginning of this minute. `lost_ns`: when values ended, by our clock. `ahead_ns`: the
-    server's clock before ours, whose times the journal has. `silence_ns`: how long the end may have gone
-    unnoticed. `is_new`: the link never had a server. Raises HistoryError, TimeoutError.
+    For a tag without a value in the last minute before the outage, the history is read from the start of that
+    minute. `lost_ns` is when values stopped, by the gateway's clock. `ahead_ns` is how far the server's clock
+    is ahead of the gateway's; the journal has the server's timestamps. `silence_ns` is how long the outage
+    may have gone unnoticed. `is_new` is true if the link has never been connected. Raises HistoryError or
+    TimeoutError.
     """
     by_name = {item.point.name: item for item in items if not item.call}
     begin_ns = lost_ns + ahead_ns - LOOK_BACK_NS - silence_ns
-    found = await _marks(history, by_name, from_ns=begin_ns, to_ns=lost_ns + ahead_ns + LOOK_BACK_NS)
-    for name, marks in found.items():
+    marks_by_tag = await _marks(history, by_name, from_ns=begin_ns, to_ns=lost_ns + ahead_ns + LOOK_BACK_NS)
+    for name, marks in marks_by_tag.items():
         item = by_name[name]
         for mark in marks:
             if mark.time_ns >= item.source_ns:
                 item.source_ns, item.source_value = int(mark.time_ns), mark.value
-    if found or not is_new:
+    if marks_by_tag or not is_new:
         for item in by_name.values():
             item.source_ns = item.source_ns or begin_ns
 
 
 async def read_since(items: Iterable[Item], history: PastValues, unread: Unread) -> Marks:
-    """What the journal has of the missing time that `unread` does not know of yet. Raises as `recall`."""
+    """Return the values in the missing spans that were journalled after `unread` was saved.
+
+    Raises HistoryError or TimeoutError.
+    """
     begins = [span.begin[0] or 0 for tag in unread.tags.values() for span in tag.spans]
     if not begins:
         return {}
     by_name = {item.point.name: item for item in items if item.point.name in unread.tags}
-    # What changes is written anew every few seconds.
+    # The saved state is rewritten every few seconds while it changes.
     recorded_ns = max(unread.at_ns, (unread.lost_ns or 0) - LOOK_BACK_NS)
     return await _marks(history, by_name, from_ns=min(begins), to_ns=_LAST_NS, recorded_from_ns=recorded_ns)
 
 
 def go_on(items: Iterable[Item], unread: Unread, read: Marks | None) -> None:
-    """Have the tags miss what `unread` says, but for what was `read` since; None: nobody knows."""
+    """Restore each tag's missing spans from `unread`, minus the values in `read`, which is
+    None if unknown.
+    """
     for item in items:
         saved = unread.tags.get(item.point.name)
         if saved is None or saved.address != address_of(item):
@@ -78,7 +87,7 @@ def go_on(items: Iterable[Item], unread: Unread, read: Marks | None) -> None:
 
 
 def address_of(item: Item) -> str:
-    """By which a tag is the same as before."""
+    """Return the address that identifies a tag's node across restarts."""
     return f"{item.root} {item.address}" if item.root and item.address.path else str(item.address)
 
 
@@ -86,13 +95,13 @@ _LAST_NS: Final = (1 << 63) - 1
 
 
 def _spans(saved: SavedTag, last_end: SavedMark | None, read: Sequence[Mark] | None) -> Iterable[Span]:
-    for one in saved.spans:
-        span = Span(_mark(one.begin))
-        if one.end is not None:
-            span.end = _mark(one.end)
+    for saved_span in saved.spans:
+        span = Span(_mark(saved_span.begin))
+        if saved_span.end is not None:
+            span.end = _mark(saved_span.end)
         elif last_end is not None:
             end = _mark(last_end)
-            # Else the gateway ended before the value was on disk, and with it all that followed.
+            # Otherwise the gateway stopped before this value, and all later ones, reached the disk.
             if read is None or end.time_ns == math.inf or any(mark.time_ns >= end.time_ns for mark in read):
                 span.end = end
         for mark in read or ():
@@ -115,34 +124,34 @@ async def _marks(
     rows = await _rows(
         history, from_ns=from_ns, to_ns=to_ns, devices=devices, recorded_from_ns=recorded_from_ns
     )
-    found: dict[str, list[Mark]] = {}
+    marks_by_tag: dict[str, list[Mark]] = {}
     for row in rows:
         if isinstance(row, Sample) and row.is_device_time and row.point.name in by_name:
-            found.setdefault(row.point.name, []).append(mark_at(row.time_ns, row.value))
-    return found
+            marks_by_tag.setdefault(row.point.name, []).append(mark_at(row.time_ns, row.value))
+    return marks_by_tag
 
 
 async def _rows(
     history: PastValues, *, from_ns: int, to_ns: int, devices: frozenset[str], recorded_from_ns: int = 0
 ) -> Sequence[object]:
-    """All of them, a page at a time."""
+    """Return all matching rows of the gateway's history, reading them page by page."""
 
-    def wanted(device: str, _tag: str) -> bool:  # by it the historian knows the next page
+    def is_selected(device: str, _tag: str) -> bool:  # reused, because the historian's paging depends on it
         return device in devices
 
-    found: list[object] = []
+    rows: list[object] = []
     after = ""
     while True:
-        question = Question(
-            wanted=wanted,
+        query = Question(
+            wanted=is_selected,
             from_ns=from_ns,
             to_ns=to_ns,
             limit=LIMIT_MAX,
             after=after,
             recorded_from_ns=recorded_from_ns,
         )
-        page = await page_of(history, question)
-        found += page.rows
+        page = await page_of(history, query)
+        rows += page.rows
         after = page.after
         if not after:
-            return found
+            return rows

@@ -1,4 +1,4 @@
-"""Values of our codec as asyncua sends them."""
+"""Convert values from the gateway's OPC UA codec to asyncua objects for sending."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ from drivers.opcua.wire.values import (
 
 
 class _RawDateTime(ua.VariantTypeCustom):  # type: ignore[misc] # asyncua has no types
-    """DateTime, sent as ticks. asyncua would take a `datetime`, which has six of its seven decimals."""
+    """A DateTime that is sent as ticks. asyncua expects a `datetime`, which keeps only six of the seven
+    decimals.
+    """
 
     def __init__(self) -> None:
         super().__init__(int(BuiltInType.DATE_TIME))
@@ -30,7 +32,7 @@ _DATE_TIME: Final = _RawDateTime()
 
 
 def library_variant(variant: Variant) -> ua.Variant:
-    """Return a Variant for which asyncua sends the same octets as our codec."""
+    """Return an asyncua Variant that is encoded to the same bytes as `variant` is by the gateway's codec."""
     kind, value, dimensions = variant
     sent = [_library(kind, element) for element in value] if variant.is_array else _library(kind, value)
     sent_kind = _DATE_TIME if kind is BuiltInType.DATE_TIME else ua.VariantType(int(kind))

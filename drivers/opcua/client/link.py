@@ -1,4 +1,4 @@
-"""What users write to read an OPC UA server: where it is, how it is trusted, its devices and tags."""
+"""Configuration models of the OPC UA client: the server's address and security, and its devices and tags."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 
 STANDBY_MAX: Final = 7
-DEPRECATED_POLICIES: Final = ("Basic256", "Basic128Rsa15")  # the stronger first
+DEPRECATED_POLICIES: Final = ("Basic256", "Basic128Rsa15")  # strongest first
 EVENT_FIELDS_MAX: Final = 100
 _NOT_OF_EVENTS: Final = {
-    "type": "each event is a structure",
-    "sampling_ns": "all of them are told",
-    "write": "they cannot be written",
+    "type": "an event is always a structure",
+    "sampling_ns": "every event is reported",
+    "write": "events cannot be written",
 }
 _EXPECTED: Final = "opc.tcp://10.0.0.30:4840"
 
@@ -46,7 +46,9 @@ def _url(value: object) -> str:
     if not host or parts.scheme != "opc.tcp":
         raise fault(shown(value), _EXPECTED)
     if "@" in parts.netloc:
-        raise fault("a URL with a user", f"{_EXPECTED}, and the user in username and password_file")
+        raise fault(
+            "a URL with a user name", f"{_EXPECTED}, with the credentials in username and password_file"
+        )
     host = f"[{host}]" if ":" in host else host
     return f"opc.tcp://{host}:{port}{parts.path}"
 
@@ -57,34 +59,36 @@ UrlField = Annotated[
 
 
 class OpcUaReconnect(Reconnect):
-    """Waits between attempts to connect. They grow, with some variation."""
+    """Delays between connection attempts. They increase, with random jitter."""
 
     max_ns: Annotated[int, Duration("10ms", "1d")] = Field(
-        "3s", validate_default=True, alias="max", description="Longest wait before connecting again."
+        "3s", validate_default=True, alias="max", description="Maximum delay before reconnecting."
     )
 
 
 class OpcUaLink(Link):
-    """A connection to an OPC UA server. The gateway is its client."""
+    """A client connection from the gateway to an OPC UA server."""
 
     driver: Literal["opcua"] = Field(description="The protocol of the link.")
     role: Literal["client"] = Field(
-        "client", description="client: the gateway reads a server. `role: server` has other keys."
+        "client", description="client: the gateway reads from a server. `role: server` takes different keys."
     )
-    url: UrlField = Field(description=f"Address of the server: `opc.tcp://HOST:PORT`; without a port {PORT}.")
+    url: UrlField = Field(description=f"Server URL: `opc.tcp://HOST:PORT`. Default port: {PORT}.")
     standby: list[UrlField] = Field(
         default_factory=list,
         max_length=STANDBY_MAX,
-        description="Further addresses of the same server, or of its stand-by. Each connection tries `url` "
-        "first, then these in order.",
+        description="Additional URLs of the same server or of its standby. Each connection attempt tries "
+        "`url` first, then these in order.",
     )
     security: SecurityName = Field(
-        "sign_encrypt", description="sign_encrypt, sign, or none: anybody can listen in and take its place."
+        "sign_encrypt",
+        description="Security mode: sign_encrypt, sign or none. With none, traffic is unencrypted and the "
+        "server is not authenticated.",
     )
     policy: Literal[PolicyName, "Basic256", "Basic128Rsa15"] | None = Field(
         None,
-        description="The algorithms. Default: the strongest that the server offers. The deprecated Basic256 "
-        "and Basic128Rsa15 are used only if named here.",
+        description="Security policy. Default: the strongest that the server offers. The deprecated Basic256 "
+        "and Basic128Rsa15 are used only if specified here.",
     )
     expired_certificate: Literal["refuse", "accept"] = Field(
         "refuse",
@@ -96,28 +100,28 @@ class OpcUaLink(Link):
         None, description="File with the user's password. It is read again for each connection."
     )
     cert: Annotated[str, FileRef()] | None = Field(
-        None, description="The user's certificate (PEM or DER), to log in with instead of a password."
+        None, description="The user's certificate (PEM or DER), for logging in without a password."
     )
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(
-        None, description="Key of `cert` (PEM or DER), without a password."
+        None, description="Private key for `cert` (PEM or DER). It must not be password-protected."
     )
     timeout_ns: Annotated[int, Duration("100ms", "10m")] = Field(
-        "5s", validate_default=True, alias="timeout", description="Longest wait for each answer."
+        "5s", validate_default=True, alias="timeout", description="Timeout for each response."
     )
     keep_alive_ns: Annotated[int, Duration("100ms", "10m")] = Field(
         "5s",
         validate_default=True,
         alias="keep_alive",
-        description="The server reports at least this often, also if nothing changes. Without a report for "
-        "this time and `timeout` its values are bad, and the gateway reconnects.",
+        description="Maximum interval between messages from the server, even if no value changes. If none "
+        "arrives within this time plus `timeout`, the values become bad and the gateway reconnects.",
     )
     reconnect: OpcUaReconnect = Field(
-        default_factory=defaults(OpcUaReconnect), description="Waits between attempts to connect."
+        default_factory=defaults(OpcUaReconnect), description="Delays between connection attempts."
     )
 
     @property
     def host(self) -> HostPort:
-        """Where the server is."""
+        """The server's host and port."""
         parts = urlsplit(self.url)
         return HostPort(parts.hostname or "", parts.port or PORT)
 
@@ -138,83 +142,92 @@ class OpcUaLink(Link):
 
     def problems(self) -> Iterable[Problem]:
         if self.password_file is not None and self.username is None:
-            yield Problem(("password_file",), "password_file without username", "both or none of them")
+            yield Problem(("password_file",), "password_file without username", "both or neither")
         yield from pair_problems(self)
         if self.cert is not None and self.username is not None:
-            yield Problem(("cert",), "cert and username", "one of them: the certificate says who it is")
+            yield Problem(
+                ("cert",), "cert and username", "only one of them: the certificate identifies the user"
+            )
         if self.cert is not None and self.security == "none":
             yield Problem(("cert",), "cert with security: none", "sign or sign_encrypt")
         if self.security == "none" and self.policy is not None:
-            yield Problem(("policy",), "policy with security: none", "no policy, or another security")
+            yield Problem(
+                ("policy",), "policy with security: none", "no policy, or a different security mode"
+            )
         yield from self.reconnect.problems()
 
     def weaknesses(self) -> Iterable[Problem]:
         """Return the insecure settings that `gateway check` warns about."""
         if self.policy in DEPRECATED_POLICIES:
-            found = f"the deprecated policy {self.policy}, which relies on SHA-1"
-            yield Problem(("policy",), found, "Basic256Sha256 or newer, if the server can be updated")
+            actual = f"the deprecated policy {self.policy}, which relies on SHA-1"
+            yield Problem(("policy",), actual, "Basic256Sha256 or newer, if the server can be updated")
 
 
 class OpcUaDevice(Device):
-    """A part of the server's address space."""
+    """A device, which represents a part of the server's address space."""
 
     root: AddressField | None = Field(
         None,
-        description="Node at which paths of tags begin, so that alike devices can use one device map. "
-        "Default: the Objects folder.",
+        description="Node at which the browse paths of tags start, so that similar devices can share a "
+        "device map. Default: the Objects folder.",
     )
     match: Patterns = Field(
         (),
-        description="Finds the tags automatically: all variables whose path fits, `/Press*/**`. `*` stands "
-        "for any text in a name, `**` for any number of names.",
+        description="Discovers tags automatically: all variables whose path matches, such as `/Press*/**`. "
+        "`*` matches any text in a name, and `**` any number of names.",
     )
     commands_at_once: int = Field(
-        4, ge=1, le=32, description="How many writes may be in progress. Further ones wait; switches do not."
+        4,
+        ge=1,
+        le=32,
+        description="Maximum number of concurrent writes. Further writes wait, except switching commands, "
+        "which are rejected.",
     )
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if "demote" in self.model_fields_set:
-            yield Problem(("demote",), "demote", "no demote: a device is there while its server answers")
-        for place, text in enumerate(self.match):
+            yield Problem(("demote",), "demote", "no demote: a device is online whenever its server responds")
+        for index, text in enumerate(self.match):
             try:
                 PathGlob(text)
             except ValueError as error:
                 yield Problem(
-                    ("match", place), f"{shown(text)}: {error}", "a path such as /Press*/Temperature"
+                    ("match", index), f"{shown(text)}: {error}", "a path such as /Press*/Temperature"
                 )
 
 
 class OpcUaTag(Tag):
-    """A variable of the server, a method, or events."""
+    """A tag that represents a variable, a method or the events of an object on the server."""
 
     at: AddressField = Field(
-        description="The node: `nsu=URI;s=NAME`, with the URI of its namespace, `ns=2;i=1234` where its "
-        "number never changes, or a path of browse names: `/Press/Temperature`."
+        description="Node address: `nsu=URI;s=NAME` with the namespace URI, `ns=2;i=1234` if the namespace "
+        "index never changes, or a path of browse names such as `/Press/Temperature`."
     )
     type: Literal["float", "int", "bool", "string", "bytes", "structure"] = Field(
         "float",
-        description="float: any number; int: a whole one; bool; string: also times and identifiers, as "
-        "text; bytes; structure: an array or a structure, also one of the server's own types.",
+        description="Value type. float: any number; int: an integer; bool; string: also times and "
+        "identifiers, as text; bytes; structure: an array or a structure, including the server's "
+        "custom types.",
     )
     sampling_ns: Annotated[int, Duration("0s", "1d")] | None = Field(
         None,
         alias="sampling",
-        description="How often the server looks at the value; 0s: as fast as it can. Default: as often as it "
-        "reports, which is the tag's `scan`.",
+        description="Sampling interval on the server; 0s means as fast as possible. Default: the publishing "
+        "interval, which is the tag's `scan`.",
     )
 
     call: ArgumentsField | None = Field(
         None,
-        description="Makes the tag a method, which each write calls with these arguments: constants, and "
-        "`value` for what is written: `[value, 5]`. `values`: what is written has all of them, as an array "
-        "or by their names.",
+        description="Makes the tag a method that each write calls with these arguments. A list contains "
+        "constants, and `value` for the written value: `[value, 5]`. With `values`, the written value "
+        "contains all arguments, as an array or by name.",
     )
     events: list[EventFieldName] = Field(
         default_factory=list,
         min_length=1,
         max_length=EVENT_FIELDS_MAX,
-        description="Makes the tag show the events of the object `at`, each as a structure with these "
+        description="Makes the tag report the events of the object at `at`, each as a structure with these "
         "fields: `[Severity, Message]`.",
     )
 
@@ -230,26 +243,34 @@ class OpcUaTag(Tag):
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.at.path and has_wildcard(self.at.text):
-            advice = f"one node; `match: {self.at.text}` at the device finds a tag for each"
-            yield Problem(("at",), f"{self.at} with a *", f"{advice}, and &* is a star")
+            advice = (
+                f"a single node; use `match: {self.at.text}` on the device to discover a tag for each match"
+            )
+            yield Problem(("at",), f"{self.at} with a * wildcard", f"{advice}, or &* for a literal *")
         if self.call is not None:
             yield from self._call_problems(self.call)
         if self.events:
-            for key, why in _NOT_OF_EVENTS.items():
+            for key, reason in _NOT_OF_EVENTS.items():
                 if key in self.model_fields_set and (key, self.type) != ("type", "structure"):
                     name = key.removesuffix("_ns")
-                    yield Problem((name,), f"{name} of events", f"no {name}: {why}")
+                    yield Problem((name,), f"{name} together with events", f"no {name}: {reason}")
 
     def _call_problems(self, call: MethodArguments) -> Iterable[Problem]:
         if self.events:
-            yield Problem(("events",), "events and call", "one of them")
+            yield Problem(("events",), "events and call", "only one of them")
         if self.write is None:
-            yield Problem(("call",), "call without write", "write: {} beside it, as a write calls the method")
+            yield Problem(
+                ("call",), "call without write", "write: {} as well, because a write calls the method"
+            )
         elif self.write.verify == "readback":
-            yield Problem(("write", "verify"), "readback of a method", "no verify, as the method answers")
+            yield Problem(
+                ("write", "verify"), "readback for a method", "no verify, because the method returns a result"
+            )
         if not call.has_value and self.type != "bool":
             yield Problem(
-                ("call",), f"a call without value, type: {self.type}", "type: bool, as true calls it"
+                ("call",),
+                f"a call without value, type: {self.type}",
+                "type: bool, because writing true calls the method",
             )
         if call.given is None and self.type != "structure":
             yield Problem(("call",), f"call: values, type: {self.type}", "type: structure")

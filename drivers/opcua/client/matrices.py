@@ -21,7 +21,7 @@ def nest(elements: list[Value], dimensions: Sequence[int]) -> list[Value]:
 
 
 def rank_of(array: Value) -> int:
-    """Return how deeply lists are nested, judging by the first element of each."""
+    """Return the nesting depth of a list, following the first element at each level."""
     rank = 0
     while isinstance(array, list):
         rank += 1

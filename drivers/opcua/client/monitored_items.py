@@ -1,4 +1,6 @@
-"""Which tags a server monitors, which are polled instead, and which are missing and must be retried."""
+"""Track which tags the server monitors, which are polled instead, and which are missing and
+must be retried.
+"""
 
 from __future__ import annotations
 
@@ -30,11 +32,11 @@ from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from gateway.core.quality import Quality
 
-QUEUE_MIN, QUEUE_MAX = 10, 10_000  # samples that the server keeps between two reports
-FASTEST_NS: Final = 100_000_000  # how often continuous tags are reported and polled
-RETRY_NS: Final = 5_000_000_000  # first wait before a missing node is retried; it doubles
+QUEUE_MIN, QUEUE_MAX = 10, 10_000  # samples that the server queues between two notifications
+FASTEST_NS: Final = 100_000_000  # shortest publishing and polling interval, used for continuous tags
+RETRY_NS: Final = 5_000_000_000  # first delay before a missing node is retried; it doubles each time
 RETRY_MAX_NS: Final = 30_000_000_000
-POLLED_RETRY_NS: Final = 300_000_000_000  # until a full server is asked again to monitor a polled tag
+POLLED_RETRY_NS: Final = 300_000_000_000  # delay before retrying to monitor a polled tag on a full server
 START_TIME: Final = NodeId(0, 2257)
 READ_LIMIT: Final = NodeId(0, 11705)  # MaxNodesPerRead
 ITEM_LIMIT: Final = NodeId(0, 11714)  # MaxMonitoredItemsPerCall
@@ -60,7 +62,7 @@ _NO_ROOM: Final = frozenset(
 
 
 class Monitored(NamedTuple):
-    """A monitored item at the server."""
+    """A monitored item on the server."""
 
     subscription: Subscription
     id: int
@@ -72,7 +74,10 @@ class _Retry(NamedTuple):
 
 
 class MonitoredItems:
-    """The state at the server for one link. It is kept over an outage if the server keeps it too."""
+    """The subscriptions and monitored items of one link.
+
+    They survive an outage if the server keeps them too.
+    """
 
     def __init__(
         self,
@@ -83,7 +88,7 @@ class MonitoredItems:
         clock: Clock,
         keep_alive_ns: int,
     ) -> None:
-        """`reasons` is filled with why each polled tag is not monitored."""
+        """`reasons` is filled with the reason why each polled tag is not monitored."""
         self.by_handle: Final = tuple(items)  # a tag's client handle is its index
         self.subscriptions: Final[dict[int, Subscription]] = {}  # by id
         self.monitored: Final[dict[Item, Monitored]] = {}
@@ -98,10 +103,10 @@ class MonitoredItems:
         self._by_interval: Final[dict[int, Subscription]] = {}
         self._pending: Final[set[Item]] = set()  # missing or polled: to be retried
         self._retries: Final[dict[Item, _Retry]] = {}
-        self._changed: dict[Item, Quality] = {}  # to be shown with this quality
+        self._changed: dict[Item, Quality] = {}  # tags whose new quality must be published
         self._namespaces: Sequence[str | None] = ()
         self._is_full = False
-        self._is_known = False  # False while a request that changes the state at the server is in flight
+        self._is_known = False  # False while a request that changes the server's state is in flight
         self._item_limit = self._server_ns = self._started_ns = 0
 
     @property
@@ -110,11 +115,11 @@ class MonitoredItems:
         return self._is_known and bool(self.subscriptions)
 
     def abandon(self) -> None:
-        """Do not resume these subscriptions."""
+        """Mark the subscriptions as not resumable."""
         self._is_known = False
 
     async def open(self, session: ServerSession) -> None:
-        """Start without subscriptions. `add` must follow for all tags."""
+        """Reset to a state without subscriptions. `add` must then be called for all tags."""
         self._is_known = False
         for table in (self.subscriptions, self._by_interval, self.monitored, self.polled, self.filters):
             table.clear()
@@ -131,7 +136,7 @@ class MonitoredItems:
         """Continue the subscriptions of the lost connection. Return False if that is not possible."""
         started_ns = await session.read_number(START_TIME)
         if started_ns != self._started_ns or not (started_ns or session.is_reactivated):
-            # After a restart, or at a stand-by, the same ids can belong to another client.
+            # After a restart, or on a standby server, the same IDs can belong to another client.
             if session.is_reactivated:
                 self.abandon()
                 raise LinkError("the server has restarted")
@@ -160,18 +165,26 @@ class MonitoredItems:
         self._pending.add(item)
 
     def due(self, *, at_once: bool = False) -> list[Item]:
-        """Return the tags to retry now. `at_once`: also those whose wait is not over."""
+        """Return the tags that are due for a retry.
+
+        With `at_once`, include those whose delay has not expired.
+        """
         now_ns = self._clock.monotonic_ns()
         self._pending.difference_update([item for item in self._pending if self._has_recovered(item)])
         due = [item for item in self._pending if at_once or self._retries[item].due_ns <= now_ns]
         return sorted(due, key=self._handles.__getitem__)
 
     def _has_recovered(self, item: Item) -> bool:
-        """Some servers attach a monitored item to its node again when the node returns."""
+        """Return whether a missing tag works again: some servers reattach a monitored item when its node
+        returns.
+        """
         return item in self.monitored and item.last is not None and not is_unreadable(item.last.status)
 
     async def add(self, session: ServerSession, caller: Caller, items: Sequence[Item]) -> dict[Item, Quality]:
-        """Look up the nodes of these tags and monitor them. Return the tags whose quality must be shown."""
+        """Look up the nodes of these tags and monitor them.
+
+        Return the new quality of each tag for which it changed.
+        """
         finder = await NodeFinder.open(session)
         self._namespaces = self._namespaces if self.monitored else finder.namespaces
         self._is_known = self._is_full = False
@@ -187,14 +200,14 @@ class MonitoredItems:
                     self._accept(item)
                     continue
             except UnknownNode as error:
-                item.node = None  # its former NodeId may stand for another node now
+                item.node = None  # its previous NodeId may now identify a different node
                 self._miss(item, str(error), error.quality)
             else:
                 by_interval.setdefault(_interval_ns(item), []).append(item)
         for interval_ns, group in by_interval.items():
             subscription = await self._subscription(session, interval_ns)
             if subscription is None:
-                self._poll_instead(group, "the server has no subscriptions")
+                self._poll_instead(group, "the server cannot create a subscription")
             else:
                 await self._monitor(session, subscription, group)
         self._is_known = True
@@ -240,11 +253,11 @@ class MonitoredItems:
         self, session: ServerSession, subscription: Subscription, items: Sequence[Item]
     ) -> list[Any]:
         """Return a MonitoredItemCreateResult for each tag."""
-        no_room = structures.MonitoredItemCreateResult(status_code=StatusCode.BadTooManyMonitoredItems)
+        limit_result = structures.MonitoredItemCreateResult(status_code=StatusCode.BadTooManyMonitoredItems)
 
         async def create(part: Sequence[Item]) -> list[Any]:
             if self._is_full:
-                return [no_room] * len(part)
+                return [limit_result] * len(part)
             requested = [_create_request(item, self._handles[item], self.filters.get(item)) for item in part]
             request: Any = ua.CreateMonitoredItemsRequest()
             request.Parameters.SubscriptionId = subscription.id
@@ -255,11 +268,11 @@ class MonitoredItems:
             except ua.UaStatusCodeError as error:
                 if error.code != StatusCode.BadTooManyMonitoredItems:
                     raise
-                if len(part) > 1:  # the server accepts all of them or none
+                if len(part) > 1:  # the server accepts or rejects the request as a whole
                     middle = len(part) // 2
                     return await create(part[:middle]) + await create(part[middle:])
                 self._is_full = True
-                return [no_room]
+                return [limit_result]
             for item, sent, result in zip(part, requested, results, strict=False):
                 if not result.status_code & BAD:
                     self._accept(item)
@@ -305,15 +318,15 @@ class MonitoredItems:
         else:
             self._pending.discard(item)
         if item.events and not item.source_ns:
-            item.source_ns = self._server_ns  # from here on the history would have what is missing
+            item.source_ns = self._server_ns  # missed events are backfilled from this time on
         if (item.events or item.method) and item.point.tag in item.station.faults:
-            item.station.fault(item.point.tag, "")  # a variable's first value clears its fault
+            item.station.fault(item.point.tag, "")  # for a variable, the first value clears the error
             self._changed[item] = q.BAD | q.NOT_YET_READ
 
     def _poll_instead(self, items: Iterable[Item], reason: str) -> None:
         for item in items:
             if item.events:
-                self._miss(item, f"no events: {reason}", q.BAD | q.CONFIG_FAULT)
+                self._miss(item, f"cannot subscribe to events: {reason}", q.BAD | q.CONFIG_FAULT)
                 continue
             item.compares = True
             self.polled.setdefault(_interval_ns(item), {})[item] = None
@@ -331,7 +344,7 @@ def _interval_ns(item: Item) -> int:
 
 
 def _create_request(item: Item, handle: int, events: ua.EventFilter | None) -> Any:
-    assert item.node is not None  # it was looked up
+    assert item.node is not None  # the node has been resolved
     settings = ua.MonitoringParameters()
     settings.ClientHandle = handle
     settings.SamplingInterval = item.sampling_ns / 1e6

@@ -1,4 +1,6 @@
-"""Receives the values of one connection: from subscriptions, and by polling where the server has no room."""
+"""Receive the values of one connection through subscriptions, or by polling if the server is
+at its limits.
+"""
 
 from __future__ import annotations
 
@@ -28,13 +30,13 @@ from gateway.core.errors import LinkError
 from gateway.core.point import ValueType
 
 LOOK_S: Final = 0.2
-CLOCK_NS: Final = 10_000_000_000  # between two reads of the server's clock
+CLOCK_NS: Final = 10_000_000_000  # interval between reads of the server's clock
 Samples: TypeAlias = Sequence[tuple[Item, DataValue]]
 _log = logging.getLogger("gateway.link")
 
 
 class Monitoring:
-    """The flow of values over one connection. Any exception that it raises ends the connection."""
+    """Receives values over one connection. Any exception that it raises ends the connection."""
 
     def __init__(
         self,
@@ -66,7 +68,10 @@ class Monitoring:
 
     @property
     def is_flowing(self) -> bool:
-        """False while the first message of a subscription is due within `keep_alive` and none has come."""
+        """Whether values are flowing.
+
+        False while awaiting the first message, if one is due within `keep_alive`.
+        """
         return self._has_received or not self._has_keep_alives()
 
     async def open(self) -> None:
@@ -83,7 +88,7 @@ class Monitoring:
             await self._add(self._items.by_handle)
 
     async def run(self) -> None:
-        """Pass on what the server reports, until cancelled."""
+        """Pass on the server's notifications until cancelled."""
         await self._read_after_outage()
         try:
             async with asyncio.TaskGroup() as tasks:
@@ -96,11 +101,11 @@ class Monitoring:
             raise
 
     def report_clock(self, server_ns: int) -> None:
-        """Pass the server's time on, so that a clock that is far off is reported."""
+        """Pass on the server's time, so that a large clock offset is reported."""
         self._intake.report_clock(self._devices, server_ns)
 
     def filter_of(self, item: Item) -> ua.EventFilter:
-        """Return the select clauses of a tag's events."""
+        """Return the event filter of an event tag."""
         return self._items.filters[item]
 
     async def room(self) -> None:
@@ -117,9 +122,11 @@ class Monitoring:
     # Notifications
 
     async def _read_after_outage(self) -> None:
-        """Make the tags of resumed subscriptions good again: a subscription reports only changes.
+        """Read the tags of resumed subscriptions to restore their quality, since a subscription reports only
+        changes.
 
-        A value that has changed waits for its subscription's first message, which may have earlier ones.
+        A value that has changed is held until its subscription's first message, which may contain earlier
+        values.
         """
         resumed = {
             item: at.subscription for item, at in self._items.monitored.items() if at.subscription.is_resuming
@@ -138,7 +145,7 @@ class Monitoring:
             await self._pass_on(unchanged, Cause.INTEGRITY)
 
     async def _consume(self, subscription: Subscription, response: Any, missed: list[Any | None]) -> None:
-        """As `publishing.Consumer`."""
+        """Pass on the samples of a Publish response and of the missed messages before it."""
         self._has_received = True
         await self.room()
         samples: list[tuple[Item, DataValue]] = []
@@ -154,12 +161,12 @@ class Monitoring:
             if samples:
                 await self._pass_on(samples, Cause.EVENT)
             return
-        behind = subscription.confirm(samples[reliable_from:])
-        is_complete = not behind and not response.more_notifications
-        if is_complete:  # the rest has not changed by more than its deadband
+        outdated = subscription.confirm(samples[reliable_from:])
+        is_complete = not outdated and not response.more_notifications
+        if is_complete:  # the remaining tags have not changed by more than their deadband
             samples += subscription.unconfirmed.items()
         if samples:
-            await self._pass_on(samples, Cause.EVENT, behind=behind)
+            await self._pass_on(samples, Cause.EVENT, behind=outdated)
         if is_complete:
             subscription.is_resuming = False
             subscription.unconfirmed.clear()
@@ -185,7 +192,11 @@ class Monitoring:
     def _with_items(self, notifications: Iterable[Any]) -> Iterator[tuple[Item, Any]]:
         items = self._items.by_handle
         count = len(items)
-        return ((items[each.client_handle], each) for each in notifications if each.client_handle < count)
+        return (
+            (items[notification.client_handle], notification)
+            for notification in notifications
+            if notification.client_handle < count
+        )
 
     async def _pass_on(
         self, samples: Samples, cause: Cause, *, behind: Container[Item] | None = None
@@ -205,17 +216,23 @@ class Monitoring:
                     await self._types.learn_variables([(item.node, data)])
                 except (OSError, LinkError, ua.UaError):
                     raise
-                except Exception:  # noqa: BLE001 - `Intake` fails on the same value, and reports it at its tag
+                except Exception:  # noqa: BLE001 - `Intake` fails too, and reports it on the tag
                     _log.debug("type lookup failed", extra={"tag": item.point.name}, exc_info=True)
 
     # Supervision
 
     def _has_keep_alives(self) -> bool:
-        """Whether some subscription sends a message at least every `keep_alive`."""
-        return any(each.keep_alive_ns <= self._keep_alive_ns for each in self._items.subscriptions.values())
+        """Return whether any subscription sends a message at least every `keep_alive`."""
+        return any(
+            subscription.keep_alive_ns <= self._keep_alive_ns
+            for subscription in self._items.subscriptions.values()
+        )
 
     async def _probe(self) -> None:
-        """Read the server's clock. This also detects a silent server if all scans are slow."""
+        """Read the server's clock periodically.
+
+        This also detects an unresponsive server if all scans are slow.
+        """
         while True:
             interval_ns = max(self._keep_alive_ns, CLOCK_NS if self._has_keep_alives() else 0)
             await asyncio.sleep(interval_ns / 1e9)

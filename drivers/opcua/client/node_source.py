@@ -1,4 +1,4 @@
-"""What is asked of a server's nodes, whoever has the connection: a running link, or a tool."""
+"""The interface for reading and browsing a server's nodes, implemented by running links and by tools."""
 
 from __future__ import annotations
 
@@ -11,25 +11,25 @@ from gateway.core.quality import Quality
 
 
 class UnknownNode(Exception):
-    """There is no such node now."""
+    """The node does not currently exist on the server."""
 
-    quality: Quality = q.BAD | q.NO_SUCH_ADDRESS  # of its tag
+    quality: Quality = q.BAD | q.NO_SUCH_ADDRESS  # the quality to give the node's tag
 
 
 class NodeSource(Protocol):
-    """Asks a server."""
+    """Reads and browses the nodes of a server."""
 
     async def read(self, nodes: Sequence[NodeId], *, attribute: int = 13) -> list[DataValue]:
-        """One attribute of many nodes; 13 is the value."""
+        """Read one attribute of several nodes. Attribute 13 is Value."""
         ...
 
     async def browse(self, node: NodeId, *, reference: int, inverse: bool = False) -> list[Any]:
-        """All references of one kind, as `ReferenceDescription`. Raises UnknownNode."""
+        """Return a node's references of one type as `ReferenceDescription` objects. Raises UnknownNode."""
         ...
 
 
 async def targets(source: NodeSource, node: NodeId, reference: int, *, inverse: bool = False) -> list[NodeId]:
-    """Return the targets of a node's references of one kind; none if the node is unknown."""
+    """Return the targets of a node's references of one type, or an empty list if the node is unknown."""
     try:
         references = await source.browse(node, reference=reference, inverse=inverse)
     except UnknownNode:

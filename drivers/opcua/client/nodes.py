@@ -1,4 +1,6 @@
-"""From addresses to the nodes of one session: namespaces and paths mean something else after an update."""
+"""Resolve addresses to NodeIds per session, because namespace indices and paths can change in a server
+update.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ NAMESPACES: Final = NodeId(0, 2255)
 
 
 class NodeFinder:
-    """Made anew whenever addresses are looked up again."""
+    """Resolves node addresses and caches browse results. A new one is created for each round of lookups."""
 
     def __init__(self, source: NodeSource, namespaces: Sequence[str | None]) -> None:
         self._source: Final = source
@@ -25,25 +27,25 @@ class NodeFinder:
 
     @classmethod
     async def open(cls, source: NodeSource) -> NodeFinder:
-        """With the server's namespaces as they are."""
-        (found,) = await source.read([NAMESPACES])
-        if found.value is None or not found.value.is_array:
-            raise LinkError(f"the server does not say its namespaces: {name_of(found.status)}")
-        return cls(source, found.value.value)
+        """Create a finder with the server's current namespace array."""
+        (data,) = await source.read([NAMESPACES])
+        if data.value is None or not data.value.is_array:
+            raise LinkError(f"cannot read the server's namespace array: {name_of(data.status)}")
+        return cls(source, data.value.value)
 
     async def find(self, address: NodeAddress, root: NodeAddress | None = None) -> NodeId:
-        """Raises UnknownNode. `root`: where a path begins."""
+        """Return the NodeId for an address. A browse path starts at `root`. Raises UnknownNode."""
         if address.path:
             return await self._follow(address.path, root)
         namespace = address.namespace if address.uri is None else self.namespace(address.uri)
         return NodeId(namespace, address.identifier)
 
     async def find_parent(self, address: NodeAddress, root: NodeAddress | None) -> NodeId:
-        """The node before the last one of a path. Raises UnknownNode."""
+        """Return the parent of the node that a browse path leads to. Raises UnknownNode."""
         return await self._follow(address.path[:-1], root)
 
     def namespace(self, uri: str) -> int:
-        """Its number in this session. Raises UnknownNode."""
+        """Return the index of a namespace URI in this session. Raises UnknownNode."""
         if uri not in self.namespaces:
             raise UnknownNode(f"the server has no namespace {uri}")
         return self.namespaces.index(uri)
@@ -53,13 +55,15 @@ class NodeFinder:
         for name in path:
             if node not in self._children:
                 names: dict[str, list[NodeId]] = {}
-                for one in await self._source.browse(node, reference=HIERARCHICAL):
-                    if one.node_id.node_id not in names.setdefault(one.browse_name.name or "", []):
-                        names[one.browse_name.name or ""].append(one.node_id.node_id)
+                for reference in await self._source.browse(node, reference=HIERARCHICAL):
+                    if reference.node_id.node_id not in names.setdefault(
+                        reference.browse_name.name or "", []
+                    ):
+                        names[reference.browse_name.name or ""].append(reference.node_id.node_id)
                 self._children[node] = names
-            found = self._children[node].get(name, [])
-            if len(found) != 1:
-                count = f"{len(found)} nodes are" if found else "no node is"
-                raise UnknownNode(f"{count} called {name} there, expected one")
-            (node,) = found
+            matches = self._children[node].get(name, [])
+            if len(matches) != 1:
+                count = f"{len(matches)} nodes are" if matches else "no node is"
+                raise UnknownNode(f"{count} named {name} at this point in the path, expected one")
+            (node,) = matches
         return node

@@ -1,4 +1,4 @@
-"""Classifies the status of a Write or a Call: confirmed, certainly not executed, or in doubt."""
+"""Classify the status of a Write or a Call as confirmed, certainly not executed, or unknown."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ _NOT_EXECUTED: Final = frozenset(
         StatusCode.BadShelvingTimeOutOfRange,
     }
 )
-"""Results of checks that come before execution. Any other failure can occur after the device has acted."""
+"""Status codes of checks that precede execution. Any other failure can occur after the device has acted."""
 
 _NOT_CONFIRMED: Final = frozenset(
     {StatusCode.GoodCompletesAsynchronously, StatusCode.GoodDataIgnored, StatusCode.GoodNonCriticalTimeout}
@@ -98,7 +98,10 @@ def check_status(status: int, details: Sequence[str] = ()) -> None:
 
 
 async def send(session: ServerSession, request: Any) -> Any:
-    """Send a request with one operation and return its result. A service fault raises as `check_status`."""
+    """Send a request with one operation and return its result.
+
+    A service fault is classified by `check_status`.
+    """
     try:
         return await session.ask_one(request)
     except ua.UaStatusCodeError as error:

@@ -1,4 +1,4 @@
-"""Structures of a server's own types, as it describes them (Part 3, 8.48 to 8.51; Part 6, 5.2.6 to 5.2.8)."""
+"""Decode and encode a server's custom structure types (Part 3, 8.48 to 8.51; Part 6, 5.2.6 to 5.2.8)."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ from drivers.opcua.wire.values import BuiltInType, ExtensionObject, NodeId
 from gateway.core.point import Value
 
 Plain: TypeAlias = Callable[[BuiltInType, Any], Value]
-"""A value of a built-in type in plain words."""
+"""A function that converts a decoded value of a built-in type to a tag value."""
 
 Encodable: TypeAlias = Callable[[BuiltInType, Value], Any]
-"""The reverse. Raises ValueError."""
+"""A function that converts a tag value to an encodable value of a built-in type. Raises ValueError."""
 
 _UINT32: Final = struct.Struct("<I")
 BUILT_IN: Final = {kind.name.replace("_", ""): kind for kind in BuiltInType}
@@ -45,38 +45,41 @@ class Shape(IntEnum):
 
 
 class StructureType:
-    """One type. `fields` are filled in after it was made, because it can contain itself."""
+    """A structure type. `fields` is filled in after construction, because a type can contain itself."""
 
     def __init__(self, name: str, encoding: NodeId, shape: Shape = Shape.PLAIN, *, problem: str = "") -> None:
-        """`problem`: why the server's description is unusable; such a type is neither read nor written."""
+        """`problem` says why the server's description is unusable.
+
+        Such a type can be neither read nor written.
+        """
         self.problem: Final = problem
         self.name: Final = name
-        self.encoding: Final = encoding  # what its octets are called
+        self.encoding: Final = encoding  # the NodeId of the type's binary encoding
         self.shape: Final = shape
         self.fields: list[StructureField] = []
 
     @property
     def is_union(self) -> bool:
-        """Whether it has one of its fields at a time."""
+        """Whether the type is a union, which holds at most one of its fields."""
         return self.shape in {Shape.UNION, Shape.UNION_WITH_SUBTYPES}
 
     def with_encoding(self, encoding: NodeId) -> StructureType:
-        """Return the same layout under another encoding NodeId."""
+        """Return a copy of this type with a different encoding NodeId."""
         copy = StructureType(self.name, encoding, self.shape, problem=self.problem)
         copy.fields = self.fields
         return copy
 
 
 class StructureField(NamedTuple):
-    """One field."""
+    """A field of a structure type."""
 
     name: str
     kind: BuiltInType | StructureType
-    rank: int = -1  # 1 and above: an array of so many dimensions
+    rank: int = -1  # 1 or more: an array with that many dimensions
     is_optional: bool = False
 
     def __str__(self) -> str:
-        """For people: `speed (double)`."""
+        """Return the field's name and type, such as `speed (double)`."""
         kind = self.kind.name if isinstance(self.kind, StructureType) else self.kind.name.lower()
         return f"{self.name} ({'array of ' if self.rank >= 0 else ''}{kind})"
 
@@ -84,111 +87,118 @@ class StructureField(NamedTuple):
 # Reading
 
 
-def read_structure(kind: StructureType, data: bytes, plain: Plain) -> dict[str, Value]:
-    """The fields of a structure that is there as a whole. Raises ValueError or another of `BROKEN`."""
-    found, at = _read(kind, data, 0, 0, plain)
+def read_structure(kind: StructureType, data: bytes, convert: Plain) -> dict[str, Value]:
+    """Decode a structure that fills all of `data`. Raises ValueError or another exception in `BROKEN`."""
+    decoded, at = _read(kind, data, 0, 0, convert)
     if at != len(data):
-        raise ValueError(f"{kind.name} has {len(data)} octets, {at} expected")
-    return found
+        raise ValueError(f"{kind.name} has {len(data)} bytes, expected {at}")
+    return decoded
 
 
 def _read(
-    kind: StructureType, data: bytes, at: int, depth: int, plain: Plain
+    kind: StructureType, data: bytes, at: int, depth: int, convert: Plain
 ) -> tuple[dict[str, Value], int]:
     check_depth(depth)
     if kind.problem:
         raise ValueError(kind.problem)
     fields = kind.fields
     if kind.is_union:
-        (place,) = _UINT32.unpack_from(data, at)
+        (selector,) = _UINT32.unpack_from(data, at)
         at += 4
-        fields = [fields[place - 1]] if place else []
+        fields = [fields[selector - 1]] if selector else []
     elif kind.shape is Shape.WITH_OPTIONAL_FIELDS:
         (mask,) = _UINT32.unpack_from(data, at)
         at += 4
-        places = itertools.count()
-        fields = [field for field in fields if not field.is_optional or mask >> next(places) & 1]
-    found: dict[str, Value] = {}
+        bit_positions = itertools.count()
+        fields = [field for field in fields if not field.is_optional or mask >> next(bit_positions) & 1]
+    decoded: dict[str, Value] = {}
     for field in fields:
-        found[field.name], at = _read_field(field, data, at, depth + 1, plain)
-    return found, at
+        decoded[field.name], at = _read_field(field, data, at, depth + 1, convert)
+    return decoded, at
 
 
-def _read_field(field: StructureField, data: bytes, at: int, depth: int, plain: Plain) -> tuple[Value, int]:
+def _read_field(field: StructureField, data: bytes, at: int, depth: int, convert: Plain) -> tuple[Value, int]:
     count = None
-    if field.rank > 1:  # its dimensions come first, and nothing else says how many there are
+    if field.rank > 1:  # the dimensions come first, and there is no separate element count
         dimensions, at = read_array(BuiltInType.INT32, data, at, depth)
         count = element_count(dimensions, len(data))
         if count > len(data) - at:
-            raise ValueError(f"{field.name}: an array of {dimensions[:8]} in {len(data) - at} octets")
+            raise ValueError(
+                f"{field.name}: an array with dimensions {dimensions[:8]} does not fit "
+                f"in {len(data) - at} bytes"
+            )
     elif field.rank >= 0:
         count, at = read_count(data, at)
     if count is None:
-        return _read_one(field.kind, data, at, depth, plain)
+        return _read_one(field.kind, data, at, depth, convert)
     values: list[Value] = []
     for _ in range(count):
-        value, at = _read_one(field.kind, data, at, depth, plain)
+        value, at = _read_one(field.kind, data, at, depth, convert)
         values.append(value)
     return (nest(values, dimensions) if field.rank > 1 else values), at
 
 
 def _read_one(
-    kind: BuiltInType | StructureType, data: bytes, at: int, depth: int, plain: Plain
+    kind: BuiltInType | StructureType, data: bytes, at: int, depth: int, convert: Plain
 ) -> tuple[Value, int]:
     if isinstance(kind, StructureType):
-        return _read(kind, data, at, depth, plain)
+        return _read(kind, data, at, depth, convert)
     value, at = READERS[kind](data, at, depth)
-    return plain(kind, value), at
+    return convert(kind, value), at
 
 
 # Writing
 
 
 def write_structure(kind: StructureType, value: Value, encodable: Encodable) -> ExtensionObject:
-    """As the server takes it. Raises ValueError with what is wrong, and what the type has."""
+    """Encode a value as a structure. Raises ValueError, which describes the problem and the type's fields."""
     parts: list[bytes] = []
     _write(kind, value, parts.append, encodable)
     return ExtensionObject(kind.encoding, b"".join(parts))
 
 
 def _write(kind: StructureType, value: Value, out: Out, encodable: Encodable) -> None:
-    given = _fields_of(kind, value)
+    field_values = _fields_of(kind, value)
     if kind.is_union:
-        place = next((place for place, field in enumerate(kind.fields, 1) if field.name in given), 0)
-        out(_UINT32.pack(place))
+        selector = next(
+            (position for position, field in enumerate(kind.fields, 1) if field.name in field_values), 0
+        )
+        out(_UINT32.pack(selector))
     elif kind.shape is Shape.WITH_OPTIONAL_FIELDS:
-        optional = [field.name in given for field in kind.fields if field.is_optional]
-        out(_UINT32.pack(sum(is_there << place for place, is_there in enumerate(optional))))
+        optional = [field.name in field_values for field in kind.fields if field.is_optional]
+        out(_UINT32.pack(sum(is_present << bit for bit, is_present in enumerate(optional))))
     for field in kind.fields:
-        if field.name in given:
+        if field.name in field_values:
             try:
-                _write_field(field, given[field.name], out, encodable)
+                _write_field(field, field_values[field.name], out, encodable)
             except ValueError as error:
                 raise ValueError(f"{field.name}: {error}") from None
 
 
 def _fields_of(kind: StructureType, value: Value) -> Mapping[str, Value]:
-    """What was given for each field, where it is what the type needs."""
+    """Return the value of each field. Raises ValueError if `value` does not match the type."""
     if kind.problem:
-        raise ValueError(f"a structure of the type {kind.name} cannot be written: {kind.problem}")
-    has = ", ".join(map(str, kind.fields)) or "no fields"
+        raise ValueError(f"cannot write a structure of type {kind.name}: {kind.problem}")
+    field_list = ", ".join(map(str, kind.fields)) or "no fields"
     if not isinstance(value, dict):
-        raise ValueError(f"found {type(value).__name__}, expected an object: {kind.name} has {has}")
+        raise ValueError(f"found {type(value).__name__}, expected an object: {kind.name} has {field_list}")
     if kind.encoding.namespace == 0:  # also accept the standard's spelling: UnitId for unit_id
         names = {field.name.replace("_", ""): field.name for field in kind.fields}
-        renamed = {names.get(name.lower(), name): given for name, given in value.items()}
+        renamed = {names.get(name.lower(), name): field_value for name, field_value in value.items()}
         if len(renamed) == len(value) and not value.keys() <= set(names.values()):
             value = renamed
     unknown = value.keys() - {field.name for field in kind.fields}
     if unknown:
-        raise ValueError(f"found {', '.join(sorted(unknown))}: {kind.name} has {has}")
+        raise ValueError(f"unknown field {', '.join(sorted(unknown))}: {kind.name} has {field_list}")
     if kind.is_union:
         if len(value) > 1:
-            raise ValueError(f"found {len(value)} fields: {kind.name} has one of {has}")
+            raise ValueError(
+                f"found {len(value)} fields, but the union {kind.name} takes only one of {field_list}"
+            )
         return value
     missing = [field.name for field in kind.fields if field.name not in value and not _may_lack(kind, field)]
     if missing:
-        raise ValueError(f"without {', '.join(missing)}: {kind.name} has {has}")
+        raise ValueError(f"missing field {', '.join(missing)}: {kind.name} has {field_list}")
     return value
 
 
@@ -218,25 +228,29 @@ def _write_one(kind: BuiltInType | StructureType, value: Value, out: Out, encoda
         WRITERS[kind](encodable(kind, value), out)
 
 
-# Types of the standard
+# Standard types
 
 
 @cache
 def standard_type(name: str) -> StructureType | None:
-    """A structure of the standard, with the names of fields that reading it gives."""
+    """Return the standard structure type with this name, or None.
+
+    Its field names match those of decoded values.
+    """
     definition = find_definition(name)
     if definition is None:
         return None
-    made = StructureType(name, NodeId(0, definition.encoding_id))
-    made.fields += [
-        StructureField(one.name, _standard_kind(one), 1 if one.is_array else -1) for one in definition.fields
+    structure = StructureType(name, NodeId(0, definition.encoding_id))
+    structure.fields += [
+        StructureField(field.name, _standard_kind(field), 1 if field.is_array else -1)
+        for field in definition.fields
     ]
-    return made
+    return structure
 
 
 def _standard_kind(field: Field) -> BuiltInType | StructureType:
     if field.is_structure:
-        found = standard_type(field.type)
-        assert found is not None, field.type  # the table has all of them
-        return found
+        structure = standard_type(field.type)
+        assert structure is not None, field.type  # the table contains every standard structure
+        return structure
     return BUILT_IN[field.type.upper()]

@@ -12,18 +12,21 @@ ANY_DEPTH: Final = "**"
 
 
 class PathGlob:
-    """`*` and `?` stand for characters of one name, `**` for any number of names."""
+    """Glob patterns for browse paths.
+
+    `*` and `?` match characters within a name; `**` matches any number of names.
+    """
 
     def __init__(self, *texts: str) -> None:
-        """Takes what fits one of them. Raises ValueError."""
+        """Compile the patterns. A path matches if it matches any of them. Raises ValueError."""
         self._paths: Final = [tuple([_compiled(part) for part in split_path(text)]) for text in texts]
 
     def fits(self, names: Sequence[str]) -> bool:
-        """Whether this is a whole path that was meant."""
+        """Return whether the complete path `names` matches a pattern."""
         return any(_fits(path, names, is_whole=True) for path in self._paths)
 
     def leads_on(self, names: Sequence[str]) -> bool:
-        """Whether there may be such a path below this one."""
+        """Return whether a path below `names` could match a pattern."""
         return any(_fits(path, names, is_whole=False) for path in self._paths)
 
 
@@ -39,14 +42,14 @@ def _fits(path: Sequence[re.Pattern[str] | None], names: Sequence[str], *, is_wh
 
 
 def _compiled(part: str) -> re.Pattern[str] | None:
-    """None: any number of names. `&` makes the next character stand for itself."""
+    """Compile the pattern for one name, or return None for `**`. `&` escapes the next character."""
     if part == ANY_DEPTH:
         return None
-    pieces = re.findall(r"&.|[^&]", part, re.DOTALL)
-    return re.compile("".join(_piece(piece) for piece in pieces), re.DOTALL)
+    tokens = re.findall(r"&.|[^&]", part, re.DOTALL)
+    return re.compile("".join(_piece(token) for token in tokens), re.DOTALL)
 
 
-def _piece(piece: str) -> str:
-    if len(piece) == 2:
-        return re.escape(piece[1])
-    return {"*": ".*", "?": "."}.get(piece, re.escape(piece))
+def _piece(token: str) -> str:
+    if len(token) == 2:
+        return re.escape(token[1])
+    return {"*": ".*", "?": "."}.get(token, re.escape(token))

@@ -15,8 +15,8 @@ from gateway.aio.waiting import wait_at_most
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
-PUBLISHES_MAX: Final = 8  # requests that wait at the server
-RETRY_S: Final = 0.2  # after the server has rejected the only outstanding request
+PUBLISHES_MAX: Final = 8  # maximum number of outstanding Publish requests
+RETRY_S: Final = 0.2  # delay after the server has rejected the only outstanding request
 _RETRIED: Final = frozenset(
     {
         StatusCode.BadTooManyPublishRequests,
@@ -37,13 +37,14 @@ class Consumer(Protocol):
     async def __call__(self, subscription: Subscription, response: Any, missed: list[Any | None]) -> None:
         """Process a PublishResponse.
 
-        `missed`: the NotificationMessages before it that had not arrived; None for each one that is lost.
+        `missed` contains the earlier NotificationMessages that had to be republished, with None for each one
+        that is lost.
         """
         ...
 
 
 class Publisher:
-    """Keeps Publish requests waiting at the server, and passes the responses on in order."""
+    """Keeps Publish requests outstanding on the server, and passes the responses on in order."""
 
     def __init__(
         self,
@@ -52,7 +53,7 @@ class Publisher:
         consume: Consumer,
         clock: Clock,
     ) -> None:
-        """`subscriptions`: by id. Call `wake` after adding one."""
+        """`subscriptions` is keyed by ID. Call `wake` after adding one."""
         self._session: Final = session
         self._subscriptions: Final = subscriptions
         self._consume: Final = consume
@@ -63,7 +64,7 @@ class Publisher:
         self._changed: Final = asyncio.Event()
 
     def wake(self) -> None:
-        """Take note of new subscriptions."""
+        """Signal that a subscription was added."""
         self._changed.set()
 
     def reset_watchdog(self) -> None:
@@ -73,7 +74,10 @@ class Publisher:
             subscription.received_ns = now_ns
 
     async def run(self) -> None:
-        """Publish from the first subscription on, until cancelled. Raises LinkError if one goes silent."""
+        """Send Publish requests once there is a subscription, until cancelled.
+
+        Raises LinkError if one times out.
+        """
         self.reset_watchdog()
         while not self._subscriptions:
             await self._changed.wait()
@@ -114,16 +118,17 @@ class Publisher:
 
     async def _process(self, response: Any) -> None:
         subscription = self._subscriptions.get(response.subscription_id)
-        if subscription is None:  # deleted; its client handles may stand for other tags now
+        if subscription is None:  # deleted; its client handles may now refer to other tags
             return
         subscription.received_ns = self._clock.monotonic_ns()
         message, available = response.notification_message, response.available_sequence_numbers
         sequence, has_data = message.sequence_number, bool(message.notification_data)
-        if has_data and sequence in subscription.republished:  # it was overtaken, not lost
+        # it arrived late and has already been republished
+        if has_data and sequence in subscription.republished:
             subscription.republished.remove(sequence)
             return
         skipped = subscription.skipped_before(sequence)
-        if not subscription.is_resuming:  # some servers number their keep-alives too
+        if not subscription.is_resuming:  # some servers also assign numbers to keep-alives
             skipped = [number for number in skipped if number in available]
         missed = [await self._republish(subscription, number) for number in skipped]
         processed = {*skipped, sequence} if has_data else {*skipped}
@@ -146,11 +151,14 @@ class Publisher:
         except ua.UaStatusCodeError:
             return None
         finally:
-            self.reset_watchdog()  # responses wait in the meantime
+            self.reset_watchdog()  # other responses were not processed in the meantime
         return message if message.sequence_number == sequence else None
 
     async def _watch(self) -> None:
-        """Detect a silent subscription: a server that has dropped one still answers other requests."""
+        """Detect a subscription that stops publishing.
+
+        A server that has dropped one still responds to other requests.
+        """
         while True:
             first = min(self._subscriptions.values(), key=_due_ns)
             left_ns = _due_ns(first) + self._timeout_ns - self._clock.monotonic_ns()
@@ -162,7 +170,7 @@ class Publisher:
         others_work = any(other.received_ns > _due_ns(first) for other in self._subscriptions.values())
         error = SilentSubscriptionError if others_work or first.is_resuming else LinkError
         silence_s = (first.keep_alive_ns + self._timeout_ns) / 1e9
-        raise error(f"a subscription is silent: no report within {silence_s:g} s")
+        raise error(f"subscription timed out: no message within {silence_s:g} s")
 
 
 def _due_ns(subscription: Subscription) -> int:

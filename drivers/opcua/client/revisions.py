@@ -1,4 +1,6 @@
-"""What a server granted less of than the client requested: queue sizes, sampling and publishing intervals."""
+"""Report queue sizes and sampling and publishing intervals that a server revised to less than
+was requested.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +11,7 @@ from typing import Any, Final
 from drivers.opcua.client.items import Item
 
 TOLERANCE: Final = 1.01  # servers round intervals to their own clock
-KINDS_MAX: Final = 5  # different revisions in one warning
+KINDS_MAX: Final = 5  # maximum number of distinct revisions in one warning
 _log = logging.getLogger("gateway.link")
 
 
@@ -23,9 +25,9 @@ class Revisions:
         self._logged = ""
 
     def record(self, item: Item, requested: Any, result: Any, *, publishing_ms: tuple[float, float]) -> None:
-        """Compare MonitoringParameters with their MonitoredItemCreateResult.
+        """Record where a MonitoredItemCreateResult falls short of the requested MonitoringParameters.
 
-        `publishing_ms`: the requested and the revised interval of the item's subscription.
+        `publishing_ms` is the requested and the revised interval of the item's subscription.
         """
         revised = []
         if 0 < result.revised_queue_size < requested.QueueSize:
@@ -39,11 +41,11 @@ class Revisions:
             self._by_item[item] = revised
 
     def discard(self, item: Item) -> None:
-        """Forget an item that is no longer monitored."""
+        """Remove an item that is no longer monitored."""
         self._by_item.pop(item, None)
 
     def clear(self) -> None:
-        """Forget all items. The same revisions in the next session are not logged again."""
+        """Remove all items. The same revisions in the next session are not logged again."""
         self._by_item.clear()
         self.warning = ""
 

@@ -1,4 +1,4 @@
-"""Warns in the log, the status and an alarm before the certificate of a server expires."""
+"""Warn in the log, in the status and with an alarm before a server's certificate expires."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _log = logging.getLogger("gateway.link")
 
 
 class ServerExpiry:
-    """The warning about the servers of one link."""
+    """The certificate expiry warning for the servers of one link."""
 
     def __init__(self, link: str, *, accepts_expired: bool) -> None:
         self.alarms: ReportedAlarms | None = None
@@ -24,18 +24,21 @@ class ServerExpiry:
         self._accepts_expired: Final = accepts_expired
 
     def check(self, ends_ns: Mapping[str, int], now_ns: int) -> None:
-        """Update the warning. `ends_ns`: when each certificate expires, by the server's URL."""
-        if not ends_ns:  # no server has responded yet: an alarm from the last run stays
+        """Update the warning. `ends_ns` maps each server's URL to the expiry time of its certificate."""
+        if not ends_ns:  # no server has responded yet, so keep any alarm from the previous run
             return
         texts = [
             _describe(url, end_ns, now_ns) for url, end_ns in ends_ns.items() if end_ns - now_ns < SOON_NS
         ]
-        advice = f"renew it at the server, then gateway opcua trust --link {self._link}"
+        advice = f"renew it on the server, then run gateway opcua trust --link {self._link}"
         if not self._accepts_expired:
             advice += "; or set expired_certificate: accept"
         warning = f"{', '.join(texts)}: {advice}" if texts else ""
         if warning and warning != self.warning:
-            _log.warning("server certificate expires", extra={"link": self._link, "reason": warning})
+            _log.warning(
+                "server certificate has expired or expires soon",
+                extra={"link": self._link, "reason": warning},
+            )
         self.warning = warning
         if self.alarms is not None:
             faults = [Fault(code=CODE, text=warning)] if warning and not self._accepts_expired else []

@@ -1,4 +1,4 @@
-"""A session with a server: asyncua has the channel and its ciphers, our codec reads the answers."""
+"""A client session. asyncua provides the secure channel; the gateway's own codec decodes the responses."""
 
 from __future__ import annotations
 
@@ -27,23 +27,24 @@ from gateway.core import quality as q
 from gateway.core.errors import LinkError, RemoteProtocolError
 from gateway.core.frames import Way
 
-# asyncua's own raises a subclass of CancelledError, which 3.11's `timeout` and `TaskGroup` do not know.
+# asyncua's `wait_for` raises a subclass of CancelledError, which `timeout` and `TaskGroup` in Python 3.11 do
+# not recognise.
 vars(ua_client)["wait_for"] = wait_for
 
 Note: TypeAlias = Callable[[Way, Callable[[], bytes], str], None]
-"""Told of each message: `(way, its octets, why it failed)`. The octets are made only where somebody looks."""
+"""A callback for each message: `(direction, get_bytes, error)`. The bytes are built only during a capture."""
 
 T = TypeVar("T")
 R = TypeVar("R")
 
 CURRENT_TIME: Final = NodeId(0, 2258)
-PAGES_MAX: Final = 10_000  # of one node's references
-BATCH: Final = 1000  # nodes of one request where the server names no limit
-RENEW_SHARE: Final = 0.75  # of a token's lifetime (Part 4, 5.5.2.1)
+PAGES_MAX: Final = 10_000  # maximum pages of references for one node
+BATCH: Final = 1000  # nodes per request if the server states no limit
+RENEW_SHARE: Final = 0.75  # fraction of a token's lifetime after which it is renewed (Part 4, 5.5.2.1)
 TOKEN_LIFETIME_MS: Final = 3_600_000
 SESSION_TIMEOUT_MS: Final = 60_000
-SESSION_TIMEOUT_MS_MIN: Final = 1000  # whatever a server answers
-IDLE_SHARE: Final = 0.3  # of the time-out that the server gave; a session is idle for twice this at most
+SESSION_TIMEOUT_MS_MIN: Final = 1000  # lower bound for the server's revised timeout
+IDLE_SHARE: Final = 0.3  # fraction of the session timeout; a session is idle for at most twice this
 LOSSES: Final = (ua.UaError,)
 _TOO_MUCH: Final = frozenset(
     {
@@ -54,104 +55,120 @@ _TOO_MUCH: Final = frozenset(
     }
 )
 
-# What it logs is said by the reason for which a link is down, once.
+# Silence the library's log: its errors are reported once, as the reason why the link is down.
 _library_log = logging.getLogger("asyncua")
 _library_log.addHandler(logging.NullHandler())
 _library_log.propagate = False
 
 
 class ServerSession:
-    """Asks one server. `ask` raises `ua.UaStatusCodeError` where a whole request is refused."""
+    """A client's session with a server.
+
+    `ask` raises `ua.UaStatusCodeError` if a whole request is rejected.
+    """
 
     def __init__(self, client: Client, url: str, timeout_s: float, *, is_reactivated: bool = False) -> None:
-        """`is_reactivated`: it is the session of the lost connection, with its subscriptions."""
+        """`is_reactivated` is true if this is the session of the lost connection, which keeps its
+        subscriptions.
+        """
         self.is_reactivated: Final = is_reactivated
         self.note: Note = _note_nothing
         self.url: Final = url
         self.timeout_s: Final = timeout_s
         self.requests = 0
-        self.is_silent = False  # nobody is there to take leave of
+        self.is_silent = False  # the server is unresponsive, so skip CloseSession
         self._client: Final = client
         self._parser: Final = OrderedParser()
-        self._batches: dict[str, int] = {}  # by kind of request, once it was too long
+        self._batches: dict[str, int] = {}  # reduced batch size per kind of request, after one was too large
 
     async def ask(self, request: Any, *, timeout_s: float | None = None) -> Any:
-        """The answer to a request of asyncua's. `timeout_s` 0: whenever it comes."""
+        """Send an asyncua request and return the decoded response. A `timeout_s` of 0 means no timeout."""
         protocol = self._client.uaclient.protocol
         if protocol is None:
             raise LinkError("the server closed the connection")
         self.requests += 1
-        # In the next turn the library has filled in the header.
+        # The library will have filled in the header by the next event loop iteration.
         asyncio.get_running_loop().call_soon(self.note, "sent", partial(struct_to_binary, request), "")
         try:
             data = await protocol.send_request(request, self.timeout_s if timeout_s is None else timeout_s)
         except BROKEN as error:
-            raise LinkError(f"the server's answer cannot be read: {error}") from error
+            raise LinkError(f"cannot decode the server's response: {error}") from error
         except (OSError, ua.UaError) as error:
             self.note("fault", bytes, f"{type(request).__name__}: {in_words(error)}")
             raise
-        answer = bytes(data)
-        self.note("received", lambda: answer, "")
-        return await self._parser.parse(lambda: read_answer(request, answer), len(answer))
+        body = bytes(data)
+        self.note("received", lambda: body, "")
+        return await self._parser.parse(lambda: read_answer(request, body), len(body))
 
     async def ask_one(self, request: Any) -> Any:
-        """The only result of a request about one thing."""
+        """Send a request with one operation and return its result."""
         results = (await self.ask(request)).results
         if len(results) != 1:
-            raise LinkError(f"{len(results)} answers to one question")
+            raise LinkError(f"the server returned {len(results)} results for one operation")
         return results[0]
 
     async def ask_all(
-        self, kind: str, asked: Sequence[T], ask: Callable[[Sequence[T]], Awaitable[Sequence[R]]], limit: int
+        self,
+        kind: str,
+        operations: Sequence[T],
+        send_batch: Callable[[Sequence[T]], Awaitable[Sequence[R]]],
+        limit: int,
     ) -> list[R]:
-        """Ask for many, in as few requests as the server takes. `limit`: what it says, 0 for nothing."""
-        found: list[R] = []
-        while len(found) < len(asked):
+        """Send operations in as few requests as the server accepts, and return all results.
+
+        `limit` is the server's stated maximum per request, or 0 if it states none.
+        """
+        results: list[R] = []
+        while len(results) < len(operations):
             size = min(limit or BATCH, self._batches.get(kind, BATCH))
-            part = asked[len(found) : len(found) + size]
+            part = operations[len(results) : len(results) + size]
             try:
-                answers = await ask(part)
+                batch_results = await send_batch(part)
             except ua.UaStatusCodeError as error:
                 if error.code not in _TOO_MUCH or len(part) == 1:
                     raise
                 self._batches[kind] = len(part) // 2
                 continue
-            if len(answers) != len(part):
-                raise LinkError(f"{len(answers)} answers to {len(part)} questions ({kind})")
-            found += answers
-        return found
+            if len(batch_results) != len(part):
+                raise LinkError(
+                    f"the server returned {len(batch_results)} results for {len(part)} operations ({kind})"
+                )
+            results += batch_results
+        return results
 
     async def read(self, nodes: Sequence[NodeId], *, attribute: int = 13, limit: int = 0) -> list[DataValue]:
-        """One attribute of many nodes; 13 is the value."""
+        """Read one attribute of several nodes. Attribute 13 is Value."""
 
-        async def ask(part: Sequence[NodeId]) -> Sequence[DataValue]:
+        async def send_batch(part: Sequence[NodeId]) -> Sequence[DataValue]:
             request = ua.ReadRequest()
             request.Parameters.TimestampsToReturn = ua.TimestampsToReturn.Source
             request.Parameters.NodesToRead = [
                 ua.ReadValueId(NodeId=library_id(node), AttributeId=ua.AttributeIds(attribute))
                 for node in part
             ]
-            answer = await self.ask(request)
-            results: Sequence[DataValue] = answer.results
+            response = await self.ask(request)
+            results: Sequence[DataValue] = response.results
             return results
 
-        return await self.ask_all("read", nodes, ask, limit)
+        return await self.ask_all("read", nodes, send_batch, limit)
 
     async def read_numbers(self, nodes: Sequence[NodeId]) -> list[int]:
-        """Read limits or times of the server; 0 for each one that it does not provide."""
+        """Read integer values such as limits or times, with 0 for each one that the server
+        does not provide.
+        """
         values = [None if data.value is None else data.value.value for data in await self.read(nodes)]
         return [value if isinstance(value, int) else 0 for value in values]
 
     async def read_number(self, node: NodeId) -> int:
-        """As `read_numbers`, for one node."""
+        """Read one integer value, or 0 if the server does not provide it."""
         return (await self.read_numbers([node]))[0]
 
     async def read_time(self) -> int:
-        """What the server's clock says, in ns; 0 where it does not tell."""
+        """Return the server's current time in nanoseconds, or 0 if it does not provide it."""
         return await self.read_number(CURRENT_TIME)
 
     async def browse(self, node: NodeId, *, reference: int, inverse: bool = False) -> list[Any]:
-        """All references of one kind, as `ReferenceDescription`. Raises UnknownNode."""
+        """Return a node's references of one type as `ReferenceDescription` objects. Raises UnknownNode."""
         request: Any = ua.BrowseRequest()
         request.Parameters.NodesToBrowse = [_references(node, reference, inverse=inverse)]
         result = await self.ask_one(request)
@@ -160,34 +177,37 @@ class ServerSession:
             if quality_of(result.status_code) & q.CONFIG_FAULT:  # the user may not browse it
                 error.quality = q.BAD | q.CONFIG_FAULT
             raise error
-        found, seen = [*result.references], {b""}
+        references, seen = [*result.references], {b""}
         while len(seen) < PAGES_MAX and (point := result.continuation_point or b"") not in seen:
-            seen.add(point)  # one that repeats is the last
+            seen.add(point)  # stop if the server repeats a continuation point
             result = await self.browse_next(point)
-            found += result.references
-        return found
+            references += result.references
+        return references
 
     async def browse_next(self, point: bytes) -> Any:
-        """As `ManyNodes.browse_next`."""
+        """Return the next BrowseResult for a continuation point."""
         request: Any = ua.BrowseNextRequest()
         request.Parameters.ContinuationPoints = [point]
         return await self.ask_one(request)
 
     async def browse_many(self, nodes: Sequence[NodeId]) -> list[Any]:
-        """As `ManyNodes.browse_many`."""
+        """Browse the hierarchical references of several nodes, and return a BrowseResult for each."""
 
-        async def ask(part: Sequence[NodeId]) -> Sequence[Any]:
+        async def send_batch(part: Sequence[NodeId]) -> Sequence[Any]:
             request: Any = ua.BrowseRequest()
             request.Parameters.NodesToBrowse = [_references(node, HIERARCHICAL) for node in part]
             results: Sequence[Any] = (await self.ask(request)).results
             return results
 
-        return await self.ask_all("browse", nodes, ask, 0)
+        return await self.ask_all("browse", nodes, send_batch, 0)
 
     async def keep_open(self) -> None:
-        """Ask something before the server closes an idle session, until cancelled.
+        """Send a request whenever the session is idle, so that the server does not close it.
 
-        Reports can be further apart than that, and none is asked for while storage is full.
+        Runs until cancelled.
+
+        Notifications can be further apart than the session timeout, and none are requested while storage is
+        full.
         """
         while True:
             before = self.requests
@@ -196,7 +216,7 @@ class ServerSession:
                 await self.read_time()
 
     async def renew(self) -> None:
-        """Renew the channel's token in time, until cancelled."""
+        """Renew the channel's security token before it expires, until cancelled."""
         while True:
             await asyncio.sleep(self._client.secure_channel_timeout * RENEW_SHARE / 1000)
             await self._client.open_secure_channel(renew=True)
@@ -213,23 +233,27 @@ def new_client(url: str, timeout_s: float) -> Client:
     return client
 
 
-def _note_nothing(_way: Way, _octets: Callable[[], bytes], _fault: str) -> None:
-    """Until somebody wants to know."""
+def _note_nothing(_direction: Way, _octets: Callable[[], bytes], _error: str) -> None:
+    """Do nothing. This is the default message callback."""
 
 
 def read_answer(request: Any, data: bytes) -> Any:
-    """The answer to a request of asyncua's. Raises LinkError for what is none, `ua.UaStatusCodeError`."""
-    wanted = type(request).__name__.replace("Request", "Response")
+    """Decode the response to an asyncua request.
+
+    Raises LinkError if it is malformed or of the wrong type, and `ua.UaStatusCodeError` if its service result
+    is bad.
+    """
+    expected_name = type(request).__name__.replace("Request", "Response")
     try:
-        answer: Any = structures.decode(data)
+        response: Any = structures.decode(data)
     except RemoteProtocolError as error:
-        raise LinkError(f"the server's answer cannot be read: {error}") from error
-    name = type(answer).__name__
-    if name in {wanted, "ServiceFault"} and answer.response_header.service_result & BAD:
-        raise ua.UaStatusCodeError(answer.response_header.service_result)
-    if name != wanted:
-        raise LinkError(f"the server answers with {name}, expected {wanted}")
-    return answer
+        raise LinkError(f"cannot decode the server's response: {error}") from error
+    name = type(response).__name__
+    if name in {expected_name, "ServiceFault"} and response.response_header.service_result & BAD:
+        raise ua.UaStatusCodeError(response.response_header.service_result)
+    if name != expected_name:
+        raise LinkError(f"the server responded with {name}, expected {expected_name}")
+    return response
 
 
 def _references(node: NodeId, reference: int, *, inverse: bool = False) -> ua.BrowseDescription:
@@ -244,11 +268,11 @@ def _references(node: NodeId, reference: int, *, inverse: bool = False) -> ua.Br
 
 
 def library_id(node: NodeId) -> ua.NodeId:
-    """As asyncua has it."""
+    """Convert a NodeId to asyncua's type."""
     return ua.NodeId(node.identifier, node.namespace)
 
 
 def in_words(error: BaseException) -> str:
-    """Status codes by their names."""
+    """Return a short description of an error. A status code error is described by the code's name."""
     code = getattr(error, "code", None)
     return name_of(code) if isinstance(error, ua.UaStatusCodeError) and code else explain(error)

@@ -1,4 +1,4 @@
-"""A time in which nobody listened to a server, and which values of its history belong there."""
+"""Time spans in which a server's values were missed, and which values of its history belong to them."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from typing import Any, Final, NamedTuple
 
 from drivers.opcua.wire.values import DataValue
 
-TEXT_MAX: Final = 64  # characters of a value that is kept as it is
+TEXT_MAX: Final = 64  # longer strings are stored as a digest
 
 
 class Mark(NamedTuple):
-    """One value among those of a tag. Several can have the same time, where a server's clock is coarse."""
+    """Identifies one value of a tag. Several values can share a timestamp if the server's clock is coarse."""
 
-    time_ns: float  # by the server; infinite where it gave none: then it is that of now
-    value: bool | int | float | str | None  # what is long or has parts is a digest
+    time_ns: float  # source timestamp; infinite if the server gave none, which means now
+    value: bool | int | float | str | None  # a long or composite value is replaced by its digest
 
 
 def mark_at(time_ns: float, value: Any) -> Mark:
-    """Of a value as the server has it."""
+    """Return the mark for a timestamp and a raw server value."""
     is_short = value is None or isinstance(value, int) or (isinstance(value, str) and len(value) <= TEXT_MAX)
     if is_short or (isinstance(value, float) and math.isfinite(value)):
         return Mark(time_ns, value)
@@ -28,49 +28,50 @@ def mark_at(time_ns: float, value: Any) -> Mark:
 
 
 def mark_of(data: DataValue) -> Mark:
-    """Its own."""
+    """Return the mark of a DataValue."""
     time_ns = math.inf if data.source_time_ns is None else data.source_time_ns
     return mark_at(time_ns, None if data.value is None else data.value.value)
 
 
-def after(found: Sequence[DataValue], mark: Mark, *, is_known: bool) -> list[DataValue]:
-    """What follows the mark, of values in order.
+def after(values: Sequence[DataValue], mark: Mark, *, is_known: bool) -> list[DataValue]:
+    """Return the values that follow `mark`. The input must be in order.
 
-    `is_known`: where the mark is not among them, others of its time are known already; else they are new.
+    If the mark is not among them, values with the same timestamp count as new unless `is_known` is true.
     """
-    marks = [mark_of(one) for one in found]
+    marks = [mark_of(data) for data in values]
     last = max(
-        (place for place, one in enumerate(marks) if one == mark), default=len(found) if is_known else -1
+        (index for index, candidate in enumerate(marks) if candidate == mark),
+        default=len(values) if is_known else -1,
     )
     return [
-        one
-        for place, one in enumerate(found)
-        if marks[place].time_ns > mark.time_ns or (marks[place].time_ns == mark.time_ns and place > last)
+        data
+        for index, data in enumerate(values)
+        if marks[index].time_ns > mark.time_ns or (marks[index].time_ns == mark.time_ns and index > last)
     ]
 
 
-def before(found: Sequence[DataValue], mark: Mark) -> list[DataValue]:
-    """What comes before the mark, of values in order."""
-    marks = [mark_of(one) for one in found]
-    first = marks.index(mark) if mark in marks else len(found)
+def before(values: Sequence[DataValue], mark: Mark) -> list[DataValue]:
+    """Return the values that precede `mark`. The input must be in order."""
+    marks = [mark_of(data) for data in values]
+    first = marks.index(mark) if mark in marks else len(values)
     return [
-        one
-        for place, one in enumerate(found)
-        if marks[place].time_ns < mark.time_ns or (marks[place].time_ns == mark.time_ns and place < first)
+        data
+        for index, data in enumerate(values)
+        if marks[index].time_ns < mark.time_ns or (marks[index].time_ns == mark.time_ns and index < first)
     ]
 
 
 class Span:
-    """From the last value that was passed on to the first one that came live again."""
+    """A gap in a tag's values, from the last value passed on to the first live value after the outage."""
 
-    def __init__(self, begin: Mark) -> None:
-        self.begin = begin  # it moves on with what is read
-        self.end: Mark | None = None  # None: nothing came live yet
-        self.has_past = False  # something was found in it
+    def __init__(self, start: Mark) -> None:
+        self.begin = start  # advances as the history is read
+        self.end: Mark | None = None  # None until a live value arrives
+        self.has_past = False  # whether any history value was found in the span
 
-    def is_reached(self, found: Sequence[DataValue]) -> bool:
-        """Whether these go up to its end: then nothing is missing before it."""
+    def is_reached(self, values: Sequence[DataValue]) -> bool:
+        """Return whether the values reach the end of the span, so that nothing before it is missing."""
         end: Final = self.end
         return end is not None and any(
-            one == end or end.time_ns < one.time_ns < math.inf for one in map(mark_of, found)
+            mark == end or end.time_ns < mark.time_ns < math.inf for mark in map(mark_of, values)
         )

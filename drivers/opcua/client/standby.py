@@ -1,4 +1,4 @@
-"""Tests the addresses that a link is not using, so that a failover does not fail unexpectedly."""
+"""Test the URLs that a link is not using, so that a failover does not fail unexpectedly."""
 
 from __future__ import annotations
 
@@ -9,13 +9,14 @@ from typing import Final
 
 from gateway.core.backoff import PlainBackoff
 
-FIRST_RETRY_S: Final = 60.0  # after a failure; it doubles, because failed logins can lock an account
+# first delay after a failure; it doubles, because failed logins can lock an account
+FIRST_RETRY_S: Final = 60.0
 INTERVAL_S: Final = 3600.0
 _log = logging.getLogger("gateway.link")
 
 
 class StandbyCheck:
-    """The results for the addresses of one link."""
+    """Periodically tests the standby URLs of one link and keeps the results."""
 
     def __init__(self, link: str, urls: Sequence[str], try_address: Callable[[str], Awaitable[str]]) -> None:
         """`try_address(url)` returns why no session can be opened there, or an empty string."""
@@ -26,11 +27,13 @@ class StandbyCheck:
 
     @property
     def warning(self) -> str:
-        """The addresses that failed, with the reasons."""
-        return "; ".join(f"{url} could not take over: {error}" for url, error in self._errors.items())
+        """A status warning that lists the URLs that failed and the reasons."""
+        return "; ".join(
+            f"{url} is not available for failover: {error}" for url, error in self._errors.items()
+        )
 
     async def run(self, active_url: str) -> None:
-        """Test all other addresses now and then periodically, until cancelled."""
+        """Test all URLs except `active_url` now and then periodically, until cancelled."""
         self._errors.pop(active_url, None)
         others = [url for url in self._urls if url != active_url]
         backoff = PlainBackoff(first_s=FIRST_RETRY_S, limit_s=INTERVAL_S)
@@ -45,7 +48,7 @@ class StandbyCheck:
         facts = {"link": self._link, "url": url}
         if error and error != self._errors.get(url):
             self._errors[url] = error
-            _log.warning("stand-by server could not take over", extra=facts | {"reason": error})
+            _log.warning("standby server is not available for failover", extra=facts | {"reason": error})
         elif not error and url in self._errors:
             del self._errors[url]
-            _log.info("stand-by server is ready", extra=facts)
+            _log.info("standby server is ready", extra=facts)

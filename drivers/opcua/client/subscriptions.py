@@ -18,12 +18,12 @@ from gateway.core.errors import LinkError
 LIFETIME_S: Final = 60.0  # how long the server keeps a subscription without Publish requests
 INTERVAL_MS_MAX: Final = 1e10
 SEQUENCE_MAX: Final = 0xFFFF_FFFF  # followed by 1: zero is never used (Part 4, 5.13.1.1)
-BEHIND_MAX: Final = 100  # consecutive messages with outdated values after an outage
-REPUBLISH_MAX: Final = 1000  # messages that are requested again for one gap
+BEHIND_MAX: Final = 100  # maximum consecutive messages with outdated values after an outage
+REPUBLISH_MAX: Final = 1000  # maximum messages to republish for one gap
 
 
 class Subscription:
-    """A subscription at the server. It can outlive the connection and the session that created it."""
+    """A subscription on the server. It can outlive the connection and the session that created it."""
 
     def __init__(self, subscription_id: int, *, interval_ms: float, keep_alive_count: int) -> None:
         """The arguments are the server's revised values."""
@@ -38,22 +38,22 @@ class Subscription:
         self.unconfirmed: Final[dict[Item, DataValue]] = {}  # read at the reconnect, and not yet published
 
     def confirm(self, samples: Iterable[tuple[Item, DataValue]]) -> set[Item]:
-        """Match a message of the backlog with `unconfirmed`, and return the tags that it leaves behind.
+        """Match a backlog message against `unconfirmed`, and return the tags whose samples are outdated.
 
         A message that was prepared before the outage ended need not announce that more will follow. Its
         values are older than those that were read on resuming. The number of such messages is limited,
         because the server's clock may have been set back.
         """
-        behind = set()
+        outdated = set()
         for item, data in dict(samples).items():
             read = self.unconfirmed.get(item)
             is_older = read is not None and 0 < (data.source_time_ns or 0) < (read.source_time_ns or 0)
             if is_older and self._messages_behind < BEHIND_MAX:
-                behind.add(item)
+                outdated.add(item)
             else:
                 self.unconfirmed.pop(item, None)
-        self._messages_behind = self._messages_behind + 1 if behind else 0
-        return behind
+        self._messages_behind = self._messages_behind + 1 if outdated else 0
+        return outdated
 
     def skipped_before(self, sequence: int) -> list[int]:
         """Return the sequence numbers between the last processed message and `sequence`, oldest first."""
@@ -84,7 +84,7 @@ async def create_subscription(
     response = await session.ask(request)
     interval_ms = response.revised_publishing_interval
     if not 0 < interval_ms < INTERVAL_MS_MAX:
-        raise LinkError(f"the server would report each {interval_ms:g} ms")
+        raise LinkError(f"the server returned an invalid publishing interval: {interval_ms:g} ms")
     return Subscription(
         response.subscription_id,
         interval_ms=interval_ms,
@@ -93,14 +93,15 @@ async def create_subscription(
 
 
 async def reattach(session: ServerSession, ids: Sequence[int]) -> bool:
-    """Return whether `session` now has all these subscriptions of an earlier connection (Part 4, 6.7).
+    """Attach an earlier connection's subscriptions to `session`, and return whether all succeeded (Part 4,
+    6.7).
 
     A reactivated session still owns them, unless they have expired. A new session must transfer them.
     """
     request: Any
     if session.is_reactivated:
         request = ua.SetPublishingModeRequest()
-        request.Parameters.PublishingEnabled = True  # changes nothing, but has a result for each id
+        request.Parameters.PublishingEnabled = True  # a no-op that returns a result for each ID
     else:
         request = ua.TransferSubscriptionsRequest()
         request.Parameters.SendInitialValues = False
@@ -114,8 +115,8 @@ async def reattach(session: ServerSession, ids: Sequence[int]) -> bool:
 
 
 async def delete_subscriptions(session: ServerSession, ids: Sequence[int]) -> None:
-    """Free the server's resources. Subscriptions that it no longer has are ignored."""
+    """Delete subscriptions to free the server's resources. Those that it no longer has are ignored."""
     request: Any = ua.DeleteSubscriptionsRequest()
     request.Parameters.SubscriptionIds = list(ids)
-    with suppress(ua.UaStatusCodeError):  # whatever is left expires with its lifetime
+    with suppress(ua.UaStatusCodeError):  # any that remain expire at the end of their lifetime
         await session.ask(request)

@@ -1,4 +1,4 @@
-"""Finds the tags of devices that have `match`: all variables of the server whose paths fit."""
+"""Discover the tags of devices that have `match`: all variables on the server whose paths match."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ from gateway.core.backoff import PlainBackoff
 from gateway.core.driver import TakeTags
 from gateway.core.errors import GatewayError
 
-TAGS_MAX: Final = 20_000  # of a device
-RETRY_S: Final = 5.0  # after a failure; it doubles
+TAGS_MAX: Final = 20_000  # per device
+RETRY_S: Final = 5.0  # first delay after a failure; it doubles each time
 RETRY_MAX_S: Final = 300.0
 _log = logging.getLogger("gateway.link")
 
 
 class TagFinder:
-    """Of one link. `take_tags` gets what was found."""
+    """Discovers the tags of one link's devices and passes them to the `take_tags` callback."""
 
     def __init__(self, link: str, devices: Sequence[tuple[str, OpcUaDevice]]) -> None:
         self._link: Final = link
@@ -40,15 +40,18 @@ class TagFinder:
 
     @property
     def warning(self) -> str:
-        """Why the tags of a device are not known."""
-        return "; ".join(f"{device}: {fault}" for device, fault in self._faults.items())
+        """A status warning that says why tag discovery failed for each affected device."""
+        return "; ".join(f"{device}: {message}" for device, message in self._faults.items())
 
     def ask(self) -> None:
-        """Look again."""
+        """Request a new discovery."""
         self._is_asked.set()
 
     async def run(self, session: ServerSession) -> None:
-        """Look now, and whenever it is asked for. What goes wrong costs the connection nothing."""
+        """Discover tags now and again on each request.
+
+        Failures are retried and do not affect the connection.
+        """
         backoff = PlainBackoff(first_s=RETRY_S, limit_s=RETRY_MAX_S)
         while self._devices and self.take_tags is not None:
             self._is_asked.clear()
@@ -59,10 +62,12 @@ class TagFinder:
                     self._fail(device, in_words(error))
                 else:
                     if len(tags) > TAGS_MAX:
-                        fault = f"{len(tags)} variables fit `match`, expected at most {TAGS_MAX}"
-                        self._fail(device, fault)
+                        message = (
+                            f"{len(tags)} variables match the `match` patterns, expected at most {TAGS_MAX}"
+                        )
+                        self._fail(device, message)
                     elif not tags:
-                        self._fail(device, "no variable of the server fits `match`")
+                        self._fail(device, "no variable on the server matches the `match` patterns")
                     else:
                         self._faults.pop(device, None)
                         self.take_tags(device, tags)
@@ -70,20 +75,25 @@ class TagFinder:
             retry_s = backoff.wait_s()
             await wait_at_most(retry_s if self._faults else None, self._is_asked)
 
-    def _fail(self, device: str, fault: str) -> None:
-        if self._faults.get(device) != fault:
-            self._faults[device] = fault
-            _log.warning("tags are not found", extra={"link": self._link, "device": device, "reason": fault})
+    def _fail(self, device: str, message: str) -> None:
+        if self._faults.get(device) != message:
+            self._faults[device] = message
+            _log.warning(
+                "tag discovery failed", extra={"link": self._link, "device": device, "reason": message}
+            )
 
 
 async def _find(session: ServerSession, model: OpcUaDevice) -> list[tuple[str, dict[str, Any]]]:
-    """Each with the name that it should have and its keys."""
+    """Return the proposed name and configuration keys of each tag that matches the device's patterns."""
     root = OBJECTS
     if model.root is not None:
         root = await (await NodeFinder.open(session)).find(model.root)
     variables = (await browse_all(session, PathGlob(*model.match), root=root)).variables
-    answers = await ask_about(session, variables)
+    details = await ask_about(session, variables)
     return [
-        (name_of_path(one.names), {"at": address_text(one.node, answers.uris), **keys_of(one, answers)})
-        for one in variables
+        (
+            name_of_path(variable.names),
+            {"at": address_text(variable.node, details.uris), **keys_of(variable, details)},
+        )
+        for variable in variables
     ]

@@ -1,4 +1,4 @@
-"""What users write of tags that are no variables: arguments of methods, fields of events."""
+"""Configuration types for method and event tags: method arguments and event fields."""
 
 from __future__ import annotations
 
@@ -11,25 +11,25 @@ from gateway.config.scalars import shown
 from gateway.config.values import fault
 from gateway.core.point import Value
 
-VALUE: Final = "value"  # in a list of arguments: what is written
-VALUES: Final = "values"  # instead of a list: what is written has all of them
+VALUE: Final = "value"  # in a list of arguments: placeholder for the written value
+VALUES: Final = "values"  # instead of a list: the written value contains all arguments
 _CALL: Final = "a list of arguments such as [value, 5], or values"
 _FIELD: Final = "a field such as Severity, ActiveState/Id or nsu=urn:acme:press;Batch"
 
 
 class MethodArguments(NamedTuple):
-    """What a method is called with. None: the value that is written has all arguments."""
+    """The configured arguments of a method. `given` is None if the written value contains all arguments."""
 
-    given: tuple[Any, ...] | None  # of Value
+    given: tuple[Any, ...] | None  # the items are of type Value
 
     @property
     def has_value(self) -> bool:
-        """Whether it depends on what is written."""
+        """Whether the arguments depend on the written value."""
         return self.given is None or VALUE in self.given
 
     def with_value(self, value: Value) -> list[Value]:
-        """In order, where they are given."""
-        return [value if one == VALUE else one for one in self.given or ()]
+        """Return the configured arguments with `value` substituted for the placeholder."""
+        return [value if argument == VALUE else argument for argument in self.given or ()]
 
     def __str__(self) -> str:
         return VALUES if self.given is None else f"({', '.join(map(str, self.given))})"
@@ -60,15 +60,18 @@ ArgumentsField = Annotated[
 
 
 class EventField(NamedTuple):
-    """`path`: names from the event on. They are of one namespace, the standard's by default."""
+    """An event field.
+
+    `path` is its browse path from the event; all names are in one namespace, by default 0.
+    """
 
     uri: str | None
-    namespace: int  # where there is no URI
+    namespace: int  # namespace index, used if there is no URI
     path: tuple[str, ...]
 
     @property
     def name(self) -> str:
-        """What the tag's value calls it."""
+        """The field's key in the tag's value."""
         return "/".join(self.path)
 
 

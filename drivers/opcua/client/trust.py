@@ -1,7 +1,8 @@
-"""Our own certificate towards a server, and which server is the right one.
+"""The client's own certificate, and the validation of server certificates.
 
-A link has a folder like a server of ours: `own`, `trusted`, `rejected`. The first server that answers is
-trusted, and from then on no other: its certificate lies in `rejected` until somebody trusts it.
+A client link has the same certificate folder as a server link: `own`, `trusted` and `rejected`. The first
+server that responds is trusted (trust on first use). The certificate of any other server stays in `rejected`
+until the operator trusts it.
 """
 
 from __future__ import annotations
@@ -31,19 +32,23 @@ _log = logging.getLogger("gateway.opcua")
 
 
 class ServerTrust:
-    """Of one link. Its methods block: they read files, and the first one makes a key."""
+    """The certificates of one client link.
+
+    The methods block: they read files, and the first call generates a key.
+    """
 
     def __init__(self, folder: Path, clock: Clock) -> None:
         self._folder: Final = folder
         self._certificates: Final = CertificateFolder(folder)
         self._clock: Final = clock
-        self.ends_ns: int | None = None  # when our certificate runs out, once there is one
+        self.ends_ns: int | None = None  # expiry time of our certificate; None until it is loaded
         self.server_ends_ns: Mapping[str, int] = {}  # when the servers' certificates expire, by URL
         self._errors: Final[dict[str, str]] = {}  # why a server was last rejected, by URL
-        self._making: Final = threading.Lock()  # a small computer needs longer for a key than we wait
+        # on a slow machine, key generation outlasts the connect timeout
+        self._making: Final = threading.Lock()
 
     def open_identity(self) -> tuple[Identity, x509.Certificate, str]:
-        """Ours, and the application's URI in it. Raises LinkError."""
+        """Return our identity, its parsed certificate and the application URI in it. Raises LinkError."""
         host = socket.gethostname()
         uri = f"urn:edge-gateway:{host}:{self._folder.name}"
         try:
@@ -60,11 +65,11 @@ class ServerTrust:
         try:
             certificate = self._check(sent, url, model)
         except LinkError as error:
-            # A link that is already down does not log its changing reasons.
+            # Log it here, because a link that is already down does not log a change of reason.
             if self._errors.get(url) != str(error):
                 self._errors[url] = str(error)
                 facts = {"link": self._folder.name, "url": url, "reason": str(error)}
-                _log.warning("server certificate is rejected", extra=facts)
+                _log.warning("server certificate rejected", extra=facts)
             raise
         self._errors.pop(url, None)
         self._record_end(url, certificate)
@@ -72,47 +77,54 @@ class ServerTrust:
 
     def _record_end(self, url: str, certificate: x509.Certificate) -> None:
         end_ns = int(certificate.not_valid_after_utc.timestamp()) * 1_000_000_000
-        self.server_ends_ns = {**self.server_ends_ns, url: end_ns}  # replaced: another thread reads it
+        self.server_ends_ns = {**self.server_ends_ns, url: end_ns}  # copied: another thread reads it
 
     def _check(self, sent: bytes | None, url: str, model: OpcUaLink) -> x509.Certificate:
         if not sent:
-            raise LinkError("the server has no certificate: security: none, or a certificate for it")
+            raise LinkError("the server has no certificate: install one on the server, or set security: none")
         trusted = self._folder / "trusted"
         try:
             if not trusted.is_dir() or not any(trusted.iterdir()):
                 trusted.mkdir(parents=True, exist_ok=True)
                 (trusted / "server.der").write_bytes(first_of(sent))
                 facts = {"link": self._folder.name, "file": str(trusted / "server.der")}
-                _log.info("server is trusted from now on, and no other", extra=facts)
+                _log.info(
+                    "server certificate trusted on first use; other certificates will be rejected",
+                    extra=facts,
+                )
             now_ns = None if model.expired_certificate == "accept" else self._clock.wall_ns()
             key_bits = DEPRECATED_KEY_BITS if model.policy in DEPRECATED_POLICIES else KEY_BITS
             return self._certificates.check(sent, now_ns, key_bits=key_bits)
         except (OSError, ValueError) as error:
-            raise LinkError(f"the server's certificate cannot be used: {error}") from error
+            raise LinkError(f"cannot use the server's certificate: {error}") from error
         except ChannelError as error:
             is_other = error.status == StatusCode.BadCertificateUntrusted
-            what = "found another server than the trusted one" if is_other else "the server's certificate"
+            problem = (
+                "the server's certificate differs from the trusted one"
+                if is_other
+                else "invalid server certificate"
+            )
             advice = ""
             if error.status == StatusCode.BadCertificateTimeInvalid:
                 self._record_end(url, x509.load_der_x509_certificate(first_of(sent)))
-                advice = ": renew it at the server, or set expired_certificate: accept"
-            raise LinkError(f"{what}: {error.reason}{advice}") from error
+                advice = ": renew it on the server, or set expired_certificate: accept"
+            raise LinkError(f"{problem}: {error.reason}{advice}") from error
 
 
 def read_user(cert: Path, key_file: Path) -> tuple[x509.Certificate, RSAPrivateKey]:
-    """A user's certificate and its key, PEM or DER. Raises LinkError."""
+    """Load a user's certificate and private key from PEM or DER files. Raises LinkError."""
     try:
         data = cert.read_bytes()
         certificate = (
             x509.load_pem_x509_certificate(data) if PEM in data else x509.load_der_x509_certificate(data)
         )
     except (OSError, ValueError) as error:
-        raise LinkError(f"{cert}: cannot be read as a certificate: {error}") from error
+        raise LinkError(f"{cert}: cannot read the certificate: {error}") from error
     try:
         data = key_file.read_bytes()
         key = load_pem_private_key(data, None) if PEM in data else load_der_private_key(data, None)
     except (OSError, ValueError, TypeError) as error:
-        raise LinkError(f"{key_file}: cannot be read as a key without a password: {error}") from error
+        raise LinkError(f"{key_file}: cannot be read as an unencrypted private key: {error}") from error
     if not isinstance(key, RSAPrivateKey) or key.public_key() != certificate.public_key():
-        raise LinkError(f"{key_file}: found another key, expected the RSA key of {cert}")
+        raise LinkError(f"{key_file}: found a different key, expected the RSA key of {cert}")
     return certificate, key

@@ -1,4 +1,4 @@
-"""Parses OPC Binary type dictionaries, in which servers before OPC UA 1.04 describe their structures.
+"""Parse OPC Binary type dictionaries, in which servers before OPC UA 1.04 describe their structures.
 
 The format (Part 3, Annex C in 1.03; Part 5, Annex E in 1.04) can describe any layout. This module accepts the
 layouts of Part 6, 5.2.6 to 5.2.8: plain fields, arrays, optional fields and unions. It rejects all others.
@@ -14,7 +14,7 @@ from drivers.opcua.client.own_types import BUILT_IN, Shape, StructureField, Stru
 from drivers.opcua.wire.structure_source import find_members
 from drivers.opcua.wire.values import NULL_NODE_ID, BuiltInType
 
-DEPTH_MAX: Final = 50  # of structures within structures
+DEPTH_MAX: Final = 50  # maximum nesting depth of structures
 _BINARY_SCHEMA: Final = "http://opcfoundation.org/BinarySchema/"
 _STANDARD: Final = "http://opcfoundation.org/UA/"
 _MASK_BITS: Final = 32
@@ -66,7 +66,7 @@ class Dictionary(NamedTuple):
 
 
 class UndefinedTypeError(ValueError):
-    """None of the supplied dictionaries defines a type."""
+    """A type is not defined in any of the supplied dictionaries."""
 
 
 def parse_dictionary(document: bytes) -> Dictionary:
@@ -101,7 +101,7 @@ def parse_dictionary(document: bytes) -> Dictionary:
     parser.EndElementHandler = lambda _tag: scopes.pop()
     parser.StartDoctypeDeclHandler = reject_doctype
     try:
-        parser.Parse(document.rstrip(b"\0"), True)  # servers in C may include the terminator
+        parser.Parse(document.rstrip(b"\0"), True)  # servers written in C may include the NUL terminator
     except (expat.ExpatError, LookupError) as error:
         raise ValueError(f"the type dictionary is not well-formed XML: {error}") from None
     return Dictionary(root.get("TargetNamespace", ""), declarations)

@@ -1,4 +1,7 @@
-"""Looks up the data types of a server. The results are valid for one session, whose namespaces they use."""
+"""Look up the data types of a server.
+
+The results use a session's namespace indices, so are valid only for it.
+"""
 
 from __future__ import annotations
 
@@ -27,19 +30,19 @@ from gateway.core.errors import RemoteProtocolError
 
 Kind: TypeAlias = BuiltInType | StructureType
 
-BROWSE_NAME, VALUE, DATA_TYPE, VALUE_RANK, DEFINITION = 3, 13, 14, 15, 23  # attributes
-DEPTH_MAX: Final = 20  # of data types, and of structures within each other
-DATA_TYPES_MAX: Final = 10_000  # in a search of the type hierarchy
+BROWSE_NAME, VALUE, DATA_TYPE, VALUE_RANK, DEFINITION = 3, 13, 14, 15, 23  # attribute IDs
+DEPTH_MAX: Final = 20  # maximum depth of the type hierarchy and of nested structures
+DATA_TYPES_MAX: Final = 10_000  # maximum types visited in a search of the type hierarchy
 _STRUCTURE: Final = NodeId(0, 22)
 _BASE_DATA_TYPE: Final = NodeId(0, 24)
-_ABSTRACT: Final = {  # types that only stand for several
+_ABSTRACT: Final = {  # abstract types and the built-in types used for them
     24: BuiltInType.VARIANT,
     26: BuiltInType.DOUBLE,
     27: BuiltInType.INT64,
     28: BuiltInType.UINT64,
     29: BuiltInType.INT32,  # Enumeration
 }
-_REQUEST_REJECTED: Final = frozenset(  # the session survives these, and a retry would end the same way
+_REQUEST_REJECTED: Final = frozenset(  # the session survives these, and a retry would fail the same way
     {
         StatusCode.BadEncodingLimitsExceeded,
         StatusCode.BadResponseTooLarge,
@@ -50,7 +53,7 @@ _REQUEST_REJECTED: Final = frozenset(  # the session survives these, and a retry
 
 
 class NodeType(NamedTuple):
-    """The type of a variable. `rank`: the number of dimensions that an array must have; 0 for any."""
+    """The type of a variable. `rank` is the required number of array dimensions, or 0 for any."""
 
     kind: Kind
     is_array: bool
@@ -58,7 +61,7 @@ class NodeType(NamedTuple):
 
 
 class TypeFinder:
-    """The data types of one session. Several tasks may use it at once."""
+    """Looks up and caches the data types of one session. Several tasks may use it concurrently."""
 
     def __init__(self, source: Source, types: MutableMapping[NodeId, StructureType | str]) -> None:
         """`types` is cleared, then filled in as structures are found."""
@@ -76,11 +79,14 @@ class TypeFinder:
         return self._types
 
     async def learn(self, values: Iterable[DataValue]) -> None:
-        """Look up all structures in these values."""
+        """Look up the types of all structures in these values."""
         await self.learn_variables((None, data) for data in values)
 
     async def learn_variables(self, values: Iterable[tuple[NodeId | None, DataValue]]) -> None:
-        """Like `learn`, with the variable of each value: its DataType saves a search of all data types."""
+        """Look up the structure types in variables' values.
+
+        A variable's DataType saves a search of all data types.
+        """
         for node, data in values:
             variant = data.value
             if variant is None or variant.type not in {BuiltInType.EXTENSION_OBJECT, BuiltInType.VARIANT}:
@@ -89,7 +95,9 @@ class TypeFinder:
                 await self._learn(variant.type, part, node)
 
     async def _learn(self, kind: BuiltInType, value: Any, variable: NodeId | None) -> None:
-        """Nested structures only become visible once the outer one can be decoded."""
+        """Look up a value's structure types one by one: a nested one appears only once the outer one can be
+        decoded.
+        """
         for _ in range(DEPTH_MAX):
             try:
                 plain(kind, value, self._types)
@@ -101,7 +109,10 @@ class TypeFinder:
                 return
 
     async def node_type(self, node: NodeId) -> NodeType:
-        """Return the type in which a variable is written. Raises ValueError if the server does not say."""
+        """Return the type in which a variable is written.
+
+        Raises ValueError if the server does not specify it.
+        """
         current, data_type, declared = [
             (await self._source.read([node], attribute=attribute))[0]
             for attribute in (VALUE, DATA_TYPE, VALUE_RANK)
@@ -112,7 +123,8 @@ class TypeFinder:
         if variant is not None and variant.type:
             is_array = variant.is_array
             if is_array and variant.value and (rank > 0 or variant.dimensions):
-                rank = len(variant.dimensions or [0])  # the form in which it is read can be written back
+                # accept writes in the same shape as the value that was read
+                rank = len(variant.dimensions or [0])
             if variant.type != BuiltInType.EXTENSION_OBJECT:
                 return NodeType(variant.type, is_array, max(rank, 0))
         first = (
@@ -129,7 +141,7 @@ class TypeFinder:
             return NodeType(structure, is_array, max(rank, 0))
         if not isinstance(type_id := _content(data_type), NodeId):
             status = name_of(data_type.status)
-            raise ValueError(f"the server does not say which type it has there: {status}")
+            raise ValueError(f"cannot read the node's data type: {status}")
         return NodeType(await self.kind_of(type_id), is_array, max(rank, 0))
 
     # From an encoding to its structure
@@ -140,15 +152,19 @@ class TypeFinder:
             try:
                 self._types[encoding] = await self._search(encoding, variable)
             except Exception as error:
-                status = getattr(error, "code", None) or getattr(error, "status", None)  # of either client
+                # either client's error
+                status = getattr(error, "code", None) or getattr(error, "status", None)
                 if status not in _REQUEST_REJECTED:
                     raise
-                problem = f"the server rejects the request for its description: {name_of(status)}"
+                problem = f"the server rejected the request for its description: {name_of(status)}"
                 self._types[encoding] = StructureType(node_text(encoding), encoding, problem=problem)
         return self._types[encoding]
 
     async def _search(self, encoding: NodeId, variable: NodeId | None) -> StructureType | str:
-        """Try the cheap ways first. A server need not have inverse references (Part 3, 4.4.4)."""
+        """Find an encoding's structure, trying cheap lookups first.
+
+        Inverse references are optional (Part 3, 4.4.4).
+        """
         data_type = next(iter(await targets(self._source, encoding, HAS_ENCODING, inverse=True)), None)
         if data_type is None and variable is not None:
             declared = _content((await self._source.read([variable], attribute=DATA_TYPE))[0])
@@ -209,7 +225,10 @@ class TypeFinder:
     # From a data type to its layout
 
     async def kind_of(self, data_type: NodeId) -> Kind:
-        """Return how values of a data type are encoded. Raises ValueError if the server does not say."""
+        """Return how values of a data type are encoded.
+
+        Raises ValueError if the server does not describe the type.
+        """
         async with self._lock:
             count = len(self._kinds)
             try:
@@ -244,14 +263,16 @@ class TypeFinder:
                     return BuiltInType(number)
             parents = await targets(self._source, ancestor, HAS_SUBTYPE, inverse=True)
             ancestor = parents[0] if parents else (await self._hierarchy()).get(ancestor)
-        raise ValueError(f"the server does not say what its data type {node_text(data_type)} is")
+        raise ValueError(f"the server does not describe its data type {node_text(data_type)}")
 
     async def _structure(self, data_type: NodeId, depth: int) -> Kind:
-        """Return a subtype of Structure; EXTENSION_OBJECT if it is abstract or has no description."""
+        """Return the layout of a subtype of Structure, or EXTENSION_OBJECT if it is abstract or has no
+        description.
+        """
         if data_type.namespace == 0:  # the standard's types have the same field names on every server
-            known = standard_type(await self.name_of(data_type))
-            if known is not None and known.fields:
-                return known
+            standard = standard_type(await self.name_of(data_type))
+            if standard is not None and standard.fields:
+                return standard
         definition = _definition((await self._source.read([data_type], attribute=DEFINITION))[0])
         if not isinstance(definition, structures.StructureDefinition):
             return await self._from_dictionary(data_type) or BuiltInType.EXTENSION_OBJECT
@@ -259,11 +280,11 @@ class TypeFinder:
         if encoding == NULL_NODE_ID:
             encoding = await self._binary_encoding(data_type) or data_type
         structure = StructureType(await self.name_of(data_type), encoding, Shape(definition.structure_type))
-        self._kinds[data_type] = structure  # before its fields: one of them can be of this type
+        self._kinds[data_type] = structure  # register it first: a field can be of the same type
         for field in definition.fields:
             kind = await self._kind(field.data_type, depth + 1)
             if field.data_type.namespace == 0 and field.data_type.identifier in {26, 27, 28}:
-                kind = BuiltInType.VARIANT  # any number, which says what it is (Part 6, 5.1.5)
+                kind = BuiltInType.VARIANT  # an abstract numeric type is encoded as a Variant (Part 6, 5.1.5)
             elif field.is_optional and structure.shape in {Shape.WITH_SUBTYPES, Shape.UNION_WITH_SUBTYPES}:
                 is_structure = isinstance(kind, StructureType) or kind == BuiltInType.EXTENSION_OBJECT
                 kind = BuiltInType.EXTENSION_OBJECT if is_structure else BuiltInType.VARIANT
@@ -299,7 +320,7 @@ def _content(data: DataValue) -> Any:
 
 
 def _definition(data: DataValue) -> Any:
-    """Decode a DataTypeDefinition attribute; None if it is missing or damaged."""
+    """Decode a DataTypeDefinition attribute. Return None if it is missing or malformed."""
     content = _content(data)
     try:
         return structures.decode_extension(content) if isinstance(content, ExtensionObject) else content

@@ -1,4 +1,6 @@
-"""The file that says what of a server's history is still to be read: a state, and lines that add to it."""
+"""The file that records which parts of a server's history are still unread: a state line, then appended
+updates.
+"""
 
 from __future__ import annotations
 
@@ -13,68 +15,68 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.whole import replace_file
 
 SavedMark: TypeAlias = tuple[int | None, bool | int | float | str | None]
-"""As `span.Mark`; a time that the server did not give is null."""
+"""The stored form of `span.Mark`. The time is null if the server gave none."""
 
 
 class SavedSpan(msgspec.Struct, frozen=True, omit_defaults=True):
-    """As `span.Span`."""
+    """The stored form of `span.Span`: a gap in a tag's values."""
 
     begin: SavedMark
     end: SavedMark | None = None
 
 
 class SavedTag(msgspec.Struct, frozen=True):
-    """What is missing of a tag, while it has this address."""
+    """The unread spans of one tag. They are valid only while the tag has this address."""
 
     address: str
     spans: tuple[SavedSpan, ...]
 
 
 class Unread(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is missing of all tags of a link, by device/tag. Times `at` and `lost` are by our clock."""
+    """The unread spans of a link's tags, by device/tag. `at_ns` and `lost_ns` are by the gateway's clock."""
 
-    at_ns: int  # what was read since then is not taken into account
-    lost_ns: int | None = None  # since when nothing came from the server; None: it was there
+    at_ns: int  # when this was saved; values read later are not reflected
+    lost_ns: int | None = None  # when values stopped arriving; None if the server was connected
     tags: dict[str, SavedTag] = {}
-    ends: dict[str, SavedMark] = {}  # first live values, with which the open spans of these tags ended
+    ends: dict[str, SavedMark] = {}  # the first live values, which ended the open spans of these tags
 
 
 class UnreadFile:
-    """Of one link. Every method blocks and raises StorageError."""
+    """The unread-history file of one link. Every method blocks and can raise StorageError."""
 
     def __init__(self, path: Path) -> None:
         self._path: Final = path
         self._files: Final = RealFileSystem()
 
     def read(self) -> Unread | None:
-        """The state with everything that was added; None where there is none."""
+        """Return the state with all updates applied, or None if there is no file."""
         try:
             first, *more = self._path.read_bytes().splitlines()
-            found = msgspec.json.decode(first, type=Unread)
+            state = msgspec.json.decode(first, type=Unread)
         except FileNotFoundError:
             return None
         except OSError as error:
-            raise StorageError(f"{self._path}: cannot be read: {error.strerror or error}") from error
+            raise StorageError(f"{self._path}: cannot read: {error.strerror or error}") from error
         except ValueError as error:
-            raise StorageError(f"{self._path}: is damaged: {error}") from error
+            raise StorageError(f"{self._path}: file is corrupt: {error}") from error
         for line in more:
             try:
                 added = msgspec.json.decode(line, type=Unread)
             except ValueError:
-                break  # the power went while it was written, before anything relied on it
-            found = msgspec.structs.replace(found, lost_ns=added.lost_ns, ends=found.ends | added.ends)
-        return found
+                break  # torn by a power failure, before anything relied on it
+            state = msgspec.structs.replace(state, lost_ns=added.lost_ns, ends=state.ends | added.ends)
+        return state
 
     def write(self, state: Unread) -> None:
-        """In the place of everything; durable once it returns."""
+        """Replace the file with `state`. The change is durable on return."""
         try:
             self._files.make_directory(self._path.parent)
             replace_file(self._files, self._path, msgspec.json.encode(state) + b"\n")
         except OSError as error:
-            raise StorageError(f"{self._path}: cannot be written: {error.strerror or error}") from error
+            raise StorageError(f"{self._path}: cannot write: {error.strerror or error}") from error
 
     def add(self, more: Unread) -> None:
-        """Its `lost_ns` and its `ends` hold from now on; durable once it returns."""
+        """Append an update of `lost_ns` and `ends`. The change is durable on return."""
         try:
             file = self._files.open(self._path)
             try:
@@ -82,13 +84,13 @@ class UnreadFile:
             finally:
                 file.close()
         except OSError as error:
-            raise StorageError(f"{self._path}: cannot be written: {error.strerror or error}") from error
+            raise StorageError(f"{self._path}: cannot write: {error.strerror or error}") from error
 
     def remove(self) -> None:
-        """Nothing is missing."""
+        """Delete the file, which means that nothing is unread."""
         try:
             with contextlib.suppress(FileNotFoundError):
                 self._files.unlink(self._path)
                 self._files.sync_directory(self._path.parent)
         except OSError as error:
-            raise StorageError(f"{self._path}: cannot be removed: {error.strerror or error}") from error
+            raise StorageError(f"{self._path}: cannot remove: {error.strerror or error}") from error

@@ -1,4 +1,6 @@
-"""What of a server's history is still to be read is on disk: a stop of the gateway loses none of it."""
+"""Persist which parts of a server's history are still unread, so that the backfill survives a gateway
+restart.
+"""
 
 from __future__ import annotations
 
@@ -23,22 +25,25 @@ from gateway.core.driver import PastValues
 from gateway.core.errors import StorageError
 from gateway.pipeline.journal.historian import HistoryError
 
-RECALL_S: Final = 10.0  # for the journal
-COMMIT_S: Final = 5.0  # for the journal to have what was read
-SAVE_S: Final = 5.0  # between two states while the history is read
-FAULT: Final = "cannot keep what is missing of the server's history: a stop of the gateway may lose it"
+RECALL_S: Final = 10.0  # timeout for journal queries
+COMMIT_S: Final = 5.0  # timeout for the journal to commit the values that were read
+SAVE_S: Final = 5.0  # interval between saves while the history is being read
+FAULT: Final = "cannot save the unread spans of the server's history: they may be lost if the gateway stops"
 FILE: Final = "unread-history.json"
 T = TypeVar("T")
 _log = logging.getLogger("gateway.link")
 
 
 class UnreadHistory:
-    """Of one link. A fault of the disk is logged, and costs neither live values nor history."""
+    """Persists the unread spans of one link.
+
+    A disk error is logged and stops neither live values nor the backfill.
+    """
 
     def __init__(
         self, link: str, items: Sequence[Item], intake: Intake, clock: Clock, *, silence_ns: int
     ) -> None:
-        """`silence_ns`: after which the server is known to be gone."""
+        """`silence_ns` is how long it takes to detect that the server is gone."""
         self._link: Final = link
         self._items: Final = tuple(items)
         self._intake: Final = intake
@@ -46,34 +51,39 @@ class UnreadHistory:
         self._silence_ns: Final = silence_ns
         self._file = UnreadFile(Path(FILE))
         self._history: PastValues | None = None
-        self._saved: Unread | None = None  # of the last run, until the first session
+        self._saved: Unread | None = None  # the previous run's state; kept until the first session
         self._is_new = False
         self._is_begun = False
-        self._lost_ns: int | None = None  # since when nothing comes; None: the server is being read
-        self._behind: Final[set[Item]] = set()  # of which nothing came live in this session
-        self._ends: Final[dict[Item, Mark]] = {}  # first live values in this session
-        self._server_ns = 0  # when it began, by the server
-        self._written: Unread | None = None  # what the file has, without what was added
+        self._lost_ns: int | None = None  # when values stopped arriving; None while they arrive
+        self._behind: Final[set[Item]] = set()  # tags without a live value in this session yet
+        self._ends: Final[dict[Item, Mark]] = {}  # the first live value of each tag in this session
+        self._server_ns = 0  # start of the session, by the server's clock
+        self._written: Unread | None = None  # the state in the file, without appended updates
         self._is_broken = False
         self._one_by_one: Final = asyncio.Lock()
 
     def store_in(self, folder: Path) -> None:
-        """The link's folder in the state directory."""
+        """Keep the file in `folder`, the link's folder in the state directory."""
         self._file = UnreadFile(folder / FILE)
 
     def recall_from(self, history: PastValues) -> None:
-        """As `ReadsHistory.recall_from`."""
+        """Set the gateway's history, from which the last recorded values are looked up."""
         self._history = history
 
     # Before the first session
 
     async def begin(self) -> None:
-        """Note when the last values came: the server may stay away for longer than this run lasts."""
+        """Load the saved state and persist when values stopped, because the server may stay down for this
+        whole run.
+        """
         if self._is_begun:
             return
         self._is_begun = True
         started_ns = self._clock.wall_ns()
-        saved = await self._done(self._file.read, "what was missing of the server's history is lost")
+        saved = await self._done(
+            self._file.read,
+            "cannot load the unread spans of the server's history: they will not be backfilled",
+        )
         stopped_ns = None
         if self._history is not None:
             stopped_ns = await self._asked(last_stop(self._history, started_ns))
@@ -86,7 +96,7 @@ class UnreadHistory:
         await self._write(saved)
 
     async def recall(self, server_ns: int) -> None:
-        """In the first session: what the file and the journal have of the time before the start."""
+        """Restore the tags' gaps from the file and the journal. Has an effect only in the first session."""
         saved, history = self._saved, self._history
         self._saved = self._history = None
         if saved is None:
@@ -107,67 +117,72 @@ class UnreadHistory:
             )
         await self._save()
 
-    async def _asked(self, question: Awaitable[T]) -> T | None:
+    async def _asked(self, query: Awaitable[T]) -> T | None:
         try:
             async with asyncio.timeout(RECALL_S):
-                return await question
+                return await query
         except (HistoryError, TimeoutError) as error:
-            reason = str(error) or f"the journal did not answer within {RECALL_S:g} s"
+            reason = str(error) or f"the journal did not respond within {RECALL_S:g} s"
             _log.warning(
-                "the journal does not say what was read of the server before the start",
+                "cannot look up in the journal which values were read before the restart",
                 extra={"link": self._link, "reason": reason},
             )
             return None
 
-    # From session to session
+    # Between sessions
 
     async def keep(self) -> None:
-        """Before each attempt to connect: have on disk what is missing from now on."""
+        """Save the unread spans. Called before each connection attempt."""
         if self._saved is None:
             await self._save()
 
     async def let_live(self, server_ns: int) -> None:
-        """From now on live values are passed on, each after `before_live`."""
+        """Record that live values are about to flow.
+
+        `before_live` must be awaited before each is passed on.
+        """
         self._server_ns, self._lost_ns = server_ns, None
         self._behind.update(item for item in self._items if item.is_behind)
         if self._written is not None:
             await self._add({})
 
-    async def before_live(self, found: Iterable[tuple[Item, DataValue]]) -> None:
-        """These are passed on next: what is missing before them is on disk then."""
+    async def before_live(self, samples: Iterable[tuple[Item, DataValue]]) -> None:
+        """Save where the gaps end before these live values are passed on."""
         if not self._behind:
             return
         values: dict[Item, list[DataValue]] = {}
-        for item, data in found:
-            # Alarms that are active already are told with their old times.
+        for item, data in samples:
+            # Alarms that are already active are reported with their original timestamps.
             if item in self._behind and (not item.events or (data.source_time_ns or 0) >= self._server_ns):
                 values.setdefault(item, []).append(data)
         if values:
             ends = {
-                item: mark_of((after(those, self._intake.newest(item), is_known=False) or those)[0])
-                for item, those in values.items()
+                item: mark_of(
+                    (after(item_values, self._intake.newest(item), is_known=False) or item_values)[0]
+                )
+                for item, item_values in values.items()
             }
             await self._add(ends)
             self._behind.difference_update(ends)
 
     async def run(self) -> None:
-        """Beside a session: follow what is read, until cancelled."""
+        """Save the progress of the backfill periodically during a session, until cancelled."""
         while True:
             await asyncio.sleep(SAVE_S)
             if self._written is not None:
                 await self._save()
 
     def lose(self) -> None:
-        """The session is over."""
+        """Record that the session has ended."""
         if self._lost_ns is None:
             self._lost_ns = self._clock.wall_ns()
         for item, end in self._ends.items():
-            if item.is_behind:  # events: those that came live are known by their ids only as long as we run
+            if item.is_behind:  # end the gap of an event tag, because seen event IDs are kept only in memory
                 item.gaps[-1].end = end
         self._behind.clear()
         self._ends.clear()
 
-    # On disk
+    # Persistence
 
     async def _save(self) -> None:
         async with self._one_by_one:
@@ -182,7 +197,7 @@ class UnreadHistory:
                     await self._done(self._file.remove)
                     self._written = None
             elif before is None or (before.tags, before.lost_ns) != (state.tags, state.lost_ns):
-                with suppress(TimeoutError):  # storage has faults of its own
+                with suppress(TimeoutError):  # storage reports its own errors
                     async with asyncio.timeout(COMMIT_S):
                         await self._intake.committed()
                     await self._write(state)
@@ -190,14 +205,14 @@ class UnreadHistory:
     def _missing(self, item: Item) -> SavedTag | None:
         spans = item.gaps
         if self._lost_ns is not None and item.source_ns and not item.is_behind:
-            spans = [*spans, Span(item.newest)]  # as the next session begins
+            spans = [*spans, Span(item.newest)]  # the span that the next session will open
         if not spans:
             return None
-        found = []
+        saved_spans = []
         for span in spans:
             end = span.end or self._ends.get(item)
-            found.append(SavedSpan(_saved(span.begin), None if end is None else _saved(end)))
-        return SavedTag(address_of(item), tuple(found))
+            saved_spans.append(SavedSpan(_saved(span.begin), None if end is None else _saved(end)))
+        return SavedTag(address_of(item), tuple(saved_spans))
 
     async def _write(self, state: Unread) -> None:
         await self._done(lambda: self._file.write(state))
@@ -210,26 +225,29 @@ class UnreadHistory:
                 at_ns=self._clock.wall_ns(),
                 ends={item.point.name: _saved(end) for item, end in ends.items()},
             )
-            if self._written is not None:  # else there is no file, as nothing is missing any more
+            if self._written is not None:  # otherwise there is no file, because nothing is unread
                 await self._done(lambda: self._file.add(more))
                 self._written = msgspec.structs.replace(self._written, lost_ns=None)
             self._ends.update(ends)
 
-    async def _done(self, work: Callable[[], T], fault: str = FAULT) -> T | None:
-        """On a thread; also where nobody waits any more, so that a new driver finds it done."""
+    async def _done(self, work: Callable[[], T], error_message: str = FAULT) -> T | None:
+        """Run a file operation in a thread. On a storage error, log it and return None.
+
+        Cancellation waits for the operation, so that a replacement driver finds it completed.
+        """
         job = asyncio.ensure_future(asyncio.to_thread(work))
         try:
-            found = await asyncio.shield(job)
+            result = await asyncio.shield(job)
         except asyncio.CancelledError:
             await asyncio.wait([job])
             raise
         except StorageError as error:
             if not self._is_broken:
-                _log.warning(fault, extra={"link": self._link, "reason": str(error)})
+                _log.warning(error_message, extra={"link": self._link, "reason": str(error)})
             self._is_broken = True
             return None
         self._is_broken = False
-        return found
+        return result
 
 
 def _saved(mark: Mark) -> SavedMark:

@@ -1,4 +1,4 @@
-"""What a server says of a value, as the tag shows it."""
+"""Convert a server's DataValue to a tag's value and quality."""
 
 from __future__ import annotations
 
@@ -35,15 +35,18 @@ from gateway.core.quality import Quality
 from gateway.core.single import shortest_singles
 
 Types: TypeAlias = Mapping[NodeId, StructureType | str]
-"""The server's own structures by their encodings. A text: the name of one that it does not describe."""
+"""The server's custom structure types by encoding.
+
+A string is the name of a type that it does not describe.
+"""
 
 NO_TYPES: Final[Types] = MappingProxyType({})
 OVERFLOW_BITS: Final = (
-    0x480  # a value's flags are there, and say that values before it were lost (Part 4, 7.39)
+    0x480  # InfoType DataValue and the Overflow bit: earlier values were lost (Part 4, 7.39)
 )
 NEVER_NS: Final = (TICKS_MAX - EPOCH_TICKS) * 100  # the largest DateTime
-NEVER_TEXT: Final = "9999-12-31T23:59:59Z"  # it stands for this time and all later ones (Part 6, 5.2.2.5)
-REPLACEMENT: Final = "\N{REPLACEMENT CHARACTER}"  # the codec puts it in place of octets that are not UTF-8
+NEVER_TEXT: Final = "9999-12-31T23:59:59Z"  # represents this time and all later ones (Part 6, 5.2.2.5)
+REPLACEMENT: Final = "\N{REPLACEMENT CHARACTER}"  # the codec substitutes it for bytes that are not UTF-8
 _YEAR_10000_NS: Final = 253_402_300_800 * 10**9
 _INVALID: Final = q.BAD | q.INVALID
 _DOUBTFUL: Final = q.UNCERTAIN | q.INVALID
@@ -64,18 +67,19 @@ _KINDS: Final = {
     "StatusCode": BuiltInType.STATUS_CODE,
 }
 _NUMBERS: Final = frozenset({*WHOLE, BuiltInType.FLOAT, BuiltInType.DOUBLE})
-_UNCONVERTED: Final = {BuiltInType.BOOLEAN: ValueType.BOOL} | dict.fromkeys(WHOLE, ValueType.INT)  # if scalar
+# for scalars
+_UNCONVERTED: Final = {BuiltInType.BOOLEAN: ValueType.BOOL} | dict.fromkeys(WHOLE, ValueType.INT)
 _EMPTY: Final[dict[BuiltInType, Value]] = {  # null and empty mean the same for these types
     BuiltInType.STRING: "",
     BuiltInType.XML_ELEMENT: "",
     BuiltInType.BYTE_STRING: b"",
 }
-_NOT_UTF8: Final = "the server's text is not valid UTF-8: characters are lost"
+_NOT_UTF8: Final = "the server's text is not valid UTF-8: some characters were lost"
 _UNDECODABLE: Final = "the value cannot be decoded: BadDecodingError"
 
 
 class TagValue(NamedTuple):
-    """A value as the tag has it. `reason`: why it is not good although the server's status is."""
+    """A tag's value and quality. `reason` explains a quality that is not good because conversion failed."""
 
     value: Value
     quality: Quality
@@ -83,7 +87,10 @@ class TagValue(NamedTuple):
 
 
 def shown(kind: ValueType, data: DataValue, types: Types = NO_TYPES) -> TagValue:
-    """The two highest bits of the status decide; what is bad has no value, whatever stands beside it."""
+    """Convert a DataValue to a tag value of type `kind`.
+
+    If the status is bad, any value sent with it is dropped.
+    """
     quality = quality_of(data.status) if data.status else q.GOOD
     if quality & q.BAD:
         return TagValue(None, quality, _UNDECODABLE if data.status == StatusCode.BadDecodingError else "")
@@ -117,7 +124,9 @@ def _null(kind: ValueType, variant: Variant | None, quality: Quality) -> TagValu
     """Return the tag's value for a null value whose status is not bad."""
     if variant is not None and variant.type in _EMPTY:
         if tag_type(variant.type) != kind.value:
-            return TagValue(None, _WRONG_TYPE, f"it is a {variant.type.name}: {_advice(variant.type)}")
+            return TagValue(
+                None, _WRONG_TYPE, f"the server's type is {variant.type.name}: set {_advice(variant.type)}"
+            )
         return TagValue(_EMPTY[variant.type], quality)
     if variant is not None and variant.type is BuiltInType.DATE_TIME:
         return TagValue(None, _INVALID, "the server's DateTime is not set: it is 1601-01-01 or earlier")
@@ -144,7 +153,7 @@ def event_value(fields: Iterable[tuple[str, Variant]], types: Types) -> TagValue
 
 
 def field_shown(value: Variant, types: Types) -> Value:
-    """A part of something that is shown in any case, with the reason where it cannot be read."""
+    """Convert a Variant to a tag value, or return the error message if it cannot be converted."""
     try:
         return plain(BuiltInType.VARIANT, value, types)
     except (UnfitValue, RemoteProtocolError) as error:
@@ -152,9 +161,9 @@ def field_shown(value: Variant, types: Types) -> Value:
 
 
 class UnfitValue(Exception):
-    """The server has something else, or something that cannot be read."""
+    """The server's value does not match the tag's type, or cannot be decoded."""
 
-    quality: Quality = _WRONG_TYPE  # of the tag
+    quality: Quality = _WRONG_TYPE  # the quality to give the tag
 
 
 class InvalidValueError(UnfitValue):
@@ -164,61 +173,63 @@ class InvalidValueError(UnfitValue):
 
 
 class UnknownType(UnfitValue):
-    """A structure of a type that nobody looked up yet."""
+    """The value is a structure whose type has not been looked up yet."""
 
     def __init__(self, encoding: NodeId) -> None:
-        super().__init__(f"a structure of the server's own type {node_text(encoding)}")
+        super().__init__(f"a structure of the unknown custom type {node_text(encoding)}")
         self.encoding: Final = encoding
 
 
 def _single(variant: Variant) -> Any:
     if variant.is_array:
-        raise UnfitValue(f"it is an array of {variant.type.name}: type: structure")
+        raise UnfitValue(f"the value is an array of {variant.type.name}: set type: structure")
     return variant.value
 
 
 def _number(variant: Variant, _types: Types) -> Value:
     _single(variant)
     if variant.type in WHOLE:
-        raise UnfitValue(f"it is a {variant.type.name} that a float would round: {_advice(variant.type)}")
-    raise UnfitValue(f"it is a {variant.type.name}: {_advice(variant.type)}")
+        raise UnfitValue(
+            f"the server's {variant.type.name} value would be rounded as a float: set {_advice(variant.type)}"
+        )
+    raise UnfitValue(f"the server's type is {variant.type.name}: set {_advice(variant.type)}")
 
 
 def _whole(variant: Variant, _types: Types) -> Value:
     value = _single(variant)
     if variant.type not in WHOLE:
-        raise UnfitValue(f"it is a {variant.type.name}: {_advice(variant.type)}")
+        raise UnfitValue(f"the server's type is {variant.type.name}: set {_advice(variant.type)}")
     return int(value)
 
 
 def _switch(variant: Variant, _types: Types) -> Value:
     value = _single(variant)
     if variant.type is not BuiltInType.BOOLEAN:
-        raise UnfitValue(f"it is a {variant.type.name}: {_advice(variant.type)}")
+        raise UnfitValue(f"the server's type is {variant.type.name}: set {_advice(variant.type)}")
     return bool(value)
 
 
 def _text(variant: Variant, types: Types) -> Value:
     value = plain(variant.type, _single(variant), types)
     if not isinstance(value, str):
-        raise UnfitValue(f"it is a {variant.type.name}: {_advice(variant.type)}")
+        raise UnfitValue(f"the server's type is {variant.type.name}: set {_advice(variant.type)}")
     return value
 
 
 def _octets(variant: Variant, _types: Types) -> Value:
     value = _single(variant)
     if not isinstance(value, bytes):
-        raise UnfitValue(f"it is a {variant.type.name}: {_advice(variant.type)}")
+        raise UnfitValue(f"the server's type is {variant.type.name}: set {_advice(variant.type)}")
     return value
 
 
 def _structure(variant: Variant, types: Types) -> Value:
     if variant.is_array:
         return _array(variant, types)
-    found = plain(variant.type, variant.value, types)
-    if not isinstance(found, dict):
-        raise UnfitValue(f"it is a {variant.type.name}: {_advice(variant.type)}")
-    return found
+    converted = plain(variant.type, variant.value, types)
+    if not isinstance(converted, dict):
+        raise UnfitValue(f"the server's type is {variant.type.name}: set {_advice(variant.type)}")
+    return converted
 
 
 def _array(variant: Variant, types: Types) -> Value:
@@ -241,7 +252,7 @@ _READ: Final[dict[ValueType, Callable[[Variant, Types], Value]]] = {
 
 
 def tag_type(kind: BuiltInType, *, is_array: bool = False) -> str:
-    """What a tag is called whose values come as that type."""
+    """Return the tag's `type` setting for values of an OPC UA type."""
     if is_array or kind is BuiltInType.EXTENSION_OBJECT:
         return "structure"
     if kind is BuiltInType.BOOLEAN:
@@ -258,7 +269,7 @@ def _advice(kind: BuiltInType) -> str:
 
 
 def plain(kind: BuiltInType, value: Any, types: Types = NO_TYPES) -> Value:
-    """A value of any type in plain words; of a structure a dict. Raises `UnfitValue`."""
+    """Convert a value of any OPC UA type to a tag value. A structure becomes a dict. Raises `UnfitValue`."""
     if isinstance(value, float):
         if not math.isfinite(value):
             return None
@@ -304,7 +315,7 @@ def uri_text(uri: str) -> str:
 
 
 def node_text(node: NodeId) -> str:
-    """As users write it: `ns=2;s=Temp` (Part 6, 5.3.1.10)."""
+    """Format a NodeId as text, such as `ns=2;s=Temp` (Part 6, 5.3.1.10)."""
     namespace, identifier = node
     kind = {int: "i", str: "s", bytes: "b"}.get(type(identifier), "g")
     text = base64.b64encode(identifier).decode() if isinstance(identifier, bytes) else str(identifier)
@@ -312,30 +323,34 @@ def node_text(node: NodeId) -> str:
 
 
 def _fields_of(value: ExtensionObject | Structure, types: Types) -> Value:
-    found = decode_extension(value) if isinstance(value, ExtensionObject) else value
-    if isinstance(found, Structure):
-        return _standard_fields(found, types)
-    if found.is_xml:
+    decoded = decode_extension(value) if isinstance(value, ExtensionObject) else value
+    if isinstance(decoded, Structure):
+        return _standard_fields(decoded, types)
+    if decoded.is_xml:
         raise UnfitValue("a structure in XML encoding, expected the binary encoding")
-    kind = types.get(found.type_id)
+    kind = types.get(decoded.type_id)
     if kind is None:
-        raise UnknownType(found.type_id)
+        raise UnknownType(decoded.type_id)
     if isinstance(kind, str):
-        raise UnfitValue(f"a structure of the type {kind}, which the server does not describe")
+        raise UnfitValue(f"a structure of type {kind}, which the server does not describe")
     try:
-        return read_structure(kind, found.body or b"", lambda each, one: plain(each, one, types))
+        return read_structure(
+            kind, decoded.body or b"", lambda each, field_value: plain(each, field_value, types)
+        )
     except BROKEN as error:
-        raise UnfitValue(f"a structure of the type {kind.name} that cannot be read: {error}") from error
+        raise UnfitValue(f"cannot decode a structure of type {kind.name}: {error}") from error
 
 
-def _standard_fields(found: Structure, types: Types) -> Value:
-    definition = find_definition(type(found).__name__)
-    assert definition is not None  # it was decoded by it
+def _standard_fields(structure: Structure, types: Types) -> Value:
+    definition = find_definition(type(structure).__name__)
+    assert definition is not None  # the structure was decoded with this definition
     fields: dict[str, Value] = {}
     for field in definition.fields:
-        kind, value = _KINDS.get(field.type, BuiltInType.NULL), getattr(found, field.name)
+        kind, value = _KINDS.get(field.type, BuiltInType.NULL), getattr(structure, field.name)
         fields[field.name] = (
-            [plain(kind, one, types) for one in value] if field.is_array else plain(kind, value, types)
+            [plain(kind, element, types) for element in value]
+            if field.is_array
+            else plain(kind, value, types)
         )
     return fields
 
@@ -345,6 +360,6 @@ def time_text(time_ns: int) -> str:
     if time_ns >= _YEAR_10000_NS:
         return NEVER_TEXT
     seconds, rest = divmod(time_ns, 1_000_000_000)
-    begin = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC) + datetime.timedelta(seconds=seconds)
+    moment = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC) + datetime.timedelta(seconds=seconds)
     fraction = f"{rest:09}".rstrip("0")
-    return f"{begin:%Y-%m-%dT%H:%M:%S}{fraction and '.' + fraction}Z"
+    return f"{moment:%Y-%m-%dT%H:%M:%S}{fraction and '.' + fraction}Z"

@@ -1,4 +1,4 @@
-"""From a variable of a server to the keys of a tag, as users write them."""
+"""Derive the configuration keys of a tag from a server's variable."""
 
 from __future__ import annotations
 
@@ -18,33 +18,37 @@ from gateway.core.errors import RemoteProtocolError
 
 
 class Answers(NamedTuple):
-    """What a server said of its variables and their properties."""
+    """The namespaces, types and values that were read from a server for its variables and
+    their properties.
+    """
 
-    uris: Sequence[str]  # of namespaces
-    types: dict[NodeId, str]  # as tags have them; without those of which the server says nothing
+    uris: Sequence[str]  # namespace URIs
+    types: dict[NodeId, str]  # tag type per variable; omits those whose type is unknown
     values: dict[NodeId, DataValue]
-    default_type: str = "float"  # of variables that are not in `types`
-    untyped: frozenset[NodeId] = frozenset()  # variables that allow any type, where the caller has checked
+    default_type: str = "float"  # for variables that are not in `types`
+    untyped: frozenset[NodeId] = frozenset()  # variables that allow any type, if the caller has checked that
 
 
 async def ask_about(source: Source, variables: Iterable[Variable]) -> Answers:
-    """Raises `GatewayError`."""
+    """Read the values, properties and types of these variables. Raises `GatewayError`."""
     listed = [*variables]
     (names,) = await source.read([NAMESPACES])
-    nodes = [node for one in listed for node in (one.node, *one.properties.values())]
+    nodes = [node for variable in listed for node in (variable.node, *variable.properties.values())]
     values = dict(zip(nodes, await source.read(nodes), strict=True))
     types: dict[NodeId, str] = {}
-    for one in listed:
-        value = values[one.node].value
+    for variable in listed:
+        value = values[variable.node].value
         if value is not None and value.type:
-            types[one.node] = tag_type(value.type, is_array=value.is_array)
-    empty = [one.node for one in listed if one.node not in types]
+            types[variable.node] = tag_type(value.type, is_array=value.is_array)
+    empty = [variable.node for variable in listed if variable.node not in types]
     return Answers(_plain(names) or [], types | await _declared(source, empty), values)
 
 
 async def _declared(source: Source, nodes: Sequence[NodeId]) -> dict[NodeId, str]:
-    """The types of variables that have no value now."""
-    finder, found = TypeFinder(source, {}), dict[NodeId, str]()
+    """Return the tag types that follow from DataType and ValueRank, for variables that currently have no
+    value.
+    """
+    finder, tag_types = TypeFinder(source, {}), dict[NodeId, str]()
     data_types = await source.read(nodes, attribute=DATA_TYPE)
     ranks = await source.read(nodes, attribute=VALUE_RANK)
     for node, data_type, rank in zip(nodes, map(_plain, data_types), map(_plain, ranks), strict=True):
@@ -53,31 +57,33 @@ async def _declared(source: Source, nodes: Sequence[NodeId]) -> dict[NodeId, str
         try:
             kind = await finder.kind_of(data_type)
         except ValueError:
-            continue  # its tag says so
+            continue  # the tag will report the error
         kind = kind if isinstance(kind, BuiltInType) else BuiltInType.EXTENSION_OBJECT
         if kind is not BuiltInType.VARIANT:
-            found[node] = tag_type(kind, is_array=isinstance(rank, int) and rank >= 0)
-    return found
+            tag_types[node] = tag_type(kind, is_array=isinstance(rank, int) and rank >= 0)
+    return tag_types
 
 
-def keys_of(one: Variable, answers: Answers) -> dict[str, Any]:
-    """All but `at`."""
-    kind, keys = answers.types.get(one.node, answers.default_type), dict[str, Any]()
+def keys_of(variable: Variable, details: Answers) -> dict[str, Any]:
+    """Return the configuration keys of a variable's tag, except for `at`."""
+    kind, keys = details.types.get(variable.node, details.default_type), dict[str, Any]()
     if kind != "float":
         keys["type"] = kind
-    for node in one.properties.values():
-        found = _plain(answers.values[node])
-        if isinstance(found, ExtensionObject):
-            with suppress(RemoteProtocolError):  # a damaged property only costs its own key
-                found = structures.decode_extension(found)
-        if isinstance(found, structures.EUInformation) and found.display_name.text:
-            if REPLACEMENT not in found.display_name.text:
-                keys["unit"] = found.display_name.text[:32]
-        elif isinstance(found, structures.Range) and kind in {"float", "int"}:
-            if found.low < found.high and math.isfinite(found.high - found.low):
-                keys["range"] = [found.low, found.high]
-        elif isinstance(found, list) and kind == "int":
-            texts = [text.text or "" for text in found if isinstance(text, LocalizedText)]
+    for node in variable.properties.values():
+        property_value = _plain(details.values[node])
+        if isinstance(property_value, ExtensionObject):
+            with suppress(RemoteProtocolError):  # a malformed property only loses its own key
+                property_value = structures.decode_extension(property_value)
+        if isinstance(property_value, structures.EUInformation) and property_value.display_name.text:
+            if REPLACEMENT not in property_value.display_name.text:
+                keys["unit"] = property_value.display_name.text[:32]
+        elif isinstance(property_value, structures.Range) and kind in {"float", "int"}:
+            if property_value.low < property_value.high and math.isfinite(
+                property_value.high - property_value.low
+            ):
+                keys["range"] = [property_value.low, property_value.high]
+        elif isinstance(property_value, list) and kind == "int":
+            texts = [text.text or "" for text in property_value if isinstance(text, LocalizedText)]
             keys["enum"] = {number: text[:128] for number, text in enumerate(texts)}
     return keys
 
@@ -87,7 +93,7 @@ def _plain(data: DataValue) -> Any:
 
 
 def address_text(node: NodeId, uris: Sequence[str]) -> str:
-    """As a tag's `at` has it, with the URI of the namespace."""
+    """Format a NodeId for a tag's `at` key, using the namespace URI if it is known."""
     text = node_text(node._replace(namespace=0))
     if not node.namespace:
         return text
@@ -97,5 +103,5 @@ def address_text(node: NodeId, uris: Sequence[str]) -> str:
 
 
 def name_of_path(names: Iterable[str]) -> str:
-    """A name for a device or a tag that is like the server's."""
+    """Return a valid device or tag name derived from a path of browse names."""
     return re.sub(r"[^\w.\-]+", "_", ".".join(names)).strip("_.-") or "unnamed"

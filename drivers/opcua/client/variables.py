@@ -1,4 +1,4 @@
-"""All variables of a server, or of one of its machines: browsed level by level, many nodes in a request."""
+"""Browse all variables of a server or of one of its machines, level by level with many nodes per request."""
 
 from __future__ import annotations
 
@@ -17,31 +17,32 @@ from gateway.core.errors import LinkError
 NODES_MAX: Final = 200_000
 _CONDITION: Final = 2782
 _PROPERTY_TYPE: Final = NodeId(0, 68)
-_TOLD: Final = frozenset({"EngineeringUnits", "EURange", "EnumStrings"})  # properties of use for a tag
+# properties that are useful for a tag
+_TOLD: Final = frozenset({"EngineeringUnits", "EURange", "EnumStrings"})
 
 
 class ManyNodes(Protocol):
-    """Asks a server about many nodes, in requests that it takes."""
+    """Reads and browses many nodes, split into requests that the server accepts."""
 
     async def read(self, nodes: Sequence[NodeId], *, attribute: int = 13) -> list[DataValue]:
-        """As `NodeSource.read`."""
+        """Read one attribute of several nodes. Attribute 13 is Value."""
         ...
 
     async def browse_many(self, nodes: Sequence[NodeId]) -> list[Any]:
-        """A `BrowseResult` with what is below each of them."""
+        """Return a `BrowseResult` with the children of each node."""
         ...
 
     async def browse_next(self, point: bytes) -> Any:
-        """The `BrowseResult` that goes on at a continuation point."""
+        """Return the next `BrowseResult` for a continuation point."""
         ...
 
 
 class Source(NodeSource, ManyNodes, Protocol):
-    """Requests about single nodes and about many."""
+    """Reads and browses a server, both single nodes and many at once."""
 
 
 class Variable(NamedTuple):
-    """One of them; `names` is its path."""
+    """A variable found by browsing. `names` is its browse path."""
 
     node: NodeId
     names: tuple[str, ...]
@@ -49,72 +50,75 @@ class Variable(NamedTuple):
 
 
 class Branch(NamedTuple):
-    """An object, by its path."""
+    """An object node found by browsing, with its type definition."""
 
     node: NodeId
     type: NodeId
 
 
 class Browsed(NamedTuple):
-    """What a server has below a node, without the Server object."""
+    """The variables and objects below a node, excluding the Server object."""
 
     variables: list[Variable]
     objects: dict[tuple[str, ...], Branch]
 
 
 async def browse_all(source: ManyNodes, glob: PathGlob, *, root: NodeId = OBJECTS) -> Browsed:
-    """What fits. Paths begin at `root`. Raises `GatewayError`."""
+    """Return the variables that match `glob` and the objects visited.
+
+    Paths start at `root`. Raises `GatewayError`.
+    """
     standard = StandardNodes({})
-    found: dict[NodeId, Variable] = {}
+    variables: dict[NodeId, Variable] = {}
     objects: dict[tuple[str, ...], Branch] = {}
     seen, level = {root, SERVER}, {root: tuple[str, ...]()}
     while level and len(seen) < NODES_MAX:
-        below = {}
+        next_level = {}
         for parent, references in zip(level, await children(source, [*level]), strict=True):
-            for one in references:
-                if _is_alarm(standard, one.type_definition.node_id):
-                    continue  # what it says is no value of the machine
-                node, names = one.node_id.node_id, (*level[parent], one.browse_name.name or "")
-                is_variable = one.node_class == structures.NodeClass.VARIABLE
-                if is_variable and one.type_definition.node_id == _PROPERTY_TYPE:
-                    if parent in found and names[-1] in _TOLD:
-                        found[parent].properties[names[-1]] = node
-                elif is_variable or one.node_class == structures.NodeClass.OBJECT:
-                    if is_variable and node not in found and glob.fits(names):
-                        found[node] = Variable(node, names, {})
-                        below[node] = names  # for its properties
+            for reference in references:
+                if _is_alarm(standard, reference.type_definition.node_id):
+                    continue  # an alarm's fields are not process values
+                node, names = reference.node_id.node_id, (*level[parent], reference.browse_name.name or "")
+                is_variable = reference.node_class == structures.NodeClass.VARIABLE
+                if is_variable and reference.type_definition.node_id == _PROPERTY_TYPE:
+                    if parent in variables and names[-1] in _TOLD:
+                        variables[parent].properties[names[-1]] = node
+                elif is_variable or reference.node_class == structures.NodeClass.OBJECT:
+                    if is_variable and node not in variables and glob.fits(names):
+                        variables[node] = Variable(node, names, {})
+                        next_level[node] = names  # browse it to find its properties
                     if node not in seen:
                         seen.add(node)
                         if not is_variable:
-                            objects[names] = Branch(node, one.type_definition.node_id)
+                            objects[names] = Branch(node, reference.type_definition.node_id)
                         if glob.leads_on(names):
-                            below[node] = names
-        level = below
-    return Browsed([*found.values()], objects)
+                            next_level[node] = names
+        level = next_level
+    return Browsed([*variables.values()], objects)
 
 
 def _is_alarm(standard: StandardNodes, kind: NodeId) -> bool:
-    """Whether objects of this type are conditions (Part 9)."""
+    """Return whether objects of this type are conditions (Part 9)."""
     number = kind.identifier
     return not kind.namespace and isinstance(number, int) and standard.is_subtype(number, _CONDITION)
 
 
 async def children(source: ManyNodes, nodes: Sequence[NodeId]) -> list[list[Any]]:
-    """The references of each node, whole."""
-    found: list[list[Any]] = [[] for _ in nodes]
+    """Return all hierarchical references of each node, following continuation points."""
+    references: list[list[Any]] = [[] for _ in nodes]
     waiting = [*range(len(nodes))]
     while waiting:
-        again = []
-        results = await source.browse_many([nodes[place] for place in waiting])
-        for place, result in zip(waiting, results, strict=True):
+        to_retry = []
+        results = await source.browse_many([nodes[index] for index in waiting])
+        for index, result in zip(waiting, results, strict=True):
             if result.status_code == StatusCode.BadNoContinuationPoints:
-                again.append(place)  # the others take all that the server has
+                to_retry.append(index)  # the other nodes used up the server's continuation points
                 continue
-            found[place] += result.references
-            while result.continuation_point and result.references and len(found[place]) < NODES_MAX:
+            references[index] += result.references
+            while result.continuation_point and result.references and len(references[index]) < NODES_MAX:
                 result = await source.browse_next(result.continuation_point)
-                found[place] += result.references
-        if len(again) == len(waiting):
-            raise LinkError("the server has no continuation points left, which browsing needs")
-        waiting = again
-    return found
+                references[index] += result.references
+        if len(to_retry) == len(waiting):
+            raise LinkError("cannot browse: the server has no continuation points left")
+        waiting = to_retry
+    return references

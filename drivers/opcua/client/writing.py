@@ -1,4 +1,4 @@
-"""Writes values in the type that the node has, without times and status, which many servers refuse."""
+"""Write values in the node's own type, without timestamps or status, which many servers reject."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from gateway.core.point import Value
 
 
 class Writer:
-    """Of one session. It looks at each node's type once."""
+    """Writes values in one session. Each node's type is looked up once and cached."""
 
     def __init__(self, session: ServerSession, types: TypeFinder) -> None:
         self._session: Final = session
@@ -25,14 +25,16 @@ class Writer:
         self._of_nodes: Final[dict[NodeId, NodeType]] = {}
 
     async def prepare(self, node: NodeId, value: Value) -> ua.Variant:
-        """The value as the node has it. Raises ValueError where it cannot have it."""
-        found = self._of_nodes.get(node)
-        if found is None:
-            found = self._of_nodes[node] = await self._types.node_type(node)
-        return library_variant(variant_of(found.kind, value, is_array=found.is_array, rank=found.rank))
+        """Convert a value to the node's type. Raises ValueError if that is not possible."""
+        node_type = self._of_nodes.get(node)
+        if node_type is None:
+            node_type = self._of_nodes[node] = await self._types.node_type(node)
+        return library_variant(
+            variant_of(node_type.kind, value, is_array=node_type.is_array, rank=node_type.rank)
+        )
 
     async def write(self, node: NodeId, prepared: ua.Variant) -> None:
-        """Raises RejectedError, UnconfirmedError, or what a lost session raises."""
+        """Write a prepared value. Raises RejectedError, UnconfirmedError, or a connection error."""
         request: Any = ua.WriteRequest()
         request.Parameters.NodesToWrite = [
             ua.WriteValue(
@@ -43,5 +45,5 @@ class Writer:
         ]
         status = await send(self._session, request)
         if status & BAD:
-            self._of_nodes.pop(node, None)  # after a download the type may be another
+            self._of_nodes.pop(node, None)  # a program download may have changed the type
         check_status(status)

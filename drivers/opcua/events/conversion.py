@@ -1,4 +1,4 @@
-"""Values of one type as another, for filters (Part 4, 7.7.3)."""
+"""Type conversions for the operands of event filters (Part 4, 7.7.3)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ PRECEDENCE: Final = (
     B.DOUBLE, B.FLOAT, B.INT64, B.UINT64, B.INT32, B.UINT32, B.STATUS_CODE, B.INT16, B.UINT16, B.SBYTE,
     B.BYTE, B.BOOLEAN, B.GUID, B.STRING, B.EXPANDED_NODE_ID, B.NODE_ID, B.LOCALIZED_TEXT, B.QUALIFIED_NAME,
 )  # fmt: skip
-"""Of two types, the other one is converted to that which comes first here."""
+"""Type precedence: operands of different types are converted to the type that comes first here."""
 
 _RANGES: Final = {
     B.SBYTE: (-(1 << 7), 1 << 7), B.BYTE: (0, 1 << 8), B.INT16: (-(1 << 15), 1 << 15), B.UINT16: (0, 1 << 16),
@@ -24,26 +24,26 @@ _NODE_ID: Final = re.compile(r"(?:ns=([0-9]{1,5});)?([is])=(.{1,4096})", re.ASCI
 
 
 def converted(value: Variant, kind: int) -> Variant | None:
-    """The same as another type; None where there is no such value."""
+    """Convert a value to another built-in type. Return None if that is not possible."""
     if value.type == kind:
         return value
     try:
-        found = _convert(value.value, kind)
+        result = _convert(value.value, kind)
     except (ValueError, TypeError, OverflowError):
         return None
-    return None if found is None else Variant(BuiltInType(kind), found)
+    return None if result is None else Variant(BuiltInType(kind), result)
 
 
 def alike(first: Variant, second: Variant) -> tuple[Any, Any] | None:
-    """Both values as one type, to be compared; None where they have none in common."""
+    """Return both values converted to a common type for comparison, or None if there is no common type."""
     if first.type is not second.type:
         if first.type not in PRECEDENCE or second.type not in PRECEDENCE:
             return None
         kind = min(first.type, second.type, key=PRECEDENCE.index)
-        one, other = converted(first, kind), converted(second, kind)
-        if one is None or other is None:
+        left, right = converted(first, kind), converted(second, kind)
+        if left is None or right is None:
             return None
-        first, second = one, other
+        first, second = left, right
     return first.value, second.value
 
 
@@ -86,8 +86,8 @@ def _text(value: Any) -> str | None:
 
 
 def _node_id(text: str) -> NodeId | None:
-    found = _NODE_ID.fullmatch(text)
-    if found is None:
+    match = _NODE_ID.fullmatch(text)
+    if match is None:
         return None
-    identifier = int(found[3]) if found[2] == "i" else found[3]
-    return NodeId(int(found[1] or 0), identifier)
+    identifier = int(match[3]) if match[2] == "i" else match[3]
+    return NodeId(int(match[1] or 0), identifier)

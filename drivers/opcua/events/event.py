@@ -1,4 +1,4 @@
-"""One event, as the fields of its type."""
+"""An OPC UA event, represented by the fields of its type."""
 
 from __future__ import annotations
 
@@ -21,9 +21,10 @@ REFRESH_REQUIRED: Final = NodeId(0, 2789)
 
 
 class Event(msgspec.Struct, frozen=True):
-    """`origin`: the device that it is about; empty for the gateway itself. `fields`: by browse path.
+    """An event and its fields, keyed by browse path.
 
-    `condition`: the node whose state it tells; None for an event that has no state.
+    `origin` is the device that it concerns, or empty for the gateway itself. `condition` is the node whose
+    state it reports, or None for an event without state.
     """
 
     type: NodeId
@@ -44,7 +45,10 @@ def make_event(
     severity: int,
     **more: Variant,
 ) -> Event:
-    """An event with what all have (Part 5, 6.4.2). `severity`: 1 to 1000, the worst."""
+    """Create an event with the BaseEventType fields (Part 5, 6.4.2).
+
+    `severity` is from 1 to 1000, the most severe.
+    """
     return Event(
         type_,
         origin,

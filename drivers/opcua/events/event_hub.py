@@ -1,4 +1,4 @@
-"""Where events come from, and who is told: devices that stop answering, commands, and other points."""
+"""Generate events for device failures, commands and configuration changes, and distribute them to clients."""
 
 from __future__ import annotations
 
@@ -35,58 +35,62 @@ from gateway.core.point import Layout
 from gateway.core.snapshot import Snapshot
 
 VALUE: Final = 13
-WAITING_MAX: Final = 10_000  # events between two messages
-REFRESHED_AT_ONCE: Final = 20  # states; some ms
+WAITING_MAX: Final = 10_000  # maximum events queued between two distributions
+REFRESHED_AT_ONCE: Final = 20  # states refreshed before yielding to the event loop; takes a few ms
 _DONE: Final = {Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED}
 
 
 class StateEvents(Protocol):
-    """Conditions: events that tell the state of something, which can be told again."""
+    """A source of conditions, whose events report a state and can be resent in a refresh."""
 
     def watch(self, report: Callable[[Event], None]) -> Callable[[], None]:
-        """Report each change, until the returned function is called."""
+        """Call `report` for each change. Return a function that unsubscribes."""
 
     def retained(self) -> Sequence[Any]:
-        """The state of each that is of interest now. One that has not changed is the same object."""
+        """Return the state of each retained condition. An unchanged state is returned as the same object."""
 
     def event(self, state: Any) -> Event:
-        """What clients are told of it."""
+        """Return the event that reports a state to clients."""
 
 
 class _Told(NamedTuple):
-    """What a client is told of a state, with the filter that it had then."""
+    """A condition's state, encoded for one client with the filter that the client had at that time."""
 
-    state: Any  # kept, so that its identity stays its own
+    state: Any  # kept alive so that its id() is not reused
     events: EventFilter
     encoded: bytes
 
 
 class EventHub:
-    """Items of all clients. While there are none and nothing is recorded, nothing is watched."""
+    """Distributes events to the event items of all clients.
+
+    It watches nothing unless there are items or a recorder.
+    """
 
     def __init__(
         self, clock: Clock, *, server: str, random: Callable[[int], bytes], recorder: EventRecorder
     ) -> None:
-        """`server`: its URI. `random(count)`: octets, for the ids of events."""
+        """`server` is the server's URI. `random(count)` returns random bytes for event IDs."""
         self._recorder: Final = recorder
         self._clock: Final = clock
         self._server: Final = server
         self._random: Final = random
-        self._items: Final[dict[str, dict[EventItem, None]]] = {}  # by device; "": of everything
+        # by device; "" for items that receive all events
+        self._items: Final[dict[str, dict[EventItem, None]]] = {}
         self._snapshots: tuple[Snapshot, ...] = ()
-        self._lost: dict[str, set[Layout]] = {}  # what is not read, of devices that do not answer
-        self._waiting: list[tuple[Event, bool]] = []  # at most WAITING_MAX, and whether it is for auditors
-        self._has_lost = False  # events for which there was no room
+        self._lost: dict[str, set[Layout]] = {}  # per device, the layouts that have lost communication
+        self._waiting: list[tuple[Event, bool]] = []  # (event, is_audit), at most WAITING_MAX
+        self._has_lost = False  # whether events were dropped because the queue was full
         self._watched: tuple[tuple[Snapshot, Callable[[Batch], None]], ...] = ()
         self._conditions: StateEvents | None = None
         self._stop_conditions: Callable[[], None] | None = None
 
     def source(self, device: str) -> EventSource:
-        """The events of a device; of everything for an empty name."""
+        """Return the event source for a device, or for all events if `device` is empty."""
         return EventSource(self, device)
 
     def watch(self, snapshots: Iterable[Snapshot]) -> None:
-        """The layouts of all devices, from now on."""
+        """Set the snapshots to watch for devices that lose communication."""
         self._stop()
         self._snapshots = tuple(snapshots)
         if self._is_needed:
@@ -97,7 +101,7 @@ class EventHub:
         return bool(self._items) or self._recorder.is_on
 
     def tell_states(self, conditions: StateEvents) -> None:
-        """Clients are told of these too, from now on."""
+        """Set the source of condition events."""
         self._stop()
         self._conditions = conditions
         if self._is_needed:
@@ -106,7 +110,7 @@ class EventHub:
     # Items
 
     def add(self, device: str, item: EventItem) -> None:
-        """It is told from now on."""
+        """Start delivering events to an item."""
         if not self._is_needed:
             self._begin()
         self.distribute()
@@ -116,10 +120,10 @@ class EventHub:
         self._items.setdefault(device, {})[item] = None
 
     def remove(self, device: str, item: EventItem) -> None:
-        """No longer."""
-        own_items = self._items.get(device, {})
-        own_items.pop(item, None)
-        if not own_items:
+        """Stop delivering events to an item."""
+        device_items = self._items.get(device, {})
+        device_items.pop(item, None)
+        if not device_items:
             self._items.pop(device, None)
         if not self._items:
             self._waiting.clear()
@@ -127,7 +131,10 @@ class EventHub:
             self._stop()
 
     def report(self, event: Event, *, is_audit: bool = False) -> None:
-        """Note it. Clients are told when their subscriptions publish: nothing here holds up who reports."""
+        """Record and queue an event.
+
+        It is distributed when subscriptions publish, so the caller is not delayed.
+        """
         self._recorder.record(event, is_audit=is_audit)
         if len(self._waiting) >= WAITING_MAX:
             self._has_lost = True
@@ -135,7 +142,7 @@ class EventHub:
             self._waiting.append((event, is_audit))
 
     def distribute(self) -> None:
-        """What was reported, to everybody who wants it."""
+        """Push the queued events to each item whose filter accepts them."""
         waiting, self._waiting = self._waiting, []
         for event, is_audit in waiting:
             for device in {"", event.origin}:
@@ -149,9 +156,10 @@ class EventHub:
                     item.push(item.overflow)
 
     async def refresh(self, items: Sequence[EventItem]) -> None:
-        """Tell these the state of each condition once more, between two events that say so (Part 9, 4.5).
+        """Resend each condition's state to these items, between RefreshStart and RefreshEnd events (Part 9,
+        4.5).
 
-        Raises `Refused` where one of them still waits for the last time.
+        Raises `Refused` if `items` is empty or a previous refresh of one of them is still in progress.
         """
         if not items:
             raise Refused(StatusCode.BadNothingToDo)
@@ -160,53 +168,54 @@ class EventHub:
         for item in items:
             item.refreshed = PREPARING
         try:
-            told = await self._tell_in_turns(items)
+            prepared = await self._tell_in_turns(items)
         finally:
             for item in items:
                 item.refreshed = b""
         self.distribute()
-        start = self._event(REFRESH_START, SERVER, "Server", "the state of all alarms follows", 100)
-        end = self._event(REFRESH_END, SERVER, "Server", "that was the state of all alarms", 100)
+        start = self._event(REFRESH_START, SERVER, "Server", "start of alarm refresh", 100)
+        end = self._event(REFRESH_END, SERVER, "Server", "end of alarm refresh", 100)
         states = () if self._conditions is None else self._conditions.retained()
         for item in items:
-            if self._has(item):  # nobody removed it meanwhile
-                known = [told.get((item, id(one))) for one in states]
+            if self._has(item):  # it was not removed in the meantime
+                cached = [prepared.get((item, id(retained_state))) for retained_state in states]
                 encoded = [
                     self._told_again(item, state)
-                    if one is None or one.events is not item.events
-                    else one.encoded
-                    for state, one in zip(states, known, strict=True)
+                    if entry is None or entry.events is not item.events
+                    else entry.encoded
+                    for state, entry in zip(states, cached, strict=True)
                 ]
                 item.refresh([item.events.encoded(start), *filter(None, encoded), item.events.encoded(end)])
 
     async def _tell_in_turns(self, items: Sequence[EventItem]) -> dict[tuple[EventItem, int], _Told]:
-        """What each item is told of each state, by its identity. Others have their turn in between.
+        """Encode each retained state for each item, keyed by item and id(state), yielding to the event loop
+        in between.
 
-        What changes meanwhile is another object, and is worked out at the end.
+        A state that changes in the meantime is a new object, which the caller encodes at the end.
         """
-        found: dict[tuple[EventItem, int], _Told] = {}
-        for place, state in enumerate(() if self._conditions is None else self._conditions.retained()):
-            if place % REFRESHED_AT_ONCE == REFRESHED_AT_ONCE - 1:
+        prepared: dict[tuple[EventItem, int], _Told] = {}
+        for index, state in enumerate(() if self._conditions is None else self._conditions.retained()):
+            if index % REFRESHED_AT_ONCE == REFRESHED_AT_ONCE - 1:
                 await asyncio.sleep(0)
             for item in items:
-                found[item, id(state)] = _Told(state, item.events, self._told_again(item, state))
-        return found
+                prepared[item, id(state)] = _Told(state, item.events, self._told_again(item, state))
+        return prepared
 
     def _told_again(self, item: EventItem, state: Any) -> bytes:
-        """Empty where the client does not want it."""
-        assert self._conditions is not None  # it has the state
-        assert isinstance(item.source, EventSource)  # made together
+        """Return a state's event encoded for an item, or empty bytes if the item's filter rejects it."""
+        assert self._conditions is not None  # the state came from it
+        assert isinstance(item.source, EventSource)  # the item and its source are created together
         event = self._conditions.event(state)
-        is_wanted = item.source.device in {"", event.origin} and item.events.wants(event)
-        return item.events.encoded(event) if is_wanted else b""
+        matches = item.source.device in {"", event.origin} and item.events.wants(event)
+        return item.events.encoded(event) if matches else b""
 
     def _has(self, item: EventItem) -> bool:
-        return any(item in own_items for own_items in self._items.values())
+        return any(item in device_items for device_items in self._items.values())
 
-    # What happens
+    # Event producers
 
     def commanded(self, command: Command, result: CommandResult) -> None:
-        """Somebody commanded a tag, by whatever way."""
+        """Report an audit event for a command to a tag, from any source."""
         if not self._is_needed:
             return
         is_done = result.outcome in _DONE
@@ -228,22 +237,27 @@ class EventHub:
         self.report(event, is_audit=True)
 
     def changed(self) -> None:
-        """A reload brought other points.
+        """Report that a reload has changed the points.
 
-        Alarms may have gone with theirs, so every client is asked to refresh its list, whatever its filter.
+        Alarms may have been removed with their points, so every client is told to refresh its list,
+        regardless of its filter.
         """
         self.report(self._event(MODEL_CHANGE, SERVER, "Server", "the configuration has changed", 100))
         if self._conditions is not None:
             self.distribute()
             event = self._event(
-                REFRESH_REQUIRED, SERVER, "Server", "alarms may have gone: refresh the list", 100
+                REFRESH_REQUIRED,
+                SERVER,
+                "Server",
+                "alarms may have been removed: refresh the alarm list",
+                100,
             )
             for items in self._items.values():
                 for item in items:
                     item.push(item.events.encoded(event))
 
     def warn(self, text: str) -> None:
-        """Somebody has to do something about the server itself."""
+        """Report a system event about a server problem that needs the operator's attention."""
         self.report(self._event(SYSTEM, SERVER, "Server", text, 500))
 
     def _begin(self) -> None:
@@ -251,22 +265,27 @@ class EventHub:
         for one in self._snapshots:
             if _is_lost(one.quality):
                 self._lost.setdefault(one.layout.device, set()).add(one.layout)
-        self._watched = tuple([(one, partial(self._look, one.layout)) for one in self._snapshots])
-        for snapshot, look in self._watched:
-            snapshot.watchers += (look,)
+        self._watched = tuple(
+            [(snapshot, partial(self._look, snapshot.layout)) for snapshot in self._snapshots]
+        )
+        for snapshot, watcher in self._watched:
+            snapshot.watchers += (watcher,)
         if self._conditions is not None:
             self._stop_conditions = self._conditions.watch(self.report)
 
     def _stop(self) -> None:
-        for snapshot, look in self._watched:
-            snapshot.watchers = tuple([one for one in snapshot.watchers if one is not look])
+        for snapshot, watcher in self._watched:
+            snapshot.watchers = tuple([other for other in snapshot.watchers if other is not watcher])
         self._watched = ()
         if self._stop_conditions is not None:
             self._stop_conditions()
             self._stop_conditions = None
 
     def _look(self, layout: Layout, batch: Batch) -> None:
-        """Called with each batch: nearly always both are as before."""
+        """Report when a device loses or regains communication.
+
+        Called for each batch, so the no-change case is fast.
+        """
         is_lost, device = _is_lost(batch.quality), layout.device
         if is_lost == (layout in self._lost.get(device, ())):
             return
@@ -280,9 +299,11 @@ class EventHub:
         if was_lost == (device in self._lost):
             return
         if is_lost:
-            event = self._event(DEVICE_FAILURE, own(device), device, f"{device} does not answer", 900, device)
+            event = self._event(
+                DEVICE_FAILURE, own(device), device, f"{device} is not responding", 900, device
+            )
         else:
-            event = self._event(SYSTEM, own(device), device, f"{device} answers again", 100, device)
+            event = self._event(SYSTEM, own(device), device, f"{device} is responding again", 100, device)
         self.report(event)
 
     def _event(
@@ -309,29 +330,31 @@ class EventHub:
 
 
 class EventSource:
-    """As `Source`, for one item."""
+    """The `Source` of one event item: the events of a device, or all events."""
 
     def __init__(self, hub: EventHub, device: str) -> None:
         self._hub: Final = hub
         self.device: Final = device
 
     def join(self, item: MonitoredItem) -> None:
-        """As `Source.join`."""
-        assert isinstance(item, EventItem)  # made together
+        """Start delivering events to an item."""
+        assert isinstance(item, EventItem)  # the item and its source are created together
         self._hub.add(self.device, item)
 
     def leave(self, item: MonitoredItem) -> None:
-        """As `Source.leave`."""
-        assert isinstance(item, EventItem)  # as above
+        """Stop delivering events to an item."""
+        assert isinstance(item, EventItem)  # the item and its source are created together
         self._hub.remove(self.device, item)
 
     def sample(self, now_ns: int) -> None:  # noqa: ARG002 - events have their own times
-        """As `Source.sample`."""
+        """Distribute the queued events."""
         self._hub.distribute()
 
 
 def _is_lost(quality: int | tuple[int, ...]) -> bool:
-    """Whether nothing of a batch was read. Mostly its first value tells."""
+    """Return whether all values of a batch have lost communication. The first value usually decides."""
     if isinstance(quality, int):
         return bool(quality & q.COMM_LOST)
-    return bool(quality and quality[0] & q.COMM_LOST) and all([one & q.COMM_LOST for one in quality])  # noqa: C419 - a list is quicker
+    return bool(quality and quality[0] & q.COMM_LOST) and all(
+        [each_quality & q.COMM_LOST for each_quality in quality]
+    )  # noqa: C419 - a list is quicker

@@ -1,4 +1,4 @@
-"""Monitored items of events: what a client selects of each, and what says that some were lost."""
+"""Monitored items for events: the client's event filter, and the queue with its overflow event."""
 
 from __future__ import annotations
 
@@ -15,67 +15,69 @@ from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NULL_VARIANT, BuiltInType, Variant
 
 FIELDS_MAX: Final = 100
-PREPARING: Final = b"preparing"  # in place of the end of a refresh
+PREPARING: Final = b"preparing"  # value of `refreshed` while a refresh is being prepared
 QUEUE_DEFAULT: Final = 1000
-"""For clients that ask for 0 or 1 event, or for as many as there can be (Part 4, 7.21)."""
+"""The queue size for clients that request 0, 1 or the maximum (Part 4, 7.21)."""
 
 
 class EventFilter:
-    """Compiled. `result` says which clauses can never give a value."""
+    """A compiled event filter. `result` reports which select clauses can never yield a value."""
 
-    def __init__(self, asked: structures.EventFilter, is_subtype: IsSubtype) -> None:
-        """Raises `Refused` where it cannot be understood."""
-        if not asked.select_clauses or len(asked.select_clauses) > FIELDS_MAX:
+    def __init__(self, event_filter: structures.EventFilter, is_subtype: IsSubtype) -> None:
+        """Compile a filter. Raises `Refused` if it is invalid."""
+        if not event_filter.select_clauses or len(event_filter.select_clauses) > FIELDS_MAX:
             raise Refused(StatusCode.BadEventFilterInvalid)
-        self._fields: Final[Sequence[Operand]] = [field(one, is_subtype) for one in asked.select_clauses]
-        self._where: Final = WhereClause(asked.where_clause, is_subtype)
+        self._fields: Final[Sequence[Operand]] = [
+            field(clause, is_subtype) for clause in event_filter.select_clauses
+        ]
+        self._where: Final = WhereClause(event_filter.where_clause, is_subtype)
         self.result: Final = structures.EventFilterResult(
             select_clause_results=[
                 StatusCode.Good
-                if is_subtype(one.type_definition_id, BASE)
+                if is_subtype(clause.type_definition_id, BASE)
                 else StatusCode.BadTypeDefinitionInvalid
-                for one in asked.select_clauses
+                for clause in event_filter.select_clauses
             ]
         )
 
     def wants(self, event: Event) -> bool:
-        """Whether it passes the where clause."""
+        """Return whether an event passes the where clause."""
         return self._where.passes(event)
 
     def fields(self, event: Event) -> list[Variant]:
-        """Those that are selected."""
-        return [one(event) or NULL_VARIANT for one in self._fields]
+        """Return the selected fields of an event."""
+        return [operand(event) or NULL_VARIANT for operand in self._fields]
 
     def encoded(self, event: Event) -> bytes:
-        """The same as the octets of an array of Variants."""
+        """Return the selected fields of an event, encoded as an array of Variants."""
         parts: list[bytes] = []
         write_array(BuiltInType.VARIANT, self.fields(event), parts.append)
         return b"".join(parts)
 
 
 class EventItem(MonitoredItem):
-    """Its queue keeps events. What it loses is said by one event of its own."""
+    """A monitored item for events. Events lost to a full queue are reported by a single overflow event."""
 
     __slots__ = ("events", "overflow", "refreshed", "sees_audit")
 
     is_event = True
 
     def __init__(self, *args: Any, events: EventFilter, sees_audit: Callable[[], bool], **more: Any) -> None:
-        """`sees_audit()`: whether its user may know now who commands what."""
+        """`sees_audit()` returns whether the session's user may currently see audit events."""
         super().__init__(*args, **more)
         self.events = events
         self.sees_audit: Final = sees_audit
-        self.overflow = b""  # encoded: that events were lost; its source sets it
-        self.refreshed = b""  # encoded: the end of the last refresh
+        self.overflow = b""  # the encoded overflow event; set by the event source
+        self.refreshed = b""  # the encoded RefreshEnd event of the last refresh
 
     def push(self, encoded: bytes) -> None:
-        """An event that the client wants."""
+        """Queue an encoded event. If the queue is full, drop an event and insert the overflow event."""
         queue = self.queue
         if len(queue) < self.size:
             super().push(encoded)
             return
         self.outgoing.lost_events += 1
-        if self.discards_oldest:  # the notice stands where events are missing
+        if self.discards_oldest:  # the overflow event marks where events are missing
             if queue[0] is self.overflow:
                 del queue[1]
             else:
@@ -86,11 +88,13 @@ class EventItem(MonitoredItem):
 
     @property
     def is_refreshing(self) -> bool:
-        """Whether a refresh is being prepared, or waits to be published."""
-        return self.refreshed is PREPARING or any(one is self.refreshed for one in self.queue)
+        """Whether a refresh is being prepared or is waiting to be published."""
+        return self.refreshed is PREPARING or any(queued is self.refreshed for queued in self.queue)
 
     def refresh(self, encoded: Sequence[bytes]) -> None:
-        """All of these, however long the queue is: a client waits for the last one."""
+        """Queue all events of a refresh, ignoring the queue size, because the client waits for
+        the last one.
+        """
         first, *others = encoded
         if self.queue:
             self.queue.append(first)
@@ -100,15 +104,18 @@ class EventItem(MonitoredItem):
         self.refreshed = encoded[-1]
 
     def resize(self, size: int) -> None:
-        """As `MonitoredItem.resize`."""
+        """Change the queue size.
+
+        Events that no longer fit are replaced by the overflow event, oldest first.
+        """
         self.size = size
         if len(self.queue) > size:
             self.queue[: len(self.queue) - size + 1] = [self.overflow]
 
     def repeat(self) -> None:
-        """Events are not repeated."""
+        """Do nothing: events are never resent as initial values."""
 
 
-def event_queue(asked: int, most: int) -> int:
-    """The length of a queue of events."""
-    return max(2, min(QUEUE_DEFAULT if asked <= 1 or asked >= 0xFFFF_FFFF else asked, most))
+def event_queue(requested: int, most: int) -> int:
+    """Return the revised queue size for an event item."""
+    return max(2, min(QUEUE_DEFAULT if requested <= 1 or requested >= 0xFFFF_FFFF else requested, most))

@@ -1,4 +1,4 @@
-"""What a client asks for where it monitors events: the notifier, and the filter."""
+"""Resolve the notifier node and the filter of a client's request to monitor events."""
 
 from __future__ import annotations
 
@@ -15,14 +15,17 @@ from drivers.opcua.wire.values import NodeId
 
 
 class EventMonitoring:
-    """Of one server."""
+    """Creates the event sources and filters for a server's monitored items."""
 
     def __init__(self, hub: EventHub, space: AddressSpace) -> None:
         self._hub: Final = hub
         self._space: Final = space
 
     def source(self, node_id: NodeId) -> EventSource:
-        """The events of a device, or of everything. Raises `Refused` where a node has none."""
+        """Return the event source for a notifier node.
+
+        Raises `Refused` if the node is unknown or has no events.
+        """
         node = self._space.find(node_id)
         if node is None:
             raise Refused(StatusCode.BadNodeIdUnknown)
@@ -30,14 +33,14 @@ class EventMonitoring:
             raise Refused(StatusCode.BadAttributeIdInvalid)
         return self._hub.source(notifier_of(node_id))
 
-    def filter(self, asked: object) -> EventFilter:
-        """Raises `Refused` where it is none, or cannot be understood."""
-        if not isinstance(asked, structures.EventFilter):
+    def filter(self, requested: object) -> EventFilter:
+        """Compile a client's event filter. Raises `Refused` if it is not a valid EventFilter."""
+        if not isinstance(requested, structures.EventFilter):
             raise Refused(StatusCode.BadEventFilterInvalid)
-        return EventFilter(asked, self._space.is_subtype)
+        return EventFilter(requested, self._space.is_subtype)
 
 
 def notifier_of(node_id: NodeId) -> str:
-    """The device whose events a node has; empty for a node with those of everything."""
+    """Return the device whose events a node reports, or an empty string if it reports all events."""
     namespace, identifier = node_id
     return str(identifier) if namespace == NAMESPACE and identifier != SITE else ""

@@ -1,6 +1,7 @@
-r"""The patterns of the operator Like (Part 4, table 7.7.3).
+"""Pattern matching for the Like operator (Part 4, table 7.7.3).
 
-`%` any text, `_` one character, `[a-f]` one of them, `[^a-f]` none of them, `\` takes the next as it is.
+`%` matches any text, `_` any one character, `[a-f]` one of the listed characters and `[^a-f]` any other. A
+backslash escapes the next character.
 """
 
 from __future__ import annotations
@@ -10,27 +11,27 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 
 Part: TypeAlias = "Callable[[str], bool] | None"
-"""What one character must be; None for any text."""
+"""A predicate for one character, or None for `%`, which matches any text."""
 
 
 def like(text: str, pattern: str) -> bool:
-    """Whether the whole text is as the pattern has it. Never more steps than both lengths multiplied."""
+    """Return whether the whole text matches the pattern. Takes at most len(text) * len(pattern) steps."""
     parts = _parts(pattern)
-    at = place = 0
-    star, star_at = -1, 0  # the last `%`, and how far it reaches
+    at = part_index = 0
+    star, star_at = -1, 0  # the index of the last `%`, and where its match ends
     while at < len(text):
-        part = parts[place] if place < len(parts) else _NEVER
+        part = parts[part_index] if part_index < len(parts) else _NEVER
         if part is None:
-            star, star_at = place, at
-            place += 1
+            star, star_at = part_index, at
+            part_index += 1
         elif part(text[at]):
-            at, place = at + 1, place + 1
+            at, part_index = at + 1, part_index + 1
         elif star >= 0:
             star_at += 1
-            at, place = star_at, star + 1
+            at, part_index = star_at, star + 1
         else:
             return False
-    return all(part is None for part in parts[place:])
+    return all(part is None for part in parts[part_index:])
 
 
 def _never(_character: str) -> bool:
@@ -42,23 +43,23 @@ _NEVER: Final[Part] = _never
 
 @functools.lru_cache(maxsize=256)
 def _parts(pattern: str) -> tuple[Part, ...]:
-    found: list[Part] = []
+    parts: list[Part] = []
     at = 0
     while at < len(pattern):
-        one = pattern[at]
-        end = pattern.find("]", at + 2) if one == "[" else -1
-        if one == "%":
-            found.append(None)
-        elif one == "_":
-            found.append(lambda _character: True)
+        character = pattern[at]
+        end = pattern.find("]", at + 2) if character == "[" else -1
+        if character == "%":
+            parts.append(None)
+        elif character == "_":
+            parts.append(lambda _character: True)
         elif end > 0:
-            found.append(_one_of(pattern[at + 1 : end]))
+            parts.append(_one_of(pattern[at + 1 : end]))
             at = end
         else:
-            at += one == "\\" and at + 1 < len(pattern)
-            found.append(pattern[at].__eq__)
+            at += character == "\\" and at + 1 < len(pattern)
+            parts.append(pattern[at].__eq__)
         at += 1
-    return tuple(found)
+    return tuple(parts)
 
 
 def _one_of(listed: str) -> Callable[[str], bool]:

@@ -1,4 +1,4 @@
-"""Which events a client wants: the where clause of its filter, checked once (Part 4, 7.7)."""
+"""Compile and evaluate the where clause of an event filter (Part 4, 7.7)."""
 
 from __future__ import annotations
 
@@ -16,22 +16,24 @@ from drivers.opcua.wire.values import BuiltInType, NodeId, Variant
 
 ELEMENTS_MAX: Final = 100
 OPERANDS_MAX: Final = 1000
-LIKE_MAX: Final = 50_000  # characters of text and pattern, multiplied
+LIKE_MAX: Final = 50_000  # maximum product of the text length and the pattern length
 NODE_ID: Final = 1
 VALUE: Final = 13
 
 Operand: TypeAlias = Callable[[Event], "Variant | None"]
-"""Its value for an event; None for null."""
+"""A compiled operand: a function that returns its value for an event, or None for null."""
 
 IsSubtype: TypeAlias = Callable[[NodeId, NodeId], bool]
-"""`(type, other)`: whether the first is the other, or derives from it."""
+"""A function `(type, other)` that returns whether `type` is `other` or a subtype of it."""
 
 Operator = structures.FilterOperator
-ANY: Final = -1  # number of operands: a value and a list
+ANY: Final = -1  # operand count of InList: a value and any number of candidates
 
 
 def field(operand: structures.SimpleAttributeOperand, is_subtype: IsSubtype) -> Operand:
-    """A field of an event; null where its type does not have it.
+    """Return an operand that reads a field of an event.
+
+    Its value is null if the event's type lacks the field.
 
     The NodeId of a condition is selected by an empty path (Part 9, 5.5.2).
     """
@@ -51,27 +53,32 @@ def field(operand: structures.SimpleAttributeOperand, is_subtype: IsSubtype) -> 
 
 
 class WhereClause:
-    """Compiled; without elements every event passes."""
+    """A compiled where clause. If it has no elements, every event passes."""
 
     def __init__(self, clause: structures.ContentFilter, is_subtype: IsSubtype) -> None:
-        """Raises `Refused` where it cannot be understood."""
+        """Compile a where clause. Raises `Refused` if it is invalid or unsupported."""
         elements = clause.elements
-        if len(elements) > ELEMENTS_MAX or any(len(one.filter_operands) > OPERANDS_MAX for one in elements):
+        if len(elements) > ELEMENTS_MAX or any(
+            len(element.filter_operands) > OPERANDS_MAX for element in elements
+        ):
             raise Refused(StatusCode.BadContentFilterInvalid)
         self._is_subtype: Final = is_subtype
-        self._results: Final[list[Variant | None]] = [None] * len(elements)  # for the event of now
-        self._elements: Final = [self._element(one, place) for place, one in enumerate(elements)]
+        # element results for the current event
+        self._results: Final[list[Variant | None]] = [None] * len(elements)
+        self._elements: Final = [
+            self._element(element, position) for position, element in enumerate(elements)
+        ]
 
     def passes(self, event: Event) -> bool:
-        """Whether the client wants it. Null is not true."""
+        """Return whether the clause is true for an event. Null counts as false."""
         results = self._results
-        # Each is worked out once: an element only refers to later ones (7.7.4.2).
-        for place in reversed(range(len(results))):
-            results[place] = self._elements[place](event)
+        # Evaluate each element once, last to first, because an element refers only to later ones (7.7.4.2).
+        for position in reversed(range(len(results))):
+            results[position] = self._elements[position](event)
         return not results or _truth(results[0]) is True
 
-    def _element(self, element: structures.ContentFilterElement, place: int) -> Operand:
-        operands = [self._operand(one, place) for one in element.filter_operands]
+    def _element(self, element: structures.ContentFilterElement, position: int) -> Operand:
+        operands = [self._operand(operand, position) for operand in element.filter_operands]
         operator = element.filter_operator
         if operator == Operator.OF_TYPE and len(operands) == 1:
             return self._of_type(operands[0])
@@ -82,13 +89,13 @@ class WhereClause:
             raise Refused(StatusCode.BadFilterOperandCountMismatch)
         return make(*operands)
 
-    def _operand(self, operand: Any, place: int) -> Operand:
+    def _operand(self, operand: Any, position: int) -> Operand:
         if isinstance(operand, structures.LiteralOperand):
             value = None if operand.value.value is None else operand.value
             return lambda _event: value
         if isinstance(operand, structures.ElementOperand):
             index = operand.index
-            if not place < index < len(self._results):
+            if not position < index < len(self._results):
                 raise Refused(StatusCode.BadFilterOperandInvalid)
             return lambda _event: self._results[index]
         if isinstance(operand, structures.SimpleAttributeOperand):
@@ -97,10 +104,10 @@ class WhereClause:
 
     def _of_type(self, operand: Operand) -> Operand:
         def check(event: Event) -> Variant | None:
-            wanted = operand(event)
-            if wanted is None or not isinstance(wanted.value, NodeId):
+            type_id = operand(event)
+            if type_id is None or not isinstance(type_id.value, NodeId):
                 return None
-            return _bool(self._is_subtype(event.type, wanted.value))
+            return _bool(self._is_subtype(event.type, type_id.value))
 
         return check
 
@@ -110,12 +117,12 @@ def _bool(value: bool) -> Variant:  # noqa: FBT001 - a value
 
 
 def _truth(value: Variant | None) -> bool | None:
-    found = None if value is None else converted(value, BuiltInType.BOOLEAN)
-    return None if found is None else found.value
+    boolean = None if value is None else converted(value, BuiltInType.BOOLEAN)
+    return None if boolean is None else boolean.value
 
 
 def _compared(compare: Callable[[Any, Any], bool]) -> Callable[[Operand, Operand], Operand]:
-    """False where the two have no type in common, or where one is null."""
+    """Return a comparison operator, which is false if an operand is null or there is no common type."""
 
     def make(first: Operand, second: Operand) -> Operand:
         return lambda event: _bool(_holds(compare, first(event), second(event)))
@@ -123,18 +130,18 @@ def _compared(compare: Callable[[Any, Any], bool]) -> Callable[[Operand, Operand
     return make
 
 
-def _holds(compare: Callable[[Any, Any], bool], one: Variant | None, other: Variant | None) -> bool:
-    both = None if one is None or other is None else alike(one, other)
-    if both is None:
+def _holds(compare: Callable[[Any, Any], bool], left: Variant | None, right: Variant | None) -> bool:
+    pair = None if left is None or right is None else alike(left, right)
+    if pair is None:
         return False
     try:
-        return bool(compare(*both))
-    except TypeError:  # they have no order
+        return bool(compare(*pair))
+    except TypeError:  # the type has no ordering
         return False
 
 
-def _equal(one: Any, other: Any) -> bool:
-    return bool(one == other)
+def _equal(left: Any, right: Any) -> bool:
+    return bool(left == right)
 
 
 def _in_list(first: Operand, *others: Operand) -> Operand:
@@ -146,17 +153,17 @@ def _between(value: Operand, low: Operand, high: Operand) -> Operand:
 
 
 def _and(first: Operand, second: Operand) -> Operand:
-    """Null with false is false (table 7.7.3)."""
+    """Return the And operator, for which null AND false is false (table 7.7.3)."""
 
-    def both(event: Event) -> Variant | None:
+    def conjunction(event: Event) -> Variant | None:
         truths = {_truth(first(event)), _truth(second(event))}
         return _bool(False) if False in truths else None if None in truths else _bool(True)
 
-    return both
+    return conjunction
 
 
 def _or(first: Operand, second: Operand) -> Operand:
-    """Null with true is true."""
+    """Return the Or operator, for which null OR true is true."""
 
     def either(event: Event) -> Variant | None:
         truths = {_truth(first(event)), _truth(second(event))}
@@ -174,15 +181,15 @@ def _not(operand: Operand) -> Operand:
 
 
 def _cast(value: Operand, kind: Operand) -> Operand:
-    """The second operand is the NodeId of a data type."""
+    """Return the Cast operator. The second operand is the NodeId of the target data type."""
 
     def cast(event: Event) -> Variant | None:
-        given, wanted = value(event), kind(event)
-        if given is None or wanted is None or not isinstance(wanted.value, NodeId):
+        source, target_type = value(event), kind(event)
+        if source is None or target_type is None or not isinstance(target_type.value, NodeId):
             return None
-        namespace, number = wanted.value
+        namespace, number = target_type.value
         is_known = not namespace and isinstance(number, int) and 0 < number <= BuiltInType.DIAGNOSTIC_INFO
-        return converted(given, number) if is_known and isinstance(number, int) else None
+        return converted(source, number) if is_known and isinstance(number, int) else None
 
     return cast
 
@@ -190,11 +197,11 @@ def _cast(value: Operand, kind: Operand) -> Operand:
 def _bitwise(combine: Callable[[int, int], int]) -> Callable[[Operand, Operand], Operand]:
     def make(first: Operand, second: Operand) -> Operand:
         def combined(event: Event) -> Variant | None:
-            one, other = first(event), second(event)
-            both = None if one is None or other is None else alike(one, other)
-            if one is None or both is None or not all(type(part) is int for part in both):
+            left, right = first(event), second(event)
+            pair = None if left is None or right is None else alike(left, right)
+            if left is None or pair is None or not all(type(part) is int for part in pair):
                 return None
-            return Variant(one.type, combine(*both))
+            return Variant(left.type, combine(*pair))
 
         return combined
 
@@ -202,12 +209,15 @@ def _bitwise(combine: Callable[[int, int], int]) -> Callable[[Operand, Operand],
 
 
 def _like(value: Operand, pattern: Operand) -> Operand:
-    """Null where comparing them would take long: no event and no sensible pattern is of that size."""
+    """Return the Like operator.
+
+    It yields null beyond `LIKE_MAX`, which no real event or sensible pattern reaches.
+    """
 
     def matches(event: Event) -> Variant | None:
         texts = [
-            None if one is None else converted(one, BuiltInType.STRING)
-            for one in (value(event), pattern(event))
+            None if variant is None else converted(variant, BuiltInType.STRING)
+            for variant in (value(event), pattern(event))
         ]
         if texts[0] is None or texts[1] is None or len(texts[0].value) * len(texts[1].value) > LIKE_MAX:
             return None
@@ -233,4 +243,4 @@ _OPERATORS: Final[dict[int, tuple[int, Callable[..., Operand]]]] = {
     Operator.BITWISE_AND: (2, _bitwise(and_)),
     Operator.BITWISE_OR: (2, _bitwise(or_)),
 }
-"""By operator: how many operands, and what they make."""
+"""The operand count and the factory of each filter operator."""

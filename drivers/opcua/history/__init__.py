@@ -1,4 +1,4 @@
-"""The server's historical access, from the gateway's historian (Parts 11 and 13).
+"""The server's historical access, backed by the gateway's historian (Parts 11 and 13).
 
-Start with `history_reading`.
+Start reading at `history_reading`.
 """

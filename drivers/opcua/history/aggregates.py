@@ -1,6 +1,7 @@
-"""Aggregates of values, an interval at a time (Part 13, 5.4.3).
+"""Aggregates of historical values, per processing interval (Part 13, 5.4.3).
 
-They are calculated by the history's `Track`, which does not keep the values: an interval may have any number.
+They are calculated by the historian's `Track`, which does not keep the values, so an interval may contain any
+number of them.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _NS_PER_MS: Final = 1e6
 
 
 class RawSummary(Summary):
-    """Adds what only Part 13 defines: aggregates of the raw values alone, and sloped lines."""
+    """A `Summary` extended for Part 13, with aggregates of raw values only and with linear interpolation."""
 
     __slots__ = (
         "earliest",
@@ -40,18 +41,18 @@ class RawSummary(Summary):
 
     def __init__(self, functions: Sequence[Function]) -> None:
         super().__init__(functions)
-        self.earliest: Sample | None = None  # of the raw values, good or not
+        self.earliest: Sample | None = None  # earliest and latest raw values, of any quality
         self.latest: Sample | None = None
-        self.opening: Sample | None = None  # the first value that held, from `opening_ns` on
+        self.opening: Sample | None = None  # the first value in effect, starting at `opening_ns`
         self.opening_ns = 0
-        self.numbers = 0  # good raw numbers; their sum, lowest and highest
+        self.numbers = 0  # count of good raw numbers, followed by their sum, minimum and maximum
         self.total = 0.0
         self.low: float = 0.0
         self.high: float = 0.0
-        self.slope_area = 0.0  # as `area`, with straight lines between consecutive good values
+        self.slope_area = 0.0  # like `area`, but interpolated linearly between consecutive good values
 
     def record(self, sample: Sample, *, is_late: bool) -> None:
-        """As `Summary.record`."""
+        """Add a raw value that was recorded in the interval."""
         super().record(sample, is_late=is_late)
         self._add_raw(sample, sample)
         number = number_of(sample.value)
@@ -59,7 +60,10 @@ class RawSummary(Summary):
             self._add_numbers(1, number, number, number)
 
     def hold(self, sample: Sample, start_ns: int, end_ns: int, following: Sample | None) -> None:
-        """As `Summary.hold`."""
+        """Account for `sample` being in effect from `start_ns` to `end_ns`.
+
+        `following` is the next sample, if any.
+        """
         super().hold(sample, start_ns, end_ns, following)
         if self.opening is None:
             self.opening, self.opening_ns = sample, start_ns
@@ -76,7 +80,7 @@ class RawSummary(Summary):
         self.slope_area += number * (end_ns - start_ns)
 
     def join(self, later: Self) -> None:
-        """As `Summary.join`."""
+        """Merge the summary of a later period into this one."""
         super().join(later)
         if later.earliest is not None and later.latest is not None:
             self._add_raw(later.earliest, later.latest)
@@ -112,7 +116,7 @@ class Interval(NamedTuple):
 
     @property
     def is_whole(self) -> bool:
-        """Whether a good value held all the time."""
+        """Whether a good value was in effect for the whole interval."""
         return self.summary.good_ns >= self.length_ns and not self.summary.not_good
 
 
@@ -125,7 +129,7 @@ class Intervals:
         self._data_value: Final = data_value
 
     def interval(self, index: int, now_ns: int) -> Interval:
-        """Return one of them. The latest value holds until `now_ns`."""
+        """Return the interval at `index`. The latest value counts as in effect until `now_ns`."""
         start_ns, end_ns = self.spans.bounds(index)
         summary = self.track.summary(index, now_ns)
         assert isinstance(summary, RawSummary)
@@ -137,14 +141,14 @@ Aggregate: TypeAlias = Callable[[Interval], DataValue]
 
 
 def held_at(value: DataValue | None, at_ns: int) -> DataValue:
-    """Return the value at a time at which none was recorded, given the one before."""
+    """Return the interpolated value for a time without a recorded value, given the preceding value."""
     if value is None or value.status & BAD:
         return no_data(at_ns)
     return value._replace(status=value.status | INTERPOLATED, source_time_ns=at_ns, server_time_ns=at_ns)
 
 
 def no_data(at_ns: int) -> DataValue:
-    """Return the result for a time of which nothing is known."""
+    """Return a BadNoData value for the given time."""
     return DataValue(None, StatusCode.BadNoData, at_ns, at_ns)
 
 
@@ -158,7 +162,7 @@ def _calculated(
 
 
 def _of_numbers(calculate: Callable[[RawSummary], float | None]) -> Aggregate:
-    """Make an aggregate that is Good only if a good number held for the whole interval."""
+    """Make an aggregate that is Good only if a good number was in effect for the whole interval."""
 
     def aggregate(interval: Interval) -> DataValue:
         value = calculate(interval.summary)
@@ -238,12 +242,12 @@ AGGREGATES: Final[dict[int, Aggregate]] = {
     2362: _of_quality(of_good=True, as_percent=True),
     2363: _of_quality(of_good=False, as_percent=True),
 }
-"""By the number of their object in the standard."""
+"""The supported aggregates, by the numeric ID of their standard node."""
 
 OF_ANY_TYPE: Final = frozenset({2341, 2352, 2357, 2358, 2360, 2361, 2362, 2363})
 
 
 def aggregate_of(node_id: NodeId) -> Aggregate | None:
-    """Return the aggregate that a client names by its node; None if there is no such aggregate."""
+    """Return the aggregate with this node ID, or None if it is not supported."""
     namespace, number = node_id
     return AGGREGATES.get(number) if not namespace and isinstance(number, int) else None

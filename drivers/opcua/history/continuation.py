@@ -1,4 +1,4 @@
-"""Continuation points of history reads: where each client goes on (Part 4, 7.9)."""
+"""Continuation points of history reads, which record where each client resumes (Part 4, 7.9)."""
 
 from __future__ import annotations
 
@@ -10,63 +10,69 @@ from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import DataValue
 
 POINTS_MAX: Final = 100
-"""Of one session."""
+"""Maximum number of continuation points per session."""
 
-READY_MAX: Final = 50_000  # values of all sessions that were read already; others are read again
+READY_MAX: Final = 50_000  # maximum prefetched values over all sessions; further ones are read again
 
 
 class Chunk(NamedTuple):
-    """What was read already, in the order in which the client gets it."""
+    """Prefetched values, in the order in which the client receives them."""
 
     values: Sequence[DataValue]
-    then: str = ""  # forwards: the historian's mark for what follows it; empty at the end
+    then: str = ""  # reading forwards: the historian's cursor for the next page; empty at the end
 
 
 class RemainingHistory(NamedTuple):
-    """What is left of a question. New values do not move it."""
+    """The remainder of a history read. Values recorded later do not shift its position."""
 
     node: object
     from_ns: int
     to_ns: int
-    after: str = ""  # forwards: the historian's own mark
-    skip: int = 0  # values that the client has already: after that mark, or backwards at the end of the time
+    after: str = ""  # reading forwards: the historian's cursor
+    skip: int = 0  # values already returned: after the cursor or, backwards, at the end of the range
     ready: Chunk | None = None
     needs_end_bound: bool = False  # all values were returned, and the last page had no room for the bound
 
 
 class ContinuationPoints:
-    """Of all sessions."""
+    """The history continuation points of all sessions."""
 
     def __init__(self, random: Callable[[int], bytes]) -> None:
         self._random: Final = random
         self._of: Final[dict[object, dict[bytes, RemainingHistory]]] = {}
-        self._ready = 0  # values
+        self._ready = 0  # number of prefetched values
 
     def keep(self, session: object, rest: RemainingHistory) -> bytes:
-        """Raises `Refused` where the session has too many."""
-        own = self._of.setdefault(session, {})
-        if len(own) >= POINTS_MAX:
+        """Store the remainder of a read and return its continuation point.
+
+        Raises `Refused` if the session has too many.
+        """
+        session_points = self._of.setdefault(session, {})
+        if len(session_points) >= POINTS_MAX:
             raise Refused(StatusCode.BadNoContinuationPoints)
         size = _size(rest)
         if self._ready + size > READY_MAX:
             rest, size = rest._replace(ready=None), 0
         self._ready += size
         name = self._random(16)
-        own[name] = rest
+        session_points[name] = rest
         return name
 
     def take(self, session: object, name: bytes, node: object) -> RemainingHistory:
-        """Each is good for one answer. Raises `Refused`."""
-        own = self._of.get(session, {})
-        found = own.get(name)
-        if found is None or found.node != node:
+        """Remove a continuation point and return the remainder of its read.
+
+        Raises `Refused` if the point is invalid.
+        """
+        session_points = self._of.get(session, {})
+        remaining = session_points.get(name)
+        if remaining is None or remaining.node != node:
             raise Refused(StatusCode.BadContinuationPointInvalid)
-        del own[name]
-        self._ready -= _size(found)
-        return found
+        del session_points[name]
+        self._ready -= _size(remaining)
+        return remaining
 
     def forget(self, session: object) -> None:
-        """All of a session."""
+        """Discard all continuation points of a session."""
         self._ready -= sum(map(_size, self._of.pop(session, {}).values()))
 
 

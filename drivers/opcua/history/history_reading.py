@@ -1,4 +1,6 @@
-"""HistoryRead (Part 4, 5.11.3; Part 11, 6.5): raw values, values at times, aggregates, and events."""
+"""The HistoryRead service (Part 4, 5.11.3; Part 11, 6.5): raw values, values at times,
+aggregates and events.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,7 @@ from gateway.pipeline.journal.buckets import Spans, Track
 # Limit (OPC UA): Nodes in one HistoryRead request to the server.
 # Beyond: `BadTooManyOperations`.
 NODES_MAX: Final = 100
-"""In one request."""
+"""Maximum number of nodes in one request."""
 
 SPANS_MAX: Final = 10_000
 UNDER_WAY_MAX: Final = 20
@@ -44,20 +46,20 @@ _SOURCE, _SERVER, _NEITHER = 0, 1, 3  # TimestampsToReturn
 READS: Final = Bound(
     noun="opcua_server_history_reads",
     unit="reads",
-    what="requests of clients for past values in progress",
-    beyond="further ones are refused",
+    what="client history reads in progress",
+    beyond="further reads are rejected",
     lost="refused",
     labels=("server",),
 )
 
 
 class HistoryReading(ServiceSet):
-    """The service of one server."""
+    """The HistoryRead service of a server."""
 
     def __init__(
         self, space: AddressSpace, *, launch: Launch, flush_events: Callable[[], None] = lambda: None
     ) -> None:
-        """`flush_events()`: have the journal take the newest ones."""
+        """`flush_events()` writes the pending events to the journal, so that a read includes them."""
         self._flush_events: Final = flush_events
         self._space: Final = space
         self._launch: Final = launch
@@ -67,30 +69,31 @@ class HistoryReading(ServiceSet):
         self._refused = 0
 
     def recall_from(self, history: PastValues) -> None:
-        """As `ReadsHistory.recall_from`."""
+        """Set the source of historical values."""
         self._history = history
 
     @property
     def services(self) -> Mapping[type[Structure], Service]:
-        """As `ServiceSet.services`."""
+        """The handler for each request type."""
         return {structures.HistoryReadRequest: self.read}
 
-    def session_closed(self, session: Session, *, delete_subscriptions: bool) -> None:  # noqa: ARG002 - it has none
-        """As `ServiceSet.session_closed`."""
+    # it has none
+    def session_closed(self, session: Session, *, delete_subscriptions: bool) -> None:  # noqa: ARG002
+        """Discard the continuation points of a closed session."""
         self._points.forget(session)
 
     def level(self) -> Level:
-        """How many requests are under way."""
+        """Return the number of reads in progress and its limit."""
         return READS.at(self._under_way, UNDER_WAY_MAX, self._refused)
 
     def read(self, session: Session, request: structures.HistoryReadRequest, now_ns: int) -> Structure | None:
-        """The journal is read aside; the answer comes once it is."""
+        """Handle HistoryRead. The journal is read in a background task, which sends the response."""
         if not 0 <= request.timestamps_to_return < _NEITHER:
             raise ServiceError(StatusCode.BadTimestampsToReturnInvalid)
         check_count(len(request.nodes_to_read), NODES_MAX)
         if request.release_continuation_points:
             return structures.HistoryReadResponse(
-                results=[self._released(session, one) for one in request.nodes_to_read]
+                results=[self._released(session, item) for item in request.nodes_to_read]
             )
         if self._under_way >= UNDER_WAY_MAX:
             self._refused += 1
@@ -99,64 +102,68 @@ class HistoryReading(ServiceSet):
         self._launch("opcua history", self._read(session, request, now_ns))
         return None
 
-    def _released(self, session: Session, one: structures.HistoryReadValueId) -> structures.HistoryReadResult:
+    def _released(
+        self, session: Session, item: structures.HistoryReadValueId
+    ) -> structures.HistoryReadResult:
         try:
-            self._points.take(session, one.continuation_point or b"", one.node_id)
-        except Refused as refused:
-            return structures.HistoryReadResult(status_code=refused.status)
+            self._points.take(session, item.continuation_point or b"", item.node_id)
+        except Refused as error:
+            return structures.HistoryReadResult(status_code=error.status)
         return structures.HistoryReadResult()
 
     async def _read(self, session: Session, request: structures.HistoryReadRequest, now_ns: int) -> None:
         results = []
-        answer: Structure | ServiceError = ServiceError(StatusCode.BadInternalError)
+        outcome: Structure | ServiceError = ServiceError(StatusCode.BadInternalError)
         try:
             details = request.history_read_details
-            how = None if isinstance(details, structures.ReadEventDetails) else self._how(details, now_ns)
-            for place, one in enumerate(request.nodes_to_read):
-                found: structures.HistoryData | structures.HistoryEvent
+            read_values = (
+                None if isinstance(details, structures.ReadEventDetails) else self._how(details, now_ns)
+            )
+            for index, item in enumerate(request.nodes_to_read):
+                data: structures.HistoryData | structures.HistoryEvent
                 try:
-                    if how is None:
-                        found, rest = await self._events(session, details, one, now_ns)
+                    if read_values is None:
+                        data, rest = await self._events(session, details, item, now_ns)
                     else:
-                        found, rest = await self._values(session, request, one, partial(how, place))
+                        data, rest = await self._values(session, request, item, partial(read_values, index))
                     point = None if rest is None else self._points.keep(session, rest)
-                except Refused as refused:
-                    results.append(structures.HistoryReadResult(status_code=refused.status))
+                except Refused as error:
+                    results.append(structures.HistoryReadResult(status_code=error.status))
                 else:
-                    results.append(_result(found, point))
-            answer = structures.HistoryReadResponse(results=results)
-        except Refused as refused:
-            answer = ServiceError(refused.status)
+                    results.append(_result(data, point))
+            outcome = structures.HistoryReadResponse(results=results)
+        except Refused as error:
+            outcome = ServiceError(error.status)
         finally:
             self._under_way -= 1
-            session.answer(request, answer)
+            session.answer(request, outcome)
 
     async def _values(
         self,
         session: Session,
         request: structures.HistoryReadRequest,
-        one: structures.HistoryReadValueId,
+        item: structures.HistoryReadValueId,
         read: Callable[[HistoryReader, Tag, NodeId, RemainingHistory | None], Coroutine[Any, Any, Answer]],
     ) -> tuple[structures.HistoryData, RemainingHistory | None]:
-        tag = self._tag(one.node_id)
-        assert self._history is not None  # else no tag has a history
+        tag = self._tag(item.node_id)
+        assert self._history is not None  # otherwise `_tag` would have raised
         values, rest = await read(
-            HistoryReader(self._history, tag), tag, one.node_id, self._rest(session, one)
+            HistoryReader(self._history, tag), tag, item.node_id, self._rest(session, item)
         )
         return structures.HistoryData(data_values=[_timed(value, request) for value in values]), rest
 
     async def _events(
-        self, session: Session, details: Any, one: structures.HistoryReadValueId, now_ns: int
+        self, session: Session, details: Any, item: structures.HistoryReadValueId, now_ns: int
     ) -> tuple[structures.HistoryEvent, RemainingHistory | None]:
-        """Of a device, or of everything."""
-        node, log = self._space.find(one.node_id), self._space.points.event_log
+        """Read the past events of a device, or all past events, depending on the node."""
+        node, log = self._space.find(item.node_id), self._space.points.event_log
         if node is None:
             raise Refused(StatusCode.BadNodeIdUnknown)
         if not node.event_notifier or log is None or self._history is None:
             raise Refused(StatusCode.BadHistoryOperationUnsupported)
         events = EventFilter(details.filter, self._space.is_subtype)
         self._flush_events()
-        device = notifier_of(one.node_id)
+        device = notifier_of(item.node_id)
         sees_audit = session.role >= Role.ENGINEER
 
         def wants(past: PastEvent) -> bool:
@@ -167,13 +174,15 @@ class HistoryReading(ServiceSet):
             )
 
         past = HistoryReader(self._history, Tag(log.device, log.points[0].tag, BuiltInType.BYTE_STRING))
-        found, rest = await read_events(past, one.node_id, details, self._rest(session, one), wants, now_ns)
-        fields = [structures.HistoryEventFieldList(event_fields=events.fields(event)) for event in found]
+        matching, rest = await read_events(
+            past, item.node_id, details, self._rest(session, item), wants, now_ns
+        )
+        fields = [structures.HistoryEventFieldList(event_fields=events.fields(event)) for event in matching]
         return structures.HistoryEvent(events=fields), rest
 
-    def _rest(self, session: Session, one: structures.HistoryReadValueId) -> RemainingHistory | None:
-        point = one.continuation_point
-        return self._points.take(session, point, one.node_id) if point else None
+    def _rest(self, session: Session, item: structures.HistoryReadValueId) -> RemainingHistory | None:
+        point = item.continuation_point
+        return self._points.take(session, point, item.node_id) if point else None
 
     def _tag(self, node_id: NodeId) -> Tag:
         if self._space.find(node_id) is None:
@@ -187,49 +196,52 @@ class HistoryReading(ServiceSet):
         self, details: object, now_ns: int
     ) -> Callable[[int, HistoryReader, Tag, NodeId, RemainingHistory | None], Coroutine[Any, Any, Answer]]:
         if isinstance(details, structures.ReadRawModifiedDetails) and not details.is_read_modified:
-            return lambda _place, past, _tag, node, rest: read_raw(past, node, details, rest, now_ns)
+            return lambda _index, past, _tag, node, rest: read_raw(past, node, details, rest, now_ns)
         if isinstance(details, structures.ReadAtTimeDetails):
-            return lambda _place, past, _tag, _node, _rest: _at_times(past, details, now_ns)
+            return lambda _index, past, _tag, _node, _rest: _at_times(past, details, now_ns)
         if isinstance(details, structures.ReadProcessedDetails):
             return lambda place, past, tag, _node, _rest: _processed(past, tag, details, place, now_ns)
         raise Refused(StatusCode.BadHistoryOperationUnsupported)
 
 
 async def _at_times(past: HistoryReader, details: structures.ReadAtTimeDetails, now_ns: int) -> Answer:
-    """The value that held at each time; between two values it is the one before."""
+    """Return the value in effect at each requested time.
+
+    Between two recorded values, that is the earlier one.
+    """
     times = [at_ns or 0 for at_ns in details.req_times]
     if not times or len(times) > VALUES_MAX:
         raise Refused(StatusCode.BadInvalidTimestampArgument)
     ordered = sorted(set(times))
-    held = await past.before(ordered[0])
+    current = await past.before(ordered[0])
     latest: dict[int, Sample | Gap] = {}  # by requested time: the last row since the time before it
     async for rows in past.pages(ordered[0], min(ordered[-1] + 1, now_ns)):
         for row in rows:
             at_ns = ordered[bisect_left(ordered, row_time(row))]
             if at_ns not in latest or row_time(row) >= row_time(latest[at_ns]):
                 latest[at_ns] = row
-    found: dict[int, DataValue] = {}
+    results: dict[int, DataValue] = {}
     for at_ns in ordered:
         if at_ns in latest:
-            held = past.value(latest[at_ns])
-        is_recorded = held is not None and time_of(held) == at_ns
-        found[at_ns] = held if held is not None and is_recorded else held_at(held, at_ns)
+            current = past.value(latest[at_ns])
+        is_recorded = current is not None and time_of(current) == at_ns
+        results[at_ns] = current if current is not None and is_recorded else held_at(current, at_ns)
         if at_ns > now_ns:
-            found[at_ns] = no_data(at_ns)
-    return Answer([found[at_ns] for at_ns in times])
+            results[at_ns] = no_data(at_ns)
+    return Answer([results[at_ns] for at_ns in times])
 
 
 async def _processed(
-    past: HistoryReader, tag: Tag, details: structures.ReadProcessedDetails, place: int, now_ns: int
+    past: HistoryReader, tag: Tag, details: structures.ReadProcessedDetails, index: int, now_ns: int
 ) -> Answer:
-    if place >= len(details.aggregate_type):
+    if index >= len(details.aggregate_type):
         raise Refused(StatusCode.BadAggregateListMismatch)
     if details.start_time is None or details.end_time is None or details.start_time == details.end_time:
         raise Refused(StatusCode.BadHistoryOperationInvalid)
-    aggregate = aggregate_of(details.aggregate_type[place])
+    aggregate = aggregate_of(details.aggregate_type[index])
     if aggregate is None:
         raise Refused(StatusCode.BadAggregateNotSupported)
-    if tag.type in _TEXTS and details.aggregate_type[place].identifier not in OF_ANY_TYPE:
+    if tag.type in _TEXTS and details.aggregate_type[index].identifier not in OF_ANY_TYPE:
         raise Refused(StatusCode.BadAggregateInvalidInputs)
     from_ns, to_ns = sorted((details.start_time, details.end_time))
     every_ns = int(details.processing_interval * 1e6) if details.processing_interval > 0 else to_ns - from_ns
@@ -239,8 +251,8 @@ async def _processed(
     intervals = Intervals(Spans(from_ns, to_ns, every_ns), point, past.value)
     if from_ns < now_ns:
         await _feed(intervals.track, past, from_ns, min(to_ns, now_ns), now_ns)
-    found = [aggregate(intervals.interval(index, now_ns)) for index in range(intervals.spans.count)]
-    return Answer(found if details.start_time < details.end_time else found[::-1])
+    results = [aggregate(intervals.interval(index, now_ns)) for index in range(intervals.spans.count)]
+    return Answer(results if details.start_time < details.end_time else results[::-1])
 
 
 async def _feed(track: Track, past: HistoryReader, from_ns: int, to_ns: int, now_ns: int) -> None:
@@ -258,7 +270,7 @@ async def _feed(track: Track, past: HistoryReader, from_ns: int, to_ns: int, now
 def _add(track: Track, row: Sample | Gap) -> None:
     if isinstance(row, Sample):
         track.take(row)
-    elif row.why is not GapReason.STEPPED:  # the track sees that from the values
+    elif row.why is not GapReason.STEPPED:  # the track detects a clock step from the values
         track.hold_until(row.from_ns)
 
 
@@ -274,7 +286,7 @@ def _result(
 
 
 def _timed(value: DataValue, request: structures.HistoryReadRequest) -> DataValue:
-    """With the times that the client asked for."""
+    """Return the value with only the timestamps that the client requested."""
     if request.timestamps_to_return == _SOURCE:
         return value._replace(server_time_ns=None)
     return value._replace(source_time_ns=None) if request.timestamps_to_return == _SERVER else value

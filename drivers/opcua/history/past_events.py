@@ -1,4 +1,4 @@
-"""Events that were kept: on their way into the journal, and back to clients (Part 11, 6.5.2)."""
+"""Record events in the journal and read them back for clients (Part 11, 6.5.2)."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ from gateway.core.point import Layout
 from gateway.core.ports import ServerEventLog
 
 LOOKED_AT_MAX: Final = 20_000
-"""Events that one request has compared with its filter. The client asks on for more."""
+"""Maximum events examined for one request. The client gets a continuation point for the rest."""
 
-WAITING_MAX: Final = 10_000  # events that are not written yet; then somebody has to wait
-AT_ONCE: Final = 20  # some ms
+WAITING_MAX: Final = 10_000  # maximum unwritten events; beyond this, `record` writes a batch itself
+AT_ONCE: Final = 20  # events written per batch; takes a few ms
 
 _VARIANT: Final = BuiltInType.VARIANT
 _AUDIT: Final = "audit"
 
 
 class PastEvent(NamedTuple):
-    """One event, and whether only auditors may see it."""
+    """A recorded event, and whether it is an audit event that only some users may see."""
 
     event: Event
     is_audit: bool
 
 
 class EventRecorder:
-    """Hands events to the journal, some at a time: a flood of alarms must not hold up what reads devices.
+    """Writes events to the journal in small batches, so that an alarm flood does not delay device reads.
 
     It is a `ServiceSet` without services, so that the server calls `tick`.
     """
@@ -47,24 +47,24 @@ class EventRecorder:
         self._log: ServerEventLog | None = None
         self._layout: Layout | None = None
         self._waiting: Final[deque[PastEvent]] = deque()
-        self.wake: Callable[[], None] = _nobody  # is told that `tick` is due
+        self.wake: Callable[[], None] = _nobody  # called when `tick` becomes due
 
     def keep_in(self, log: ServerEventLog) -> None:
-        """Where they are kept."""
+        """Set the log that events are written to."""
         self._log = log
 
     def keep_as(self, layout: Layout | None) -> None:
-        """What they are values of, from now on; None: they are not kept."""
+        """Set the layout under which events are recorded, or None to stop recording."""
         self.flush()
         self._layout = layout
 
     @property
     def is_on(self) -> bool:
-        """Whether events are kept."""
+        """Whether events are being recorded."""
         return self._log is not None and self._layout is not None
 
     def record(self, event: Event, *, is_audit: bool) -> None:
-        """One more."""
+        """Queue an event for the journal, if recording is on."""
         if self.is_on:
             if len(self._waiting) >= WAITING_MAX:
                 self.flush(AT_ONCE)
@@ -73,49 +73,53 @@ class EventRecorder:
                 self.wake()
 
     def flush(self, most: int = WAITING_MAX) -> None:
-        """Write what waits."""
+        """Write up to `most` queued events to the log."""
         waiting = self._waiting
         if self._log is None or self._layout is None or not waiting:
             return
-        taken = [waiting.popleft() for _ in range(min(most, len(waiting)))]
+        events = [waiting.popleft() for _ in range(min(most, len(waiting)))]
         self._log.note(
             Batch(
                 layout=self._layout,
-                values=tuple([encoded_event(one.event, is_audit=one.is_audit) for one in taken]),
-                columns=(0,) * len(taken),
+                values=tuple(
+                    [encoded_event(past_event.event, is_audit=past_event.is_audit) for past_event in events]
+                ),
+                columns=(0,) * len(events),
                 kind=Kind.EVENT,
                 cause=Cause.EVENT,
-                source_time_ns=tuple([one.event.fields["Time"].value for one in taken]),
+                source_time_ns=tuple([past_event.event.fields["Time"].value for past_event in events]),
                 received_ns=self._clock.wall_ns(),
                 monotonic_ns=self._clock.monotonic_ns(),
             )
         )
 
-    # As a `ServiceSet`
+    # `ServiceSet` interface
 
     @property
     def services(self) -> Mapping[type[structures.Structure], Service]:
-        """None."""
+        """An empty mapping: the recorder handles no requests."""
         return {}
 
     def session_closed(self, session: Session, *, delete_subscriptions: bool) -> None:
-        """It knows none."""
+        """Do nothing: the recorder has no per-session state."""
 
     def next_timer_ns(self) -> int | None:
-        """At once, while something waits."""
+        """Return 0, meaning immediately, while events are queued; otherwise None."""
         return 0 if self._waiting else None
 
     def tick(self, monotonic_ns: int) -> None:  # noqa: ARG002 - it is due at any time
-        """Write some: others have their turn in between."""
+        """Write one batch of events, so that other tasks can run between batches."""
         self.flush(AT_ONCE)
 
 
 def _nobody() -> None:
-    """Before the server runs."""
+    """Do nothing. This is the `wake` callback until the server sets its own."""
 
 
 def encoded_event(event: Event, *, is_audit: bool) -> bytes:
-    """An array of Variants: origin and kind, names of the fields, the condition, and the fields."""
+    """Encode an event as an array of Variants: origin and kind, field names, condition, then the field
+    values.
+    """
     head = [event.origin, _AUDIT if is_audit else ""]
     parts: list[bytes] = []
     write_array(
@@ -132,7 +136,7 @@ def encoded_event(event: Event, *, is_audit: bool) -> bytes:
 
 
 def decoded_event(octets: bytes) -> PastEvent:
-    """The same event."""
+    """Decode an event that was encoded by `encoded_event`."""
     (head, names, condition, *values), _ = read_array(_VARIANT, octets, 0, 0)
     fields = dict(zip(names.value, values, strict=True))
     kind: NodeId = fields["EventType"].value
@@ -147,19 +151,24 @@ async def read_events(
     wants: Callable[[PastEvent], bool],
     now_ns: int,
 ) -> tuple[list[Event], RemainingHistory | None]:
-    """Those that a client wants, in the order in which it asks for them. With few of them a page is short."""
+    """Return a page of matching events in the requested order, and the remainder.
+
+    It may be short if few match.
+    """
     limit = min(details.num_values_per_node or VALUES_MAX, VALUES_MAX)
-    found: list[Event] = []
-    looked = 0
+    matching: list[Event] = []
+    examined = 0
     while True:
-        asked = structures.ReadRawModifiedDetails(
+        raw_details = structures.ReadRawModifiedDetails(
             start_time=details.start_time,
             end_time=details.end_time,
-            num_values_per_node=limit - len(found),
+            num_values_per_node=limit - len(matching),
         )
-        values, rest = await read_raw(past, node, asked, rest, now_ns)
-        looked += len(values)
-        events = [decoded_event(one.value.value) for one in values if one.value is not None]
-        found += [one.event for one in events if wants(one)]
-        if rest is None or len(found) >= limit or looked >= LOOKED_AT_MAX:
-            return found, rest
+        values, rest = await read_raw(past, node, raw_details, rest, now_ns)
+        examined += len(values)
+        events = [
+            decoded_event(data_value.value.value) for data_value in values if data_value.value is not None
+        ]
+        matching += [past_event.event for past_event in events if wants(past_event)]
+        if rest is None or len(matching) >= limit or examined >= LOOKED_AT_MAX:
+            return matching, rest

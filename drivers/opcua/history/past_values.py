@@ -1,4 +1,4 @@
-"""One tag's past, forwards and backwards, from the questions that the historian answers."""
+"""Read the history of one tag, forwards and backwards, through historian queries."""
 
 from __future__ import annotations
 
@@ -15,34 +15,35 @@ from gateway.core.history import Page, Question
 from gateway.core.samples import Gap, Sample
 from gateway.pipeline.journal.historian import LIMIT_MAX, HistoryError
 
-WINDOW_NS: Final = 60_000_000_000  # read at first, from late to early; then four times as much
-PAGE_ROWS: Final = 5000  # of a long read: the event loop handles so many at a time
+WINDOW_NS: Final = 60_000_000_000  # first time window when reading backwards; it then grows fourfold
+PAGE_ROWS: Final = 5000  # rows per page of a long read, which the event loop handles in one go
 BUSY_WAIT_S: Final = 0.05
 BUSY_TRIES: Final = 100
 
 
-async def page_of(history: PastValues, question: Question) -> Page:
-    """The answer. Raises HistoryError, and TimeoutError where others have asked too much."""
+async def page_of(history: PastValues, query: Question) -> Page:
+    """Run a query and return its page. Raises HistoryError, or TimeoutError if the historian stays busy."""
     for _ in range(BUSY_TRIES):
-        answer: asyncio.Future[Page] = asyncio.get_running_loop().create_future()
-        give_up = history.ask(
-            question,
-            done=answer.set_result,
-            failed=lambda _code, reason, answer=answer: answer.set_exception(HistoryError(reason)),  # type: ignore[misc]  # bound to this try
+        future: asyncio.Future[Page] = asyncio.get_running_loop().create_future()
+        cancel = history.ask(
+            query,
+            done=future.set_result,
+            # bound to this try
+            failed=lambda _code, reason, answer=future: answer.set_exception(HistoryError(reason)),  # type: ignore[misc]
         )
-        if give_up is None:
+        if cancel is None:
             await asyncio.sleep(BUSY_WAIT_S)
             continue
         try:
-            return await answer
+            return await future
         except asyncio.CancelledError:
-            give_up()
+            cancel()
             raise
-    raise TimeoutError("too many questions about the past are at work")
+    raise TimeoutError("too many history queries are in progress")
 
 
 class Tag(NamedTuple):
-    """Whose past it is."""
+    """Identifies the tag whose history is read."""
 
     device: str
     tag: str
@@ -50,7 +51,7 @@ class Tag(NamedTuple):
 
 
 class HistoryReader:
-    """Reads rows of one tag. Times are ns by wall clock; `to_ns` is not included."""
+    """Reads the history rows of one tag. Times are wall-clock nanoseconds, and `to_ns` is exclusive."""
 
     def __init__(self, history: PastValues, tag: Tag) -> None:
         self._history: Final = history
@@ -58,16 +59,16 @@ class HistoryReader:
         self._wanted: Final = lambda device, name: device == tag.device and name == tag.tag
 
     async def page(self, from_ns: int, to_ns: int, *, limit: int, after: str = "") -> Page:
-        """Some rows in the order of recording. Raises `Refused`."""
-        question = Question(
-            wanted=self._wanted,  # by it the historian knows the next page
+        """Return one page of rows in the order of recording. Raises `Refused`."""
+        query = Question(
+            wanted=self._wanted,  # the historian's paging depends on this function
             from_ns=from_ns,
             to_ns=to_ns,
             limit=min(limit, LIMIT_MAX),
             after=after,
         )
         try:
-            return await page_of(self._history, question)
+            return await page_of(self._history, query)
         except TimeoutError as error:
             raise Refused(StatusCode.BadTooManyOperations) from error
         except HistoryError as error:
@@ -117,23 +118,24 @@ class HistoryReader:
         return None if row is None else self.value(row)
 
     def values(self, rows: Sequence[Sample | Gap]) -> list[DataValue]:
-        """As clients get them, by time. A gap is a bad value at its beginning.
+        """Convert rows to DataValues, sorted by time. A gap becomes a bad value at its start.
 
-        The source time is the device's, or else when the gateway read the value: history is found by it.
+        The source timestamp is the device's, or else the time when the gateway read the value. History is
+        looked up by that timestamp.
         """
         return sorted([self.value(row) for row in rows], key=time_of)
 
     def value(self, row: Sample | Gap) -> DataValue:
-        """Return one row as `values` does."""
+        """Convert one row to a DataValue, as `values` does."""
         if isinstance(row, Gap):
             at_ns = row_time(row)
             return DataValue(None, StatusCode.BadDataLost, at_ns, at_ns)
-        found = data_value(self._tag.type, row.value, row.quality, row.time_ns, row.received_ns)
-        return found._replace(source_time_ns=row.time_ns)
+        value = data_value(self._tag.type, row.value, row.quality, row.time_ns, row.received_ns)
+        return value._replace(source_time_ns=row.time_ns)
 
 
 def time_of(value: DataValue) -> int:
-    """By which history is ordered."""
+    """Return the timestamp by which historical values are ordered."""
     return value.source_time_ns or 0
 
 

@@ -1,4 +1,4 @@
-"""Raw values of one tag, forwards and backwards, a page at a time (Part 11, 6.5.3)."""
+"""Read the raw values of one tag page by page, forwards or backwards (Part 11, 6.5.3)."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from drivers.opcua.subscriptions.refusing import Refused
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import DataValue, NodeId
 
-READ_AHEAD: Final = 1000  # values for the next pages: each question waits until the disk has what came before
-VALUES_MAX: Final = 10_000  # of one node in an answer
+READ_AHEAD: Final = 1000  # values to prefetch, because each query waits until earlier values are on disk
+VALUES_MAX: Final = 10_000  # per node in one response
 
 
 class Answer(NamedTuple):
-    """Some values, and what is left."""
+    """A page of values, and the remainder of the read if there is one."""
 
     values: Sequence[DataValue]
     rest: RemainingHistory | None = None
@@ -32,7 +32,8 @@ async def read_raw(
 ) -> Answer:
     start_ns, end_ns, count = details.start_time, details.end_time, details.num_values_per_node
     if (start_ns is None) + (end_ns is None) + (count == 0) > 1:
-        raise Refused(StatusCode.BadHistoryOperationInvalid)  # two of the three are needed (Part 11, 6.5.3.1)
+        # two of the three are required (Part 11, 6.5.3.1)
+        raise Refused(StatusCode.BadHistoryOperationInvalid)
     limit = min(count or VALUES_MAX, VALUES_MAX)
     is_backwards = start_ns is None or (end_ns is not None and end_ns < start_ns)
     bound: list[DataValue] = []
@@ -55,7 +56,10 @@ async def read_raw(
 def _whole_range(
     node: NodeId, start_ns: int | None, end_ns: int | None, now_ns: int, *, is_backwards: bool
 ) -> RemainingHistory:
-    """Return the range of a first request. It includes the start and not the end, in either direction."""
+    """Return the range of a first request.
+
+    It includes the start and excludes the end, in either direction.
+    """
     if is_backwards:
         low_ns = 0 if start_ns is None or end_ns is None else end_ns + 1
         return RemainingHistory(node, low_ns, ((end_ns if start_ns is None else start_ns) or now_ns) + 1)
@@ -67,16 +71,16 @@ async def _backwards(
     past: HistoryReader, rest: RemainingHistory, limit: int
 ) -> tuple[list[DataValue], RemainingHistory | None]:
     values = [] if rest.ready is None else list(rest.ready.values)
-    if len(values) <= limit:  # there may be more than was read already
-        found = await past.latest(rest.from_ns, rest.to_ns, max(limit, READ_AHEAD) + rest.skip + 1)
-        values = found[::-1][rest.skip :]
-    given, left = values[:limit], values[limit:]
+    if len(values) <= limit:  # there may be more than the prefetched values
+        latest = await past.latest(rest.from_ns, rest.to_ns, max(limit, READ_AHEAD) + rest.skip + 1)
+        values = latest[::-1][rest.skip :]
+    page_values, left = values[:limit], values[limit:]
     if not left:
-        return given, None
-    last_ns = time_of(given[-1])
-    same = sum(time_of(one) == last_ns for one in given)
+        return page_values, None
+    last_ns = time_of(page_values[-1])
+    same = sum(time_of(value) == last_ns for value in page_values)
     skip = same + (rest.skip if last_ns == rest.to_ns - 1 else 0)
-    return given, rest._replace(to_ns=last_ns + 1, skip=skip, ready=Chunk(left))
+    return page_values, rest._replace(to_ns=last_ns + 1, skip=skip, ready=Chunk(left))
 
 
 async def _forwards(
@@ -87,10 +91,11 @@ async def _forwards(
         chunk = rest.ready
         if chunk is None:
             page = await past.page(rest.from_ns, rest.to_ns, limit=max(limit, READ_AHEAD), after=rest.after)
-            chunk = Chunk(past.values(page.rows), page.after)  # type: ignore[arg-type]  # without `every` there are no buckets
-        own = chunk.values[rest.skip : rest.skip + limit - len(values)]
-        values += own
-        rest = rest._replace(skip=rest.skip + len(own), ready=chunk)
+            # without `every` there are no buckets
+            chunk = Chunk(past.values(page.rows), page.after)  # type: ignore[arg-type]
+        selected = chunk.values[rest.skip : rest.skip + limit - len(values)]
+        values += selected
+        rest = rest._replace(skip=rest.skip + len(selected), ready=chunk)
         if rest.skip < len(chunk.values):
             return values, rest
         if not chunk.then:
@@ -101,10 +106,10 @@ async def _forwards(
 
 
 async def _start_bound(
-    past: HistoryReader, whole: RemainingHistory, now_ns: int, *, is_backwards: bool
+    past: HistoryReader, full_range: RemainingHistory, now_ns: int, *, is_backwards: bool
 ) -> list[DataValue]:
     """Return the value just outside the start, unless one was recorded at the start itself."""
-    start_ns = whole.to_ns - 1 if is_backwards else whole.from_ns
+    start_ns = full_range.to_ns - 1 if is_backwards else full_range.from_ns
     following = await past.from_(start_ns, now_ns)
     if following is not None and time_of(following) == start_ns:
         return []
