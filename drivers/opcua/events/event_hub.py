@@ -262,9 +262,9 @@ class EventHub:
 
     def _begin(self) -> None:
         self._lost = {}
-        for one in self._snapshots:
-            if _is_lost(one.quality):
-                self._lost.setdefault(one.layout.device, set()).add(one.layout)
+        for current_snapshot in self._snapshots:
+            if _is_lost(current_snapshot.quality):
+                self._lost.setdefault(current_snapshot.layout.device, set()).add(current_snapshot.layout)
         self._watched = tuple(
             [(snapshot, partial(self._look, snapshot.layout)) for snapshot in self._snapshots]
         )
