@@ -1,6 +1,7 @@
-# The smallest site with each driver, uplink and service: what `script/bench --only costs` runs.
-# `beside`: the part that it is added to. `area`: a file of configs/plant/areas, without its alarms and bridges.
-# `adds`: further configuration. `command`: of `gateway`, a process of its own. Each port of 127.0.0.1 becomes a free one.
+# The smallest site for each driver, uplink and service. `script/bench --only costs` runs them.
+# `beside`: the part that this one is added to. `area`: a file in configs/plant/areas, without its alarms and bridges.
+# `adds`: additional configuration. `command`: a `gateway` subcommand to run as a separate process.
+# Each port on 127.0.0.1 is replaced with a free port.
 
 no device:
   adds:
@@ -47,7 +48,7 @@ DICOM:
       destinations: {pacs: {driver: dicom, host: "127.0.0.1:11113", title: PACS}}
       routes: [{from: ct, to: pacs}]
 
-# Further uplinks, and servers without a client
+# More uplinks, and servers without a client
 Sparkplug:
   beside: Modbus
   adds:
@@ -137,7 +138,7 @@ storage platform:
     storage: {listen: "127.0.0.1:17410"}
 cache, store not reached:
   beside: Modbus
-  is_apart: true                    # a member of a cluster has none
+  is_apart: true                    # a cluster member has no cache
   adds:
     cache: {cluster: costs, members: {1: "127.0.0.1:17401"}}
 fleet, not yet paired:
