@@ -52,7 +52,7 @@ ignored:
   - at: ORC-14 ORC-22..24 OBR-17 OBR-28 OBX-24
     why: People and organisations are named in a reference, which has no address or telephone number.
   - at: OBR-18..21
-    why: Each site defines its own placer and filler fields. Read them with a map of your own.
+    why: Each site defines its own placer and filler fields. Read them with a custom map.
   - at: OBR-23 OBR-30 OBR-33 OBR-36..38 OBR-40..43 OBR-48..52 OBR-54
     why: These are for staffing, scheduling, transport and billing within the department.
   - at: OBR-9 OBR-10 OBR-14 OBR-15
