@@ -1,4 +1,7 @@
-"""`/fleet` and `/updates`: audited, and handed on to the fleet server and to this gateway's agent."""
+"""The routes `/fleet` and `/updates`.
+
+Requests are audited and forwarded to the fleet server or this gateway's agent.
+"""
 
 from __future__ import annotations
 
@@ -26,21 +29,22 @@ Words: TypeAlias = Annotated[str, msgspec.Meta(max_length=500)]
 
 
 class FleetReason(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """For the audit, and for those who look at the roll-out later."""
+    """The reason for an action. It is recorded in the audit log and shown with the roll-out."""
 
     why: Words = ""
 
 
 class Resumption(FleetReason, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """`retry`: gateways that failed try once more."""
+    """A request to resume a roll-out. With `retry`, gateways that failed try again."""
 
     retry: bool = False
 
 
 class Admission(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """`code`: what `gateway fleet pair` shows at the new gateway.
+    """A request to admit a gateway. `code` is the code that `gateway fleet pair` shows on the new gateway.
 
-    `name` overrides the one that the gateway requests. `replace` accepts other keys for an existing name.
+    `name` overrides the name that the gateway requests. `replace` accepts different keys for an existing
+    name.
     """
 
     code: Words
@@ -50,24 +54,27 @@ class Admission(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 class FileOrder(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The file that the gateway's agent is to upload."""
+    """The kind of file that the gateway's agent is to upload."""
 
     kind: FileKind
 
 
 class StickImport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """`folder`: of one of the `sticks` in `GET /updates`."""
+    """A request to import updates. `folder` is the folder of one of the `sticks` in `GET /updates`."""
 
     folder: Words
 
 
 def routes(ports: Ports) -> tuple[Route, ...]:
-    """Return the routes of `/api/v1`."""
+    """Return the fleet's routes under `/api/v1`."""
     return FleetRoutes(Locations.of(ports.state), management(ports).audit).routes()
 
 
 class FleetRoutes:
-    """Answers are passed on as they come, so a large fleet costs the gateway no time."""
+    """The fleet's API routes.
+
+    Responses are passed through unparsed, so a large fleet adds no load to the gateway.
+    """
 
     def __init__(self, locations: Locations, log: AccessLog) -> None:
         self._log: Final = log
@@ -75,17 +82,17 @@ class FleetRoutes:
             socket=locations.server_socket,
             settings=locations.server_settings,
             name="the fleet server",
-            not_configured="this gateway keeps no fleet: its configuration has no `fleet: server:`",
+            not_configured="this gateway is not a fleet server: its configuration has no `fleet: server:`",
         )
         self._agent: Final = _Process(
             socket=locations.agent_socket,
             settings=locations.settings,
-            name="the fleet's agent",
-            not_configured="this gateway is in no fleet: its configuration has no section `fleet`",
+            name="the fleet agent",
+            not_configured="this gateway is not in a fleet: its configuration has no `fleet` section",
         )
 
     def routes(self) -> tuple[Route, ...]:
-        """Those of the server, then those of the agent."""
+        """Return the fleet server's routes, followed by the agent's."""
         rollout = "/fleet/rollouts/{number}"
         return (
             Route(
@@ -93,7 +100,7 @@ class FleetRoutes:
                 path="/fleet",
                 role=Role.VIEWER,
                 handle=self._fleet,
-                summary="Which gateway runs what, and how far each roll-out is.",
+                summary="Show what each gateway runs and the progress of each roll-out.",
                 query=GatewayFilter,
                 gives=FleetView,
             ),
@@ -102,7 +109,8 @@ class FleetRoutes:
                 path="/fleet/audit",
                 role=Role.ENGINEER,
                 handle=lambda request: self._server.ask(request, "audit"),
-                summary="What people did to the fleet, and what its server decided; oldest first.",
+                summary="List the users' actions on the fleet and the fleet server's decisions, "
+                "oldest first.",
                 gives=tuple[AuditLine, ...],
             ),
             Route(
@@ -110,7 +118,7 @@ class FleetRoutes:
                 path=f"{rollout}/stop",
                 role=Role.OPERATOR,
                 handle=lambda request: self._steer(request, "stop", FleetReason),
-                summary="Let no more gateways begin. Those under way end their update.",
+                summary="Stop a roll-out. No more gateways start, and those in progress finish their update.",
                 body=FleetReason,
             ),
             Route(
@@ -118,7 +126,7 @@ class FleetRoutes:
                 path=f"{rollout}/resume",
                 role=Role.ENGINEER,
                 handle=lambda request: self._steer(request, "resume", Resumption),
-                summary="Let a stopped roll-out go on. Its failures count from zero again.",
+                summary="Resume a stopped roll-out. Its failure count is reset.",
                 body=Resumption,
             ),
             Route(
@@ -126,7 +134,7 @@ class FleetRoutes:
                 path=f"{rollout}/return",
                 role=Role.ENGINEER,
                 handle=lambda request: self._steer(request, "return", FleetReason),
-                summary="Send the gateways of a roll-out back to what they ran before.",
+                summary="Roll the gateways of a roll-out back to their previous version.",
                 body=FleetReason,
             ),
             Route(
@@ -142,7 +150,7 @@ class FleetRoutes:
                 path="/fleet/gateways/{name}/shut-out",
                 role=Role.ADMINISTRATOR,
                 handle=self._shut_out,
-                summary="Shut a lost gateway out. It comes back only by pairing anew.",
+                summary="Revoke a lost gateway's access. It can rejoin only by pairing again.",
                 body=FleetReason,
             ),
             Route(
@@ -198,7 +206,7 @@ class FleetRoutes:
                 path="/updates",
                 role=Role.VIEWER,
                 handle=lambda request: self._agent.ask(request, "status"),
-                summary="What this gateway runs, and which updates it waits for.",
+                summary="Show what this gateway runs and which updates are pending.",
                 gives=AgentView,
             ),
             Route(
@@ -206,14 +214,14 @@ class FleetRoutes:
                 path="/updates/check",
                 role=Role.OPERATOR,
                 handle=lambda request: self._change(request, self._agent, "ask-now", "", {}),
-                summary="Ask for updates now.",
+                summary="Check for updates now.",
             ),
             Route(
                 method="POST",
                 path="/updates/import",
                 role=Role.ENGINEER,
                 handle=self._import,
-                summary="Verify and install the updates on a stick that is plugged in.",
+                summary="Verify and install the updates on a connected USB stick.",
                 body=StickImport,
             ),
             Route(
@@ -221,19 +229,24 @@ class FleetRoutes:
                 path="/updates/{number}/install",
                 role=Role.ENGINEER,
                 handle=self._install,
-                summary="Install a roll-out now, without waiting for its turn. Its windows still apply.",
+                summary="Install a roll-out now, without waiting for this gateway's turn. Its windows "
+                "still apply.",
             ),
         )
 
     async def _fleet(self, request: Request) -> Answer:
-        wanted = request.fields(GatewayFilter)
-        arguments = {"find": wanted.find, "attention": str(wanted.attention), "limit": str(wanted.limit)}
+        gateway_filter = request.fields(GatewayFilter)
+        arguments = {
+            "find": gateway_filter.find,
+            "attention": str(gateway_filter.attention),
+            "limit": str(gateway_filter.limit),
+        }
         return await self._server.ask(request, "status", arguments)
 
     async def _steer(self, request: Request, action: str, body: type[FleetReason]) -> Answer:
-        said, number = request.json(body), request.variables["number"]
-        retry = "yes" if isinstance(said, Resumption) and said.retry else "no"
-        arguments = {"rollout": number, "why": said.why, "retry": retry}
+        parsed, number = request.json(body), request.variables["number"]
+        retry = "yes" if isinstance(parsed, Resumption) and parsed.retry else "no"
+        arguments = {"rollout": number, "why": parsed.why, "retry": retry}
         return await self._change(request, self._server, action, f"roll-out {number}", arguments)
 
     async def _admit(self, request: Request) -> Answer:
@@ -276,11 +289,14 @@ class FleetRoutes:
         return await self._change(request, self._server, "shut-out", name, arguments)
 
     async def _import(self, request: Request) -> Answer:
-        """Only from a stick: people at the console do not choose which folder the agent reads."""
+        """Import updates from a connected USB stick.
+
+        API users cannot make the agent read an arbitrary folder.
+        """
         folder = request.json(StickImport).folder
         view = msgspec.json.decode((await self._agent.ask(request, "status")).body, type=AgentView)
         if folder not in {stick.folder for stick in view.sticks}:
-            raise Refused(404, f"folder: found {folder!r}, expected that of a stick that is plugged in")
+            raise Refused(404, f"folder: found {folder!r}, expected the folder of a connected USB stick")
         return await self._change(request, self._agent, "import", folder, {"folder": folder})
 
     async def _install(self, request: Request) -> Answer:
@@ -288,39 +304,39 @@ class FleetRoutes:
         return await self._change(request, self._agent, "install", f"roll-out {number}", {"rollout": number})
 
     async def _change(
-        self, request: Request, process: _Process, action: str, whom: str, arguments: Mapping[str, str]
+        self, request: Request, process: _Process, action: str, target: str, arguments: Mapping[str, str]
     ) -> Answer:
-        await self._audited(request, process, action, whom, arguments)
+        await self._audited(request, process, action, target, arguments)
         return Answer(204, b"")
 
     async def _audited(
-        self, request: Request, process: _Process, action: str, whom: str, arguments: Mapping[str, str]
+        self, request: Request, process: _Process, action: str, target: str, arguments: Mapping[str, str]
     ) -> Answer:
-        caller, did = request.caller, f"fleet-{action}"
-        await self._log.change(caller, did, whom)
+        caller, audit_action = request.caller, f"fleet-{action}"
+        await self._log.change(caller, audit_action, target)
         try:
             return await process.ask(request, action, arguments)
-        except Refused as refused:
-            await self._log.note(caller.issuer, caller.peer, did, whom=whom, why_not=str(refused))
+        except Refused as error:
+            await self._log.note(caller.issuer, caller.peer, audit_action, whom=target, why_not=str(error))
             raise
 
 
 class _Process(msgspec.Struct, frozen=True, kw_only=True):
-    """The server or the agent."""
+    """The connection details of the fleet server's or the agent's process."""
 
     socket: Path
-    settings: Path  # there where it is configured
+    settings: Path  # this file exists if the process is configured
     name: str
     not_configured: str
 
     async def ask(self, request: Request, action: str, arguments: Mapping[str, str] | None = None) -> Answer:
-        """Raises `Refused`."""
-        question = Question(action=action, by=request.caller.issuer, arguments=dict(arguments or {}))
+        """Forward a request to the process and return its response. Raises `Refused`."""
+        forwarded = Question(action=action, by=request.caller.issuer, arguments=dict(arguments or {}))
         try:
-            return Answer(200, bytes(await ask(self.socket, question, msgspec.Raw)))
+            return Answer(200, bytes(await ask(self.socket, forwarded, msgspec.Raw)))
         except NotRunning as error:
             if not self.settings.exists():
                 raise Refused(404, self.not_configured) from None
-            raise Refused(503, f"{self.name} does not answer: {error}") from None
+            raise Refused(503, f"{self.name} does not respond: {error}") from None
         except FleetError as error:
             raise Refused(409, str(error)) from None

@@ -9,10 +9,10 @@ import msgspec
 from gateway.core.figures import counted, duration, first_few, size
 from gateway.disk.room import FREE_BYTES_MIN
 
-LINES_MAX: Final = 10  # findings, and differences, in one report
+LINES_MAX: Final = 10  # maximum number of findings, and of differences, in one report
 LINE_CHARACTERS_MAX: Final = 300
 BACKLOG_AGE_S_MAX: Final = 900
-STARTUP_S: Final = 30  # until then, tags may be bad because they have not been read yet
+STARTUP_S: Final = 30  # until this uptime, tags may be bad because they have not been read yet
 
 Amount: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 Lines: TypeAlias = Annotated[
@@ -28,15 +28,16 @@ class Condition(msgspec.Struct, frozen=True, kw_only=True):
 
     process: ProcessState
     uptime_s: Amount | None = None
-    health: HealthState | None = None  # down: `/healthz` answers 503
-    findings: Lines = ()  # of the health model, the worst first
+    health: HealthState | None = None  # down: `/healthz` returns 503
+    findings: Lines = ()  # from the health model, worst first
     good_tags: Amount | None = None
     bad_tags: Amount | None = None
     tags: Amount | None = None
     backlog: Amount | None = None  # undelivered batches, documents, messages and events, over all queues
-    backlog_bytes: Amount | None = None  # of the queues that report a size
-    backlog_age_s: Amount | None = None  # of the oldest item whose age is known; also null without a backlog
-    free_bytes: Amount | None = None  # the lower of the state's disk and the journal's
+    backlog_bytes: Amount | None = None  # total of the queues that report a size
+    # age of the oldest item whose age is known; also null without a backlog
+    backlog_age_s: Amount | None = None
+    free_bytes: Amount | None = None  # the lower of the free space on the state disk and on the journal disk
     drift: Lines | None = None  # differences from what the fleet sent
 
     def problems(self) -> dict[str, str]:
@@ -45,7 +46,7 @@ class Condition(msgspec.Struct, frozen=True, kw_only=True):
         if self.process == "stopped":
             problems["stopped"] = "the gateway is not running"
         elif self.process == "unresponsive":
-            problems["unresponsive"] = "the gateway does not answer status requests"
+            problems["unresponsive"] = "the gateway does not respond to status requests"
         if self.health in {"degraded", "down"}:
             problems[self.health] = f"{self.health}: {first_few(self.findings, 2)}"
         if self.bad_tags and (self.uptime_s or 0) >= STARTUP_S:

@@ -1,4 +1,4 @@
-"""A gateway's condition as short texts, for `gateway fleet status` and the console."""
+"""Format a gateway's condition as short texts, for `gateway fleet status` and the console."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ UNKNOWN: Final = "unknown"
 
 
 class ConditionText(msgspec.Struct, frozen=True, kw_only=True):
-    """One table cell for each field."""
+    """A formatted condition, with one table cell per field."""
 
     state: str = UNKNOWN  # ok, degraded, down, running (health unknown), not running, unresponsive
     tags: str = UNKNOWN
@@ -23,7 +23,7 @@ class ConditionText(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def format_condition(condition: Condition | None) -> ConditionText:
-    """Return the cells for a condition. None stands for an agent that reports none."""
+    """Return the table cells for a condition. Pass None for an agent that reports no condition."""
     if condition is None:
         return ConditionText()
     states = {"running": condition.health or "running", "stopped": "not running"}

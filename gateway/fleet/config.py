@@ -1,4 +1,6 @@
-"""What users write of `fleet`: how this gateway gets its updates, and whether it keeps the fleet."""
+"""The `fleet` configuration section: how this gateway gets its updates, and whether it is the
+fleet server.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +42,7 @@ class FleetProxy(Model):
     address: Annotated[HostPort, Host(), SecretInUrl()] = Field(
         description="Host and port: `proxy.plant.example:3128`."
     )
-    username: Text | None = Field(None, description="User name, if the proxy wants one.")
+    username: Text | None = Field(None, description="User name, if the proxy requires authentication.")
     password_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="File with the password, or credential:NAME."
     )
@@ -48,124 +50,146 @@ class FleetProxy(Model):
     def problems(self) -> Iterable[Problem]:
         if (self.username is None) != (self.password_file is None):
             missing = "username" if self.username is None else "password_file"
-            yield Problem((), f"no {missing}", "username and password_file together")
+            yield Problem((), f"no {missing}", "both username and password_file, or neither")
 
 
 class FleetShare(Model):
-    """Gateways of a site fetch from each other first."""
+    """Peer-to-peer sharing: the gateways of a site download updates from each other first."""
 
     listen: Annotated[HostPort, Host(default_port=SHARE_PORT)] = Field(
-        description="Address of this gateway in the site's network, at which neighbours fetch from it. "
-        f"Default port: {SHARE_PORT}."
+        description="Address in the site's network on which this gateway serves downloads to its "
+        f"neighbours. Default port: {SHARE_PORT}."
     )
     neighbours: list[Annotated[HostPort, Host(default_port=SHARE_PORT)]] = Field(
         [],
         max_length=NEIGHBOURS_MAX,
-        description="The `listen` of all gateways of the site. Default: the fleet server names them.",
+        description="The `listen` addresses of all gateways of the site. Default: the fleet server "
+        "provides them.",
     )
     speed: Annotated[int, Size("10kB", "1GB")] = Field(
-        "2MB", validate_default=True, description="Most data in a second that it sends to all neighbours."
+        "2MB",
+        validate_default=True,
+        description="Maximum data per second that this gateway sends to all neighbours together.",
     )
 
     def problems(self) -> Iterable[Problem]:
-        if self.listen.host in {"0.0.0.0", "::"}:  # noqa: S104 - it is refused
+        if self.listen.host in {"0.0.0.0", "::"}:  # noqa: S104 - this is rejected
             expected = "the address at which neighbours reach this gateway, such as 10.0.0.11"
-            yield Problem(("listen",), f"{self.listen.host}, which is every address", expected)
+            yield Problem(("listen",), f"{self.listen.host}, which is the wildcard address", expected)
 
 
 class FleetWebhook(Model):
-    """A web server that is told of news, and of roll-outs that stop or end."""
+    """A webhook that is notified of new publications, and of roll-outs that stop or end."""
 
-    url: Annotated[Text, Secret()] = Field(description="Address to which messages are posted as JSON.")
+    url: Annotated[Text, Secret()] = Field(description="URL to which messages are posted as JSON.")
     secret_file: Annotated[str, FileRef(secret=True)] | None = Field(
-        None, description="File with the secret that signs them, or credential:NAME."
+        None, description="File with the secret that signs the messages, or credential:NAME."
     )
 
     def problems(self) -> Iterable[Problem]:
-        found = _WEB_ADDRESS.fullmatch(self.url)
-        if found is None or int(found["port"] or 0) > 0xFFFF:
-            yield Problem(("url",), clip(self.url), "an address such as https://pager.example/fleet")
+        matched = _WEB_ADDRESS.fullmatch(self.url)
+        if matched is None or int(matched["port"] or 0) > 0xFFFF:
+            yield Problem(("url",), clip(self.url), "a URL such as https://pager.example/fleet")
 
 
 class FleetServer(Model):
-    """This gateway keeps the fleet."""
+    """Makes this gateway the fleet server."""
 
     listen: Annotated[HostPort, Host(default_port=SERVER_PORT, port_low=0)] = Field(
         f"127.0.0.1:{SERVER_PORT}",
         validate_default=True,
-        description=f"Address and port to listen on: `0.0.0.0:{SERVER_PORT}` for all who reach this machine.",
+        description=f"Address and port to listen on. `0.0.0.0:{SERVER_PORT}` listens on all interfaces.",
     )
-    repository: Text = Field(min_length=1, description="Folder of the repository that it serves.")
+    repository: Text = Field(
+        min_length=1, description="Folder of the repository that the fleet server serves."
+    )
     names: list[Text] = Field(
-        [], max_length=50, description="Names under which gateways find this machine, for its certificate."
+        [],
+        max_length=50,
+        description="Host names under which gateways reach this machine. They are included in its "
+        "certificate.",
     )
     notify: MessageTopic | None = Field(
-        None, description="Where it publishes that there is news: `{uplink: cloud, topic: fleet/news}`."
+        None,
+        description="MQTT topic on which the server announces new updates: `{uplink: cloud, topic: "
+        "fleet/news}`.",
     )
     stream: Annotated[HostPort, Host(default_port=STREAM_PORT, port_low=0)] | None = Field(
         None,
-        description=f"Address on which it tells gateways of news by gRPC. Default port: {STREAM_PORT}.",
+        description="Address on which the server notifies gateways of new updates over gRPC. Default "
+        f"port: {STREAM_PORT}.",
     )
     webhooks: list[FleetWebhook] = Field(
-        [], max_length=50, description="Who is told of news, and of roll-outs that stop or end."
+        [],
+        max_length=50,
+        description="Webhooks that are notified of new publications, and of roll-outs that stop or end.",
     )
     readers: Literal["members", "anybody"] = Field(
-        "members", description="Who may fetch the repository's files: paired gateways, or anybody."
+        "members",
+        description="Who may download the repository's files: only paired gateways (members), or anybody.",
     )
 
     def problems(self) -> Iterable[Problem]:
         for number, webhook in enumerate(self.webhooks):
-            for one in webhook.problems():
-                yield Problem(("webhooks", number, *one.path), one.found, one.expected)
+            for problem in webhook.problems():
+                yield Problem(("webhooks", number, *problem.path), problem.found, problem.expected)
 
 
 class FleetSection(Model):
-    """Signed updates."""
+    """Signed updates of this gateway, and optionally the fleet server."""
 
     ask_ns: Annotated[int, Duration("1s", "7d")] = Field(
-        "15m", validate_default=True, alias="ask", description="Usual time between two questions for news."
+        "15m", validate_default=True, alias="ask", description="Normal interval between polls for updates."
     )
     notify: MessageTopic | None = Field(
-        None, description="Any message there makes it ask at once: `{uplink: cloud, topic: fleet/news}`."
+        None,
+        description="MQTT topic on which any message triggers an immediate poll: `{uplink: cloud, topic: "
+        "fleet/news}`.",
     )
     stream: Annotated[HostPort, Host(default_port=STREAM_PORT)] | None = Field(
-        None, description="The fleet server's `stream`: it hears of news there by gRPC, and asks at once."
+        None,
+        description="The fleet server's `stream` address. A gRPC notification from it triggers an "
+        "immediate poll.",
     )
     speed: Annotated[int, Size("1kB", "1GB")] | None = Field(
-        None, description="Most data in a second that it fetches over the line. Default: no limit."
+        None, description="Maximum data per second that is downloaded from the server. Default: no limit."
     )
     line: Name | None = Field(
         None,
-        description="The uplink that uses the same line as updates: they wait for its idle hours. Default: "
-        "all uplinks together.",
+        description="The uplink that shares its network link with updates. Downloads wait for its idle "
+        "hours. Default: all uplinks together.",
     )
     cheap: DayHours | None = Field(
         None,
-        description="Hours in which the line costs less, such as 22:00-06:00. Default: the `hours` in the "
-        "`budget` of that uplink.",
+        description="Hours in which the network link costs less, such as 22:00-06:00. Default: the `hours` "
+        "in the `budget` of that uplink.",
     )
-    proxy: FleetProxy | None = Field(None, description="An HTTP proxy on the way to the repository.")
-    share: FleetShare | None = Field(None, description="Share what is fetched with the site's gateways.")
+    proxy: FleetProxy | None = Field(
+        None, description="An HTTP proxy through which the repository is reached."
+    )
+    share: FleetShare | None = Field(
+        None, description="Share downloaded updates with the other gateways of the site."
+    )
     stick: Literal["never", "ask", "automatic"] = Field(
         "ask",
-        description="Updates on a stick. ask: a person imports them; automatic: they are imported when it is "
-        "plugged in.",
+        description="How updates on a USB stick are handled. ask: an operator imports them; automatic: they "
+        "are imported when the stick is plugged in.",
     )
     remote_support: bool = Field(
         True,
         description="Whether administrators of the fleet server can fetch this gateway's log and support "
         "file.",
     )
-    server: FleetServer | None = Field(None, description="This gateway keeps the fleet: see fleet.md.")
+    server: FleetServer | None = Field(None, description="Makes this gateway the fleet server: see fleet.md.")
 
     def problems(self) -> Iterable[Problem]:
         for key, part in (("proxy", self.proxy), ("share", self.share), ("server", self.server)):
-            for one in () if part is None else part.problems():
-                yield Problem((key, *one.path), one.found, one.expected)
+            for problem in () if part is None else part.problems():
+                yield Problem((key, *problem.path), problem.found, problem.expected)
 
 
 class FleetSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """The section with absolute paths, and with topics as they are on the wire."""
+    """The parsed `fleet` section, with absolute paths and fully resolved topics."""
 
     section: FleetSection
     gateway: GatewaySection
@@ -173,28 +197,28 @@ class FleetSpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read_fleet(reading: Reading) -> FleetSpec | None:
-    """Return the section with absolute paths, and with topics as they are sent."""
+    """Validate the `fleet` section, and return it with absolute paths and fully resolved topics."""
     section, gateway = reading.model(FleetSection), reading.host.gateway
-    node, topics, faults = reading.node, reading.host.topics, reading.faults
+    node, topics, errors = reading.node, reading.host.topics, reading.faults
     if section is None or gateway is None:
         return None
     assert isinstance(node, Mapping)
     update: dict[str, object] = {}
-    news: dict[tuple[str, str], MessageTopic] = {}
+    reserved_topics: dict[tuple[str, str], MessageTopic] = {}
     if section.notify is not None:
-        update["notify"] = _news(section.notify, node.items["notify"], reading, news)
+        update["notify"] = _news(section.notify, node.items["notify"], reading, reserved_topics)
         if (uplink := topics.uplinks.get(section.notify.uplink)) is not None:
-            place = locate(node, ("notify", "topic"), node.place)
-            topics.count_subscription(uplink, section.notify.topic, place)
+            position = locate(node, ("notify", "topic"), node.place)
+            topics.count_subscription(uplink, section.notify.topic, position)
     if section.line is not None and section.line not in topics.uplink_names:
         found = f"no uplink '{clip(section.line)}'"
-        faults.add((locate(node, ("line",), node.place), found, choice(section.line, topics.uplink_names)))
+        errors.add((locate(node, ("line",), node.place), found, choice(section.line, topics.uplink_names)))
     if section.cheap is None and not is_null(reading.host.root.items[reading.key]):
         update["cheap"] = _budget_hours(section.line, topics)
     if section.proxy is not None:
-        update["proxy"] = with_files(section.proxy, node.items["proxy"], node.places["proxy"], faults)
+        update["proxy"] = with_files(section.proxy, node.items["proxy"], node.places["proxy"], errors)
     if section.server is not None:
-        update["server"] = _server(section.server, node.items["server"], reading, news)
+        update["server"] = _server(section.server, node.items["server"], reading, reserved_topics)
     cluster = reading.section(ClusterSection)
     return FleetSpec(section=section.model_copy(update=update), gateway=gateway, cluster=cluster)
 
@@ -202,7 +226,9 @@ def read_fleet(reading: Reading) -> FleetSpec | None:
 def _news(
     model: MessageTopic, node: Node, reading: Reading, reserved: dict[tuple[str, str], MessageTopic]
 ) -> MessageTopic:
-    """Reserve a topic for news once: the gateway that keeps a fleet may subscribe to its own."""
+    """Reserve a notification topic only once, because the fleet server's gateway may subscribe to its own
+    topic.
+    """
     key = model.uplink, model.topic
     if key not in reserved:
         topic = reading.own_topic(*key, node, purpose="notifications", owner="fleet")
@@ -211,7 +237,7 @@ def _news(
 
 
 def _budget_hours(line: str | None, topics: Topics) -> DayHours | None:
-    """The hours of the class `bulk`, or of the only class that has some."""
+    """Return the budget hours of the class `bulk`, or of the only class that has hours."""
     for name in topics.uplink_names if line is None else (line,):
         uplink = topics.uplinks.get(name)
         budget = None if uplink is None else uplink.model.data_budget
@@ -221,18 +247,18 @@ def _budget_hours(line: str | None, topics: Topics) -> DayHours | None:
 
 
 def _server(
-    server: FleetServer, node: Node, reading: Reading, news: dict[tuple[str, str], MessageTopic]
+    server: FleetServer, node: Node, reading: Reading, reserved_topics: dict[tuple[str, str], MessageTopic]
 ) -> FleetServer:
     assert isinstance(node, Mapping)
-    faults = reading.faults
-    beside = Path(node.items["repository"].place.file).parent
-    update: dict[str, object] = {"repository": str((beside / server.repository).absolute())}
+    errors = reading.faults
+    base_dir = Path(node.items["repository"].place.file).parent
+    update: dict[str, object] = {"repository": str((base_dir / server.repository).absolute())}
     if server.notify is not None:
-        update["notify"] = _news(server.notify, node.items["notify"], reading, news)
+        update["notify"] = _news(server.notify, node.items["notify"], reading, reserved_topics)
     webhooks = node.items.get("webhooks")
     if isinstance(webhooks, Sequence):
         update["webhooks"] = [
-            with_files(webhook, item, item.place, faults)
+            with_files(webhook, item, item.place, errors)
             for webhook, item in zip(server.webhooks, webhooks.items, strict=True)
         ]
-    return with_files(server, node, node.place, faults).model_copy(update=update)
+    return with_files(server, node, node.place, errors).model_copy(update=update)

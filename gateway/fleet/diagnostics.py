@@ -16,7 +16,7 @@ UPLOAD_PATH: Final = "/v1/diagnostics"
 # Limit (Fleet): Size of a log or support file that is fetched from a gateway.
 # Beyond: The request fails.
 FILE_BYTES_MAX: Final = 4_000_000
-CHUNK_BYTES: Final = 128_000  # in base64 it fits into the largest request
+CHUNK_BYTES: Final = 128_000  # still fits in the largest request when encoded as Base64
 ERROR_CHARACTERS_MAX: Final = 500
 TURNED_OFF: Final = "its configuration has `fleet: {remote_support: false}`"
 
@@ -25,7 +25,7 @@ RequestId: TypeAlias = Annotated[str, msgspec.Meta(max_length=32)]
 
 
 class FileRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """A request for a file. `kind` is a string, so an agent can refuse the kinds of a newer server."""
+    """A request for a file. `kind` is a string, so that an agent can reject the kinds of a newer server."""
 
     id: RequestId
     kind: str
@@ -39,12 +39,12 @@ class Chunk(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     offset: Count = 0
     data: bytes = b""
     total_bytes: Count = 0
-    sha256: Sha256 | None = None  # of the complete file
+    sha256: Sha256 | None = None  # digest of the complete file
     error: Annotated[str, msgspec.Meta(max_length=ERROR_CHARACTERS_MAX)] = ""
 
 
 class FileView(msgspec.Struct, frozen=True, kw_only=True):
-    """A requested log or support file, and how far its transfer is."""
+    """A requested log or support file, and the state of its transfer."""
 
     id: str
     gateway: str
@@ -52,7 +52,7 @@ class FileView(msgspec.Struct, frozen=True, kw_only=True):
     by: str
     requested_ms: int
     state: Literal["waiting", "ready", "failed"] = "waiting"
-    reason: str = ""  # what it waits for, or why it failed
+    reason: str = ""  # what the request is waiting for, or why it failed
     size_bytes: int = 0
     file_name: str = ""
 

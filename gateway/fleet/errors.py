@@ -1,4 +1,4 @@
-"""Why an update does not happen."""
+"""The exceptions of the fleet feature."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from gateway.core.errors import GatewayError
 
 
 class FleetError(GatewayError):
-    """Something of the fleet cannot be done. The text says what, and what to do."""
+    """A fleet operation failed. The message says what went wrong and how to fix it."""
 
 
 class VersionExists(FleetError):
@@ -14,12 +14,12 @@ class VersionExists(FleetError):
 
 
 class UpdateRefused(FleetError):
-    """What was offered is not signed, not whole, or does not fit. Nothing was changed."""
+    """An update is not properly signed, is incomplete, or does not suit this gateway. Nothing was changed."""
 
 
 class SourceUnavailable(FleetError):
-    """The server, a neighbour or the stick does not deliver now. Another try may succeed."""
+    """The server, a neighbour or the USB stick is currently unavailable. A retry may succeed."""
 
 
 class NotPublished(SourceUnavailable):
-    """The source answers, and has no such file."""
+    """The source is reachable, but does not have the requested file."""

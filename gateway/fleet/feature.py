@@ -1,4 +1,7 @@
-"""The parts of the fleet feature. See `gateway.core.feature`."""
+"""The declaration of the fleet feature's sections, routes, commands and services.
+
+See `gateway.core.feature`.
+"""
 
 from __future__ import annotations
 
@@ -21,8 +24,8 @@ FEATURE: Final = Feature(
     files=Files(
         secrets={
             "fleet": "the gateway's identity in its fleet",
-            "fleet-updates": "the key for configurations, and earlier configurations",
-            "fleet-server": "the fleet's authority and its records",
+            "fleet-updates": "the decryption key for configurations, and earlier configurations",
+            "fleet-server": "the fleet's certificate authority and its records",
         },
         lacking="files:lacking",
         reset="files:reset",

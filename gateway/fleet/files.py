@@ -11,19 +11,23 @@ from gateway.config.site import Site
 from gateway.fleet.config import FleetSpec
 from gateway.fleet.locations import Locations
 
-_OF_THE_IMAGE: Final = frozenset({"formats.env", "rauc.json"})  # of a system image on trial; no site data
+# state of a system image on probation; contains no site data
+_OF_THE_IMAGE: Final = frozenset({"formats.env", "rauc.json"})
 
 
 def lacking(site: Site) -> Iterator[str]:
-    """Yield a line if the folder that the fleet server is to serve does not exist."""
+    """Yield a message if the repository folder that the fleet server should serve does not exist."""
     fleet = site.section(FleetSpec)
     server = None if fleet is None else fleet.section.server
     if server is not None and not os.path.lexists(server.repository):
-        yield f"the fleet's repository: copy it to {server.repository} from where you publish"
+        yield f"the fleet's repository: copy it to {server.repository} from the machine on which you publish"
 
 
 def reset(state: Path) -> Iterator[Path]:
-    """Yield the identity, keys, maps and firmware, then remove them from the store. Releases stay."""
+    """Yield the paths of the identity, keys, maps and firmware to delete, then purge the store.
+
+    Releases are kept.
+    """
     locations = Locations.of(state)
     yield locations.identity
     if locations.updates.is_dir():

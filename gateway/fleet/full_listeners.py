@@ -16,7 +16,8 @@ class FullListeners:
     """Applies the health model's rule to named listeners, and logs each change."""
 
     def __init__(self) -> None:
-        # By listener. A text has no current count, because each change of it causes a report to the server.
+        # Warnings by listener. The text has no current count, because each change to it triggers a report to
+        # the server.
         self.troubles: Final[dict[str, str]] = {}
         self._fullness: Final[defaultdict[str, Fullness]] = defaultdict(Fullness)
 
@@ -29,7 +30,7 @@ class FullListeners:
             self.troubles[name] = (
                 f"{name}: the listener is or was recently full (limit: {load.limit} connections)"
             )
-            _log.warning("a listener is full", extra={"listener": name, "reason": reason})
+            _log.warning("listener is full", extra={"listener": name, "reason": reason})
         elif not reason and name in self.troubles:
             del self.troubles[name]
-            _log.info("a listener has room again", extra={"listener": name})
+            _log.info("listener is no longer full", extra={"listener": name})

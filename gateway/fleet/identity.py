@@ -1,4 +1,4 @@
-"""Who a gateway is in its fleet."""
+"""A gateway's identity in its fleet, and its entry in the fleet's registry."""
 
 from __future__ import annotations
 
@@ -12,14 +12,17 @@ StickRule: TypeAlias = Literal["never", "ask", "automatic"]
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
-    """Written by root when the gateway joins: neither the gateway nor the server can change it."""
+    """A gateway's name, group and update source.
+
+    Root writes it when the gateway joins, and neither the gateway nor the server can change it.
+    """
 
     gateway: Name
     group: Name
-    url: str = ""  # of the fleet server or a plain web server; empty where updates come by stick alone
-    is_paired: bool = False  # `url` is a fleet server, which takes reports
+    url: str = ""  # the fleet server or a plain web server; empty if updates come only by USB stick
+    is_paired: bool = False  # `url` is a fleet server, which accepts reports
     encryption_key: str = (
-        ""  # public, as in `Member`; joining fills it in, as only root reads the private one
+        ""  # public key, as in `Member`; stored here because only root can read the private key
     )
 
 
@@ -28,8 +31,8 @@ class Member(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     gateway: Name
     group: Name
-    signing_key: str  # public, PEM: of its certificates, and of its reports on sticks
-    encryption_key: str  # public, X25519 in hex: configurations are encrypted for it
+    signing_key: str  # public key in PEM, for its certificates and its reports on USB sticks
+    encryption_key: str  # public X25519 key in hex, for which its configurations are encrypted
     admitted_ms: Count = 0
     admitted_by: str = ""
     is_shut_out: bool = False

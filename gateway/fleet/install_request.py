@@ -1,4 +1,4 @@
-"""What the agent asks of the installer, and what the installer tells of itself: two files."""
+"""The two files through which the agent and the installer communicate: the request and the status."""
 
 from __future__ import annotations
 
@@ -9,23 +9,26 @@ import msgspec
 from gateway.fleet.manifest import Count
 from gateway.fleet.report import Installed, Update
 
-ROLLING_BACK: Final = "it goes back: "  # starts the reason of such an update; the gateway reads it too
+# prefix of the reason of an update that is rolling back; the gateway also matches it
+ROLLING_BACK: Final = "it goes back: "
 
 
 class InstallRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Only a hint: the installer does nothing that the signed plan in the inbox does not allow."""
+    """The agent's request to the installer.
 
-    action: Literal[
-        "install", "go_back", "refresh"
-    ]  # refresh: take over new keys and a move to another group
+    It is only a hint: the installer does nothing that the signed plan in the inbox does not allow.
+    """
+
+    action: Literal["install", "go_back", "refresh"]  # refresh: apply new keys and a move to another group
     rollout: Count = 0
     attempt: Count = 1
-    by: str = ""  # who asked, according to the agent; only a `window_waiver` skips a window
+    by: str = ""  # the requesting user, according to the agent; only a `window_waiver` skips a window
 
 
 class InstallerStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """Replaced whole at each step."""
+    """The installer's status file, which is replaced atomically at each step."""
 
     installed: tuple[Installed, ...] = ()
-    updates: tuple[Update, ...] = ()  # the last one of each kind and name, from `installing` on
-    trouble: str = ""  # why the last request came to nothing, where no roll-out can be named
+    # the latest update of each kind and name, from the phase `installing` on
+    updates: tuple[Update, ...] = ()
+    trouble: str = ""  # why the last request failed, if the error does not belong to a roll-out

@@ -1,4 +1,6 @@
-"""Answers the fleet's installer: starts the gateway anew, and passes firmware on to boards as commands."""
+"""Handle the fleet installer's requests: restart the gateway, and send firmware updates to boards as
+commands.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +35,7 @@ from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.status.recent_logs import keep_recent_logs
 from gateway.pipeline.translate.command import ParsedCommand
 
-ISSUER: Final = "fleet"  # as the audit has it
+ISSUER: Final = "fleet"  # the issuer's name in the audit log
 
 
 def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
@@ -48,21 +50,21 @@ def routes(ports: Ports) -> tuple[Route | Fallback, ...]:
             method="GET",
             path="/updates/configuration",
             handle=lambda _: answer(_loaded_configuration(ports.site())),
-            summary="The files of the running configuration.",
+            summary="Return the files of the running configuration.",
             gives=LoadedConfiguration,
         ),
         route(
             method="GET",
             path="/updates/log",
             handle=lambda _: answer(_log_lines()),
-            summary="The log lines in memory, oldest first.",
+            summary="Return the log lines in memory, oldest first.",
             gives=list[str],
         ),
         route(
             method="GET",
             path="/updates/firmware",
             handle=requests.firmware,
-            summary="The firmware of a board.",
+            summary="Return the state of a board's firmware.",
             gives=FirmwareState,
         ),
         route(
@@ -80,7 +82,7 @@ def _explain(request: Request) -> Refused:
     if not request.path.startswith(PATH):
         return not_served(request)
     if request.listener is not Listener.SOCKET:
-        return Refused(403, "the installer comes by the socket `control` in the state directory")
+        return Refused(403, "the installer must connect through the socket `control` in the state directory")
     return Refused(404, f"expected POST of {RESTART_PATH}, or GET or PUT of {FIRMWARE_PATH}")
 
 
@@ -94,7 +96,7 @@ class InstallerRequests:
         self._launch: Final = ports.supervisor.launch
         self._restart: Final = ports.host(Configuration).restart
         self._commanded: Final[set[str]] = set()  # devices whose command has no result yet
-        self._refusals: Final[dict[str, str]] = {}  # of the last command, by device
+        self._refusals: Final[dict[str, str]] = {}  # by device: why the last command was rejected
 
     def restart(self, _request: Request) -> Answer:
         """Restart after the response is sent."""
@@ -108,7 +110,9 @@ class InstallerRequests:
         driver: object = self._links.driver_of(device)
         tag = self._firmware_tag(device)
         if not isinstance(driver, FirmwareDriver) or not tag:
-            raise Refused(404, f"found the device {device!r}, expected a board that takes firmware")
+            raise Refused(
+                404, f"found the device {device!r}, expected a board that supports firmware updates"
+            )
         if request.method == "PUT" and device not in self._commanded:
             self._commanded.add(device)
             self._refusals.pop(device, None)
@@ -117,30 +121,33 @@ class InstallerRequests:
 
     def _firmware_tag(self, device: str) -> str:
         links = self._links.compiled_links()
-        boards = (one for one in links if isinstance(one, FirmwareLink) and one.board_name == device)
-        return next((one.firmware_tag for one in boards), "")
+        boards = (link for link in links if isinstance(link, FirmwareLink) and link.board_name == device)
+        return next((link.firmware_tag for link in boards), "")
 
-    def _state(self, device: str, tag: str, of_driver: FirmwareState) -> FirmwareState:
-        if of_driver.is_busy:  # whatever became of the command, the driver tells how the update ends
+    def _state(self, device: str, tag: str, driver_state: FirmwareState) -> FirmwareState:
+        # the driver reports the update's result, regardless of the command's outcome
+        if driver_state.is_busy:
             self._refusals.pop(device, None)
         else:
-            self._links.read_now(device)  # the tag may be of a slow scan class
+            self._links.read_now(device)  # the tag may be in a slow scan class
         reading = self._read(device, tag)
         is_good = reading is not None and not reading.quality & LEVEL_MASK
         return msgspec.structs.replace(
-            of_driver,
+            driver_state,
             version=str(reading.value) if reading is not None and is_good else "",
-            is_busy=of_driver.is_busy or device in self._commanded,
-            fault=self._refusals.get(device, of_driver.fault),
+            is_busy=driver_state.is_busy or device in self._commanded,
+            fault=self._refusals.get(device, driver_state.fault),
         )
 
     async def _command(self, device: str, tag: str, version: str) -> None:
-        """Like any other: it is audited, and refused where somebody has inhibited the tag."""
-        said = ParsedCommand(
+        """Execute the firmware update as an ordinary command: it is audited, and rejected if the tag is
+        inhibited.
+        """
+        command = ParsedCommand(
             device=device, tag=tag, value=version, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
         )
         try:
-            result = await self._commands.execute(said, issuer=ISSUER)
+            result = await self._commands.execute(command, issuer=ISSUER)
             if result.outcome in {Outcome.REJECTED, Outcome.EXPIRED}:
                 self._refusals[device] = result.reason
         finally:
@@ -148,7 +155,7 @@ class InstallerRequests:
 
 
 def _loaded_configuration(site: Site) -> LoadedConfiguration:
-    home = Path(os.path.normpath(site.directory.absolute()))
+    config_dir = Path(os.path.normpath(site.directory.absolute()))
     digests = {
         Path(os.path.normpath(path.absolute())): digest for path, digest in site.sources.digests.items()
     }
@@ -156,9 +163,9 @@ def _loaded_configuration(site: Site) -> LoadedConfiguration:
         main_file=_encodable(str(next(iter(digests)))),
         version=site.version,
         files={
-            _encodable(str(path.relative_to(home))): digest.hex()
+            _encodable(str(path.relative_to(config_dir))): digest.hex()
             for path, digest in digests.items()
-            if digest is not None and path.is_relative_to(home)
+            if digest is not None and path.is_relative_to(config_dir)
         },
     )
 

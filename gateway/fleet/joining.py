@@ -1,7 +1,8 @@
-"""A gateway joins a fleet or leaves it: root writes its identity, its keys and the first root of trust.
+"""Join or leave a fleet. Root writes the gateway's identity, its keys and the initial root of trust.
 
-The identity is written last and removed first: after a power cut the gateway has joined wholly or not at all.
-Importing this loads neither TUF nor cryptography: the agent reads its identity here.
+The identity is written last and removed first, so after a power cut the gateway has joined either completely
+or not at all. Importing this module loads neither TUF nor cryptography, because the agent uses it to read its
+identity.
 """
 
 from __future__ import annotations
@@ -27,13 +28,14 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import NAME_PATTERN
 from gateway.fleet.trust.verify import begin_trust, require_tuf
 
-# In `Locations.updates`, which only root can write: a token chooses the root of trust.
-ENROLMENT_TOKEN: Final = "enrolment.token"  # noqa: S105 - a file name; an image pairs with it
+# These files are in `Locations.updates`, which only root can write, because a token selects the root of
+# trust.
+ENROLMENT_TOKEN: Final = "enrolment.token"  # noqa: S105 - a file name, not a secret
 ENROLMENT_KEYS: Final = "enrolment.key"  # see `gateway.fleet.pairing.pending`
 
 
 class GatewayKeys(msgspec.Struct, frozen=True, kw_only=True):
-    """The private keys as their files hold them, and the public ones as in `Member`."""
+    """A gateway's private keys in their file format, and its public keys as in `Member`."""
 
     private_signing_key: bytes
     private_decryption_key: bytes
@@ -41,24 +43,27 @@ class GatewayKeys(msgspec.Struct, frozen=True, kw_only=True):
     encryption_key: str
 
 
-def read_name(what: str, typed: str) -> str:
-    """The name of a gateway or a group, without blanks around it. Raises `FleetError`."""
+def read_name(label: str, typed: str) -> str:
+    """Validate the name of a gateway or group, and return it stripped of whitespace. Raises `FleetError`."""
     if not re.match(NAME_PATTERN, typed.strip()):
         raise FleetError(
-            f"found the {what} {typed[:80]!r}, expected up to 64 letters, digits and - _ . + ~, "
-            "with a letter or digit first"
+            f"found the {label} {typed[:80]!r}, expected up to 64 letters, digits and - _ . + ~, starting "
+            "with a letter or digit"
         )
     return typed.strip()
 
 
 def read_identity(locations: Locations) -> Identity | None:
-    """None where the gateway has joined no fleet. Raises `FleetError` where the file cannot be used."""
+    """Return the gateway's identity, or None if it has not joined a fleet.
+
+    Raises `FleetError` if the file is unreadable or damaged.
+    """
     try:
         return msgspec.json.decode(locations.identity.read_bytes(), type=Identity)
     except FileNotFoundError:
         return None
     except OSError as error:
-        raise FleetError(f"{locations.identity} cannot be read: {error.strerror}") from error
+        raise FleetError(f"cannot read {locations.identity}: {error.strerror}") from error
     except DECODE_ERRORS as error:
         raise FleetError(
             f"{locations.identity} is damaged ({error}): run `sudo gateway fleet leave`, and join again"
@@ -66,33 +71,34 @@ def read_identity(locations: Locations) -> Identity | None:
 
 
 def read_member(locations: Locations) -> Member:
-    """This gateway with its public keys, as a registry lists it. Raises `FleetError`."""
+    """Return this gateway's registry entry, with its public keys. Raises `FleetError`."""
     identity = read_identity(locations)
     if identity is None:
         raise FleetError(
-            "this gateway has joined no fleet: see `gateway fleet pair` and `gateway fleet join`"
+            "this gateway has not joined a fleet: see `gateway fleet pair` and `gateway fleet join`"
         )
     return _member(identity, _public_signing_key(_read_signing_key(locations), locations))
 
 
 def keys_for_joining(locations: Locations) -> GatewayKeys:
-    """New keys. A gateway that has joined keeps its own, as configurations are encrypted for them.
+    """Return the keys with which to join. Nothing is written. Raises `FleetError`.
 
-    Nothing is written. Raises `FleetError`.
+    The keys are new, unless the gateway has already joined: configurations are encrypted for its existing
+    keys.
     """
     from cryptography.hazmat.primitives.asymmetric import ec
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
     from gateway.fleet.trust.configurations import make_decryption_key
 
-    known = read_identity(locations)
-    if known is None:
+    existing = read_identity(locations)
+    if existing is None:
         key = ec.generate_private_key(ec.SECP256R1())
         signing = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
         decryption, encryption_key = make_decryption_key()
     else:
-        signing, encryption_key = _read_signing_key(locations), known.encryption_key
-        with _explained("the gateway's key cannot be read"):
+        signing, encryption_key = _read_signing_key(locations), existing.encryption_key
+        with _explained("cannot read the gateway's key"):
             decryption = locations.decryption_key.read_bytes()
     return GatewayKeys(
         private_signing_key=signing,
@@ -108,8 +114,8 @@ def enrolment_files(locations: Locations) -> tuple[Path, Path]:
 
 
 def read_authority(locations: Locations) -> bytes:
-    """Return the certificate of a paired gateway's authority, in PEM. Raises `FleetError`."""
-    with _explained("the fleet's authority cannot be read"), GatewayUser.of(locations.state).acting():
+    """Return the PEM certificate of a paired gateway's certificate authority. Raises `FleetError`."""
+    with _explained("cannot read the fleet's CA certificate"), GatewayUser.of(locations.state).acting():
         return locations.authority.read_bytes()
 
 
@@ -122,20 +128,21 @@ def join(
     certificate: bytes = b"",
     keys: GatewayKeys | None = None,
 ) -> Member:
-    """Trust `root` from now on, and be `identity`. Raises `FleetError`.
+    """Join a fleet as `identity`, and trust `root` from now on. Raises `FleetError`.
 
-    `authority`: PEM, from which the server's certificate must come. `certificate`: PEM, for `keys`.
+    `authority` is the PEM CA certificate that must have issued the server's certificate. `certificate` is the
+    PEM certificate for `keys`.
     """
     require_tuf()
     from gateway.fleet.releases.releases import Releases
     from gateway.fleet.trust.client import version_of_root
 
-    version_of_root(root)  # what is no root is refused before anything changes
+    version_of_root(root)  # rejects an invalid root before anything changes
     keys = keys or keys_for_joining(locations)
     identity = msgspec.structs.replace(identity, encryption_key=keys.encryption_key)
     check_can_join(locations)
     Releases(locations).begin()  # so that the first update is a delta, and only verified code runs
-    with _explained("the gateway cannot join"):
+    with _explained("cannot join the fleet"):
         is_new = not _only_moves(locations, identity, root)
         if is_new:
             _forget_fleet(locations)
@@ -155,12 +162,12 @@ def join(
 
 
 def check_can_join(locations: Locations) -> None:
-    """Make the folders that joining writes to. Raises `FleetError` where this user may not."""
-    with _explained("the gateway cannot join"):
+    """Create the folders that joining writes to. Raises `FleetError` if this user lacks the permission."""
+    with _explained("cannot join the fleet"):
         if not locations.state.is_dir():
             raise FleetError(
-                f"found no folder {locations.state}, expected the gateway's state: start the gateway once, "
-                "or name its state with --state"
+                f"found no folder {locations.state}, expected the gateway's state directory: start the "
+                "gateway once, or specify the directory with --state"
             )
         with GatewayUser.of(locations.state).acting():
             locations.agent.mkdir(exist_ok=True, mode=0o700)
@@ -169,8 +176,8 @@ def check_can_join(locations: Locations) -> None:
 
 
 def leave(locations: Locations) -> None:
-    """Forget the fleet and the gateway's keys. What was installed stays. Raises `FleetError`."""
-    with _explained("the gateway cannot leave its fleet"):
+    """Leave the fleet and delete the gateway's keys. Installed updates are kept. Raises `FleetError`."""
+    with _explained("cannot leave the fleet"):
         _forget_fleet(locations)
         for path in (locations.decryption_key, *enrolment_files(locations)):
             path.unlink(missing_ok=True)
@@ -179,17 +186,20 @@ def leave(locations: Locations) -> None:
 
 
 def write_certificate(locations: Locations, certificate: bytes) -> None:
-    """A renewed one. Raises `FleetError`."""
-    with _explained("the new certificate cannot be kept"), GatewayUser.of(locations.state).acting():
+    """Store a renewed certificate. Raises `FleetError`."""
+    with _explained("cannot store the new certificate"), GatewayUser.of(locations.state).acting():
         _write(locations.certificate, certificate, 0o600)
 
 
 def _only_moves(locations: Locations, identity: Identity, root: bytes) -> bool:
-    """Whether only the server is another. Then the gateway keeps what it has verified and installed."""
-    known = read_identity(locations)
+    """Return whether only the server's address changes.
+
+    The gateway then keeps what it has verified and installed.
+    """
+    existing = read_identity(locations)
     return (
-        known is not None
-        and msgspec.structs.replace(known, url=identity.url, is_paired=identity.is_paired) == identity
+        existing is not None
+        and msgspec.structs.replace(existing, url=identity.url, is_paired=identity.is_paired) == identity
         and any(path.read_bytes() == root for path in locations.trust.glob("metadata/*.root.json"))
     )
 
@@ -217,7 +227,7 @@ def _member(identity: Identity, signing_key: str) -> Member:
 
 
 def _read_signing_key(locations: Locations) -> bytes:
-    with _explained("the gateway's key cannot be read"), GatewayUser.of(locations.state).acting():
+    with _explained("cannot read the gateway's key"), GatewayUser.of(locations.state).acting():
         return locations.signing_key.read_bytes()
 
 
@@ -243,9 +253,9 @@ def _remove_folder(path: Path) -> None:
 
 
 @contextlib.contextmanager
-def _explained(what: str) -> Iterator[None]:
+def _explained(context: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        hint = "; try it with sudo" if isinstance(error, PermissionError) and os.getuid() != 0 else ""
-        raise FleetError(f"{what}: {error.filename}: {error.strerror or error}{hint}") from error
+        hint = "; try again with sudo" if isinstance(error, PermissionError) and os.getuid() != 0 else ""
+        raise FleetError(f"{context}: {error.filename}: {error.strerror or error}{hint}") from error

@@ -1,6 +1,7 @@
-"""Questions to the agent and to the fleet server, from the gateway and the command line on the same machine.
+"""The local sockets through which the gateway and the command line call the agent and the fleet server.
 
-One line of JSON each way. The sockets lie in the gateway's state: whoever can open one may do everything.
+Each call is one line of JSON in each direction. The sockets are in the gateway's state directory, and any
+process that can open one has full access.
 """
 
 from __future__ import annotations
@@ -29,16 +30,16 @@ T = TypeVar("T")
 
 
 class Question(msgspec.Struct, frozen=True, kw_only=True):
-    """`by`: the person who asks, for the audit."""
+    """A request on a local socket. `by` is the requesting user, for the audit log."""
 
     action: str
     by: str = ""
     arguments: dict[str, str] = {}
 
     def argument(self, name: str) -> str:
-        """Raises `FleetError` where it is missing."""
+        """Return a required argument. Raises `FleetError` if it is missing."""
         if name not in self.arguments:
-            raise FleetError(f"{self.action}: found no {name}, expected one")
+            raise FleetError(f"{self.action}: missing argument {name}")
         return self.arguments[name]
 
 
@@ -48,73 +49,80 @@ class _Answer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NotRunning(FleetError):
-    """Nobody answers at the socket."""
+    """No process responds on the socket."""
 
 
 Action: TypeAlias = Callable[[Question], Awaitable[object]]
-"""Returns what msgspec can encode. The text of a `GatewayError` reaches the one who asked."""
+"""A request handler.
+
+It returns a value that msgspec can encode; a `GatewayError` is sent back as the error.
+"""
 
 
 async def serve(path: Path, actions: Mapping[str, Action]) -> asyncio.Server:
-    """Listen there until the server is closed. Raises `OSError`."""
+    """Start a server for `actions` on the Unix socket at `path`, and return it. Raises `OSError`."""
 
-    async def converse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def handle_connection(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer):
             try:
                 async with asyncio.timeout(ANSWER_S):
-                    question = msgspec.json.decode(await reader.readline(), type=Question)
-                writer.write(msgspec.json.encode(await _answer(question, actions)) + b"\n")
+                    request = msgspec.json.decode(await reader.readline(), type=Question)
+                writer.write(msgspec.json.encode(await _answer(request, actions)) + b"\n")
                 await writer.drain()
             except (OSError, ValueError, msgspec.DecodeError) as error:
-                _log.warning(
-                    "a local question is dropped", extra={"reason": str(error) or "it took too long"}
-                )
+                _log.warning("local request dropped", extra={"reason": str(error) or "timed out"})
 
     def accept() -> asyncio.Protocol:
-        return asyncio.StreamReaderProtocol(asyncio.StreamReader(limit=QUESTION_BYTES_MAX), converse)
+        return asyncio.StreamReaderProtocol(asyncio.StreamReader(limit=QUESTION_BYTES_MAX), handle_connection)
 
     return await open_control_socket(accept, path, backlog=32)
 
 
 def _unknown_action(action: str) -> str:
-    """Return the start of the refusal. Clients recognise older releases by it, so it must not change."""
+    """Return the start of the error message.
+
+    Clients recognise older releases by it, so it must not change.
+    """
     return f"found the action {action!r}, expected one of "
 
 
-async def _answer(question: Question, actions: Mapping[str, Action]) -> _Answer:
-    action = actions.get(question.action)
+async def _answer(request: Question, actions: Mapping[str, Action]) -> _Answer:
+    action = actions.get(request.action)
     if action is None:
-        return _Answer(refusal=_unknown_action(question.action) + ", ".join(actions))
+        return _Answer(refusal=_unknown_action(request.action) + ", ".join(actions))
     try:
-        return _Answer(result=msgspec.Raw(msgspec.json.encode(await action(question))))
+        return _Answer(result=msgspec.Raw(msgspec.json.encode(await action(request))))
     except GatewayError as error:
         return _Answer(refusal=str(error))
 
 
-async def ask(path: Path, question: Question, result: type[T], *, within_s: float = ANSWER_S) -> T:
-    """Raises `NotRunning`, and `FleetError` with the reason of a refusal."""
+async def ask(path: Path, request: Question, result: type[T], *, within_s: float = ANSWER_S) -> T:
+    """Send a request to a local socket and return the decoded result.
+
+    Raises `NotRunning` if there is no response, and `FleetError` with the reason if the request is rejected.
+    """
     try:
         async with asyncio.timeout(within_s):
             with address_of(path) as address:
                 reader, writer = await asyncio.open_unix_connection(address, limit=ANSWER_BYTES_MAX)
             with contextlib.closing(writer):
-                writer.write(msgspec.json.encode(question) + b"\n")
+                writer.write(msgspec.json.encode(request) + b"\n")
                 line = await reader.readline()
     except TimeoutError:
-        raise NotRunning(f"{path}: no answer within {within_s:g} s") from None
+        raise NotRunning(f"{path}: no response within {within_s:g} s") from None
     except PermissionError:
-        raise FleetError(f"{path}: permission denied; try it with sudo") from None
+        raise FleetError(f"{path}: permission denied; try again with sudo") from None
     except OSError as error:
         raise NotRunning(f"{path}: {error.strerror or error}") from error
     if not line.endswith(b"\n"):
-        raise NotRunning(f"{path}: the connection ended without an answer")
-    answer = msgspec.json.decode(line, type=_Answer)
-    if answer.refusal.startswith(_unknown_action(question.action)):
+        raise NotRunning(f"{path}: connection closed without a response")
+    response = msgspec.json.decode(line, type=_Answer)
+    if response.refusal.startswith(_unknown_action(request.action)):
         process = "fleet server" if path == Locations.of(path.parent.parent).server_socket else "fleet agent"
         raise FleetError(
-            f"the {process} runs an older release without this function ({question.action}): "
+            f"the {process} runs an older release without this function ({request.action}): "
             f"update the {process}, or restart it if the update is installed"
         )
-    if answer.refusal:
-        raise FleetError(answer.refusal)
-    return msgspec.json.decode(answer.result, type=result)
+    if response.refusal:
+        raise FleetError(response.refusal)
+    return msgspec.json.decode(response.result, type=result)

@@ -1,4 +1,4 @@
-"""Where the files of the fleet lie on a gateway, and who may write them."""
+"""The locations of the fleet's files on a gateway, and which user may write them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ INSTALLED_STICKS: Final = Path("/media/edge-gateway")
 
 
 class Locations(msgspec.Struct, frozen=True, kw_only=True):
-    """Root writes `programs` and `updates`, the gateway's user `state` and `configuration`."""
+    """The fleet's paths.
+
+    Root writes `programs` and `updates`; the gateway's user writes `state` and `configuration`.
+    """
 
     programs: Path = INSTALLED_PROGRAMS
     updates: Path = INSTALLED_UPDATES
@@ -32,7 +35,10 @@ class Locations(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def of(cls, state: Path, configuration: Path | None = None) -> Locations:
-        """For a gateway that is not the installed service, everything lies in its state."""
+        """Return the locations for a state directory.
+
+        Unless it is the installed service's, everything is inside it.
+        """
         if state.absolute() == INSTALLED_STATE:
             return cls(configuration=configuration or INSTALLED_CONFIG)
         return cls(
@@ -44,129 +50,146 @@ class Locations(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_installed(self) -> bool:
-        """Whether it is the gateway that systemd runs as a service."""
+        """Whether this is the gateway that systemd runs as a service."""
         return self.state.absolute() == INSTALLED_STATE
 
-    # Written by root, read by all
+    # Written by root, readable by all users
 
     @property
     def store(self) -> Path:
-        """Files by their hash."""
+        """The content-addressed store, which holds files by their hash."""
         return self.programs / "store"
 
     @property
     def unpacked(self) -> Path:
-        """Maps and firmware: a folder for each tree, with links into `store`."""
+        """The directory of unpacked maps and firmware: one folder per tree, with links into `store`."""
         return self.programs / "unpacked"
 
     @property
     def firmware(self) -> Path:
-        """A link into `unpacked` for each name. Boards name it as their `firmware: folder`."""
+        """The directory with one link into `unpacked` per firmware name.
+
+        Boards use it as their `firmware: folder`.
+        """
         return self.programs / "firmware"
 
     @property
     def installer(self) -> Path:
-        """What the installer keeps for itself. Only root reads it."""
+        """The installer's private directory. Only root can read it."""
         return self.updates / "installer"
 
     @property
     def identity(self) -> Path:
-        """`Identity`, as JSON."""
+        """The JSON file with the gateway's `Identity`."""
         return self.updates / "identity.json"
 
     @property
     def trust(self) -> Path:
-        """The TUF metadata that the installer has verified. Its first root comes when the gateway joins."""
+        """The directory of TUF metadata that the installer has verified.
+
+        The first root is stored on joining.
+        """
         return self.updates / "trust"
 
     @property
     def installer_status(self) -> Path:
-        """`InstallerStatus`, as JSON."""
+        """The JSON file with the `InstallerStatus`."""
         return self.updates / "status.json"
 
     @property
     def sent_files(self) -> Path:
-        """`SentFiles`, as JSON. Only the gateway's user reads it: it has digests of files with secrets."""
+        """The JSON file with `SentFiles`.
+
+        Only the gateway's user reads it, since it has digests of secret files.
+        """
         return self.updates / "sent.json"
 
     @property
     def decryption_key(self) -> Path:
-        """For configurations. Only root reads it."""
+        """The private key that decrypts configurations. Only root can read it."""
         return self.updates / "decryption.key"
 
-    # Of the gateway's user
+    # Owned by the gateway's user
 
     @property
     def agent(self) -> Path:
-        """All that the agent keeps."""
+        """The agent's state directory."""
         return self.state / FLEET_AGENT
 
     @property
     def settings(self) -> Path:
-        """What the section `fleet` said when the gateway last ran."""
+        """The agent's settings, written from the `fleet` section when the gateway last ran."""
         return self.agent / FLEET_SETTINGS
 
     @property
     def inbox(self) -> Path:
-        """What was fetched, laid out as a repository. The installer trusts it no more than a stick."""
+        """The directory of downloads, laid out as a repository.
+
+        The installer trusts it no more than a USB stick.
+        """
         return self.agent / "inbox"
 
     @property
     def agent_trust(self) -> Path:
-        """The TUF metadata that the agent has verified. It begins with the installer's root."""
+        """The directory of TUF metadata that the agent has verified. It starts from the installer's root."""
         return self.agent / "trust"
 
     @property
     def agent_memory(self) -> Path:
-        """See `gateway.fleet.agent.memory`."""
+        """The agent's persistent state. See `gateway.fleet.agent.memory`."""
         return self.agent / "memory.json"
 
     @property
     def request(self) -> Path:
-        """`InstallRequest`, as JSON. The installer starts when it is there, and removes it."""
+        """The JSON file with an `InstallRequest`. The installer starts when it appears, and removes it."""
         return self.agent / "request.json"
 
     @property
     def sticks(self) -> Path:
-        """A folder for each stick that is plugged in. On the installed service root mounts them there."""
+        """The directory with one folder per connected USB stick.
+
+        For the installed service, root mounts them there.
+        """
         return INSTALLED_STICKS if self.state == INSTALLED_STATE else self.agent / "sticks"
 
     @property
     def signing_key(self) -> Path:
-        """Private, ECDSA P-256, PEM: for TLS, and for reports on sticks."""
+        """The private ECDSA P-256 key in PEM, used for TLS and to sign reports on USB sticks."""
         return self.agent / "key.pem"
 
     @property
     def certificate(self) -> Path:
-        """Of `signing_key`, from the fleet server."""
+        """The certificate for `signing_key`, issued by the fleet server."""
         return self.agent / "certificate.pem"
 
     @property
     def authority(self) -> Path:
-        """From which the certificate of the fleet server, or of the plain web server, must come."""
+        """The CA certificate that must have issued the certificate of the fleet server or
+        plain web server.
+        """
         return self.agent / "authority.pem"
 
     @property
     def agent_socket(self) -> Path:
-        """See `gateway.fleet.local_socket`."""
+        """The agent's local socket. See `gateway.fleet.local_socket`."""
         return self.agent / "socket"
 
     @property
     def server(self) -> Path:
-        """All that the fleet server keeps outside the store, on the gateway that keeps the fleet."""
+        """The fleet server's directory, for all its state outside the cluster's store."""
         return self.state / FLEET_SERVER
 
     @property
     def server_settings(self) -> Path:
-        """What `fleet: server:` said when the gateway last ran."""
+        """The fleet server's settings, written from `fleet: server:` when the gateway last ran."""
         return self.server / FLEET_SETTINGS
 
     @property
     def server_socket(self) -> Path:
-        """As `agent_socket`."""
+        """The fleet server's local socket. See `gateway.fleet.local_socket`."""
         return self.server / "socket"
 
     @property
     def server_store(self) -> Path:
-        """The socket at which the gateway offers its cluster's store to the fleet server."""
+        """The socket through which the fleet server accesses the cluster's store."""
         return self.server / "store"

@@ -1,4 +1,4 @@
-"""How the fleet server has its gateway publish that there is news: the gateway waits for it at the socket."""
+"""Long polling by which the gateway learns of the fleet server's announcements, in order to publish them."""
 
 from __future__ import annotations
 
@@ -10,24 +10,29 @@ from gateway.aio.waiting import wait_at_most
 from gateway.fleet.local_socket import Question
 
 ACTION: Final = "await-news"
-WAIT_S: Final = 20.0  # less than a local question may take
+WAIT_S: Final = 20.0  # shorter than the timeout of a local request
 
 
 class News:
-    """In the fleet server: call `announce`, and list `await_news` under `ACTION` at the socket."""
+    """The fleet server's announcements.
+
+    Call `announce`, and register `await_news` under `ACTION` on the socket.
+    """
 
     def __init__(self) -> None:
-        self._mark = ""  # another one for each announcement, also over restarts
+        self._mark = ""  # a token that is unique to each announcement, even across restarts
         self._announced: Final = asyncio.Event()
 
     def announce(self) -> None:
-        """Gateways should ask soon."""
+        """Announce that gateways should poll soon."""
         self._mark = secrets.token_hex(8)
         self._announced.set()
         self._announced.clear()
 
-    async def await_news(self, question: Question) -> str:
-        """The mark of the last announcement, once it differs from `seen`, or after `WAIT_S`."""
-        if question.argument("seen") == self._mark:
+    async def await_news(self, request: Question) -> str:
+        """Return the token of the latest announcement, as soon as it differs from `seen` or
+        after `WAIT_S`.
+        """
+        if request.argument("seen") == self._mark:
             await wait_at_most(WAIT_S, self._announced)
         return self._mark

@@ -1,4 +1,4 @@
-"""The fleet that this gateway keeps, and this gateway's own updates."""
+"""The console pages for the fleet that this gateway serves, and for this gateway's own updates."""
 
 from __future__ import annotations
 
@@ -16,19 +16,21 @@ GATEWAYS_SHOWN: Final = 100
 AUDIT_LINES_SHOWN: Final = 500
 
 
-async def show_fleet(asked: PageRequest) -> dict[str, Any]:
-    """Roll-outs, versions, and the gateways that fit the filter."""
-    from gateway.fleet.agent.views import EXPIRY_WARNING_S  # only a site in a fleet loads it
+async def show_fleet(page_request: PageRequest) -> dict[str, Any]:
+    """Return the fleet page's data: roll-outs, versions, and the gateways that match the filter."""
+    from gateway.fleet.agent.views import EXPIRY_WARNING_S  # imported lazily: only needed in a fleet
     from gateway.fleet.condition_text import format_condition
     from gateway.fleet.server.views import GatewayView
 
-    parameters = asked.request.query_params
+    parameters = page_request.request.query_params
     find, attention = parameters.get("find", "")[:200], "attention" in parameters
     query = urlencode({"find": find, "attention": attention, "limit": GATEWAYS_SHOWN})
-    fleet, trouble = await _read(asked, "/fleet", query)
+    fleet, error = await _read(page_request, "/fleet", query)
     gateways = msgspec.convert(fleet["gateways"], list[GatewayView]) if fleet else []
     files, _ = (
-        await _read(asked, "/fleet/files") if fleet and asked.visitor.may("administrator") else ([], "")
+        await _read(page_request, "/fleet/files")
+        if fleet and page_request.visitor.may("administrator")
+        else ([], "")
     )
     return {
         "gateways": [(gateway, format_condition(gateway.condition)) for gateway in gateways],
@@ -36,43 +38,43 @@ async def show_fleet(asked: PageRequest) -> dict[str, Any]:
         "duration": duration,
         "size": size,
         "fleet": fleet,
-        "trouble": trouble,
+        "trouble": error,
         "find": find,
         "attention": attention,
-        "query": asked.request.url.query,
+        "query": page_request.request.url.query,
         "expires_soon": fleet and 0 < fleet["expires_ms"] < fleet["now_ms"] + 1000 * EXPIRY_WARNING_S,
     }
 
 
-async def show_fleet_audit(asked: PageRequest) -> dict[str, Any]:
-    """The newest lines that have the words."""
-    find = asked.request.query_params.get("find", "")
-    lines, trouble = await _read(asked, "/fleet/audit")
-    words = find.casefold().split()
-    found = [
+async def show_fleet_audit(page_request: PageRequest) -> dict[str, Any]:
+    """Return the audit page's data: the newest records that contain all search terms."""
+    find = page_request.request.query_params.get("find", "")
+    lines, error = await _read(page_request, "/fleet/audit")
+    terms = find.casefold().split()
+    matching = [
         line
         for line in reversed(lines or ())
-        if all(word in f"{line['by']} {line['did']}".casefold() for word in words)
+        if all(term in f"{line['by']} {line['did']}".casefold() for term in terms)
     ]
-    return {"lines": found[:AUDIT_LINES_SHOWN], "trouble": trouble, "find": find}
+    return {"lines": matching[:AUDIT_LINES_SHOWN], "trouble": error, "find": find}
 
 
-async def show_updates(asked: PageRequest) -> dict[str, Any]:
-    """What this gateway runs, and what is on its way."""
-    from gateway.fleet.agent.views import AgentView  # only a site in a fleet loads it
+async def show_updates(page_request: PageRequest) -> dict[str, Any]:
+    """Return the updates page's data: what this gateway runs, and its pending updates."""
+    from gateway.fleet.agent.views import AgentView  # imported lazily: only needed in a fleet
 
-    agent, trouble = await _read(asked, "/updates")
-    return {"agent": agent and msgspec.convert(agent, AgentView), "trouble": trouble}
+    agent, error = await _read(page_request, "/updates")
+    return {"agent": agent and msgspec.convert(agent, AgentView), "trouble": error}
 
 
-async def _read(asked: PageRequest, path: str, query: str = "") -> tuple[Any, str]:
-    """What the route says, or why server or agent is not there."""
+async def _read(page_request: PageRequest, path: str, query: str = "") -> tuple[Any, str]:
+    """Return a route's result and an empty string, or None and why the server or agent is unavailable."""
     try:
-        return await asked.read(path, query=query), ""
-    except Refused as refused:
-        if refused.problem.status not in {404, 409, 503}:
+        return await page_request.read(path, query=query), ""
+    except Refused as rejection:
+        if rejection.problem.status not in {404, 409, 503}:
             raise
-        return None, refused.problem.detail
+        return None, rejection.problem.detail
 
 
 async def _is_in_fleet(request: PageRequest) -> bool:
@@ -89,7 +91,7 @@ PAGES: Final = (
         template="fleet.html",
         show=show_fleet,
         system=SystemEntry(
-            "Fleet", "which gateway runs what, and how far each roll-out is", _is_fleet_server
+            "Fleet", "the version that each gateway runs, and the progress of each roll-out", _is_fleet_server
         ),
         order=20,
         scripts=("forms.js",),
@@ -107,7 +109,7 @@ PAGES: Final = (
         template="updates.html",
         show=show_updates,
         system=SystemEntry(
-            "Updates", "what this gateway runs, what it waits for, and updates on a stick", _is_in_fleet
+            "Updates", "installed versions, pending updates, and updates on a USB stick", _is_in_fleet
         ),
         order=21,
         scripts=("forms.js",),

@@ -1,4 +1,4 @@
-"""Tests the path to the fleet server. See `Feature.probes`."""
+"""Test the network path to the fleet server. See `Feature.probes`."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def paths(site: Site, state: Path, clock: Clock) -> Iterator[tuple[str, Componen
     locations = Locations.of(state)
     if not locations.identity.exists():
         return
-    from gateway.fleet.config import FleetSpec  # only for members of a fleet
+    from gateway.fleet.config import FleetSpec  # imported lazily: only needed in a fleet
 
     spec = site.section(FleetSpec)
     section = None if spec is None else spec.section
@@ -44,7 +44,7 @@ def paths(site: Site, state: Path, clock: Clock) -> Iterator[tuple[str, Componen
 
 
 def _check_fleet_server(site: Site, locations: Locations, clock: Clock) -> None:
-    """Request the repository's timestamp in the way in which the agent does with this configuration."""
+    """Request the repository's timestamp in the same way as the agent would with this configuration."""
     from gateway.fleet.agent.upstream import Upstream
     from gateway.fleet.config import FleetSpec
     from gateway.fleet.errors import NotPublished
@@ -55,7 +55,7 @@ def _check_fleet_server(site: Site, locations: Locations, clock: Clock) -> None:
 
     identity = read_identity(locations)
     if identity is None or not identity.url:
-        raise GatewayError("this gateway has no server")
+        raise GatewayError("this gateway has no update server")
     spec = site.section(FleetSpec)
     settings = FleetSettings() if spec is None else agent_settings(spec)
     with contextlib.closing(Upstream(locations, identity, settings, clock)) as upstream:

@@ -1,4 +1,7 @@
-"""Which gateways a configuration is for. A gateway that it has nothing for waits; it has not failed."""
+"""Determine which gateways a configuration includes.
+
+A gateway that is not included waits; it has not failed.
+"""
 
 from __future__ import annotations
 
@@ -8,8 +11,8 @@ from typing import Final
 from gateway.fleet.manifest import Manifest
 from gateway.fleet.report import Update
 
-KEY_ID_DIGITS: Final = 8  # only detects a replaced gateway: nothing is trusted because of it
-EXTEND_ADVICE: Final = "run `gateway fleet extend` where the signing keys are"
+KEY_ID_DIGITS: Final = 8  # only used to detect a replaced gateway, never for trust
+EXTEND_ADVICE: Final = "run `gateway fleet extend` on the machine that has the signing keys"
 # Released agents and installers report these texts with the phase `refused`.
 _NOT_INCLUDED: Final = re.compile(
     r"configuration \S+ \S+ has nothing for the gateway |the configuration is not encrypted for \S+ with "
@@ -34,10 +37,10 @@ def why_not_included(manifest: Manifest, gateway: str, encryption_key: str) -> s
 
 
 def means_not_included(reason: str) -> bool:
-    """Return whether the reason of an update says that the configuration has nothing for the gateway."""
+    """Return whether an update's reason says that the configuration does not include the gateway."""
     return _NOT_INCLUDED.match(reason) is not None
 
 
 def awaits_configuration(update: Update) -> bool:
-    """Return whether a gateway reports that a configuration has nothing for it, or for its key."""
+    """Return whether a gateway reports that a configuration does not include it or its key."""
     return update.phase in {"waiting", "refused"} and means_not_included(update.reason)

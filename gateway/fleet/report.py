@@ -1,4 +1,4 @@
-"""What a gateway tells the fleet server, and what the server answers."""
+"""A gateway's report to the fleet server, and the server's response."""
 
 from __future__ import annotations
 
@@ -13,75 +13,78 @@ from gateway.fleet.manifest import Count, Kind, Name, Sha256
 
 REPORT_BYTES_MAX: Final = 256_000
 REASON_CHARACTERS_MAX: Final = 2000
-NO_DISK_SPACE: Final = "there is no room for it"  # starts the reason of an update; the server matches it
+NO_DISK_SPACE: Final = "there is no room for it"  # prefix of an update's reason; the server matches it
 Reason: TypeAlias = Annotated[str, msgspec.Meta(max_length=REASON_CHARACTERS_MAX)]
-Milliseconds: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=10**14)]  # since 1970; any of them is a date
+# Unix time; the limit keeps every value a valid date
+Milliseconds: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=10**14)]
 Short: TypeAlias = Annotated[str, msgspec.Meta(max_length=256)]
 
 Phase: TypeAlias = Literal[
     "fetching",
-    "waiting",  # for its window, a cheap line, or a member of its cluster
-    "ready",  # it has everything, and would switch now
+    "waiting",  # for its window, a cheaper hour, or a member of its cluster
+    "ready",  # fully downloaded and ready to switch
     "installing",  # verify, check, switch
-    "watching",  # the new version runs on trial
+    "watching",  # the new version is on probation
     "kept",
-    "retrying",  # it went back, but the version of before was no healthier: no failure
-    "refused",  # nothing was changed
-    "failed",  # it went back by itself
-    "returned",  # it went back because a person said so
+    "retrying",  # rolled back, but the previous version was no healthier, so this is not a failure
+    "refused",  # rejected; nothing was changed
+    "failed",  # rolled back automatically
+    "returned",  # rolled back at an operator's request
 ]
 UNDER_WAY: Final[frozenset[Phase]] = frozenset({"installing", "watching"})
 FAILURES: Final[frozenset[Phase]] = frozenset({"refused", "failed"})
 
 
 class Installed(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a gateway runs of one kind and name. A version on trial is not listed until it is kept."""
+    """The installed version of one kind and name. A version on probation is not listed until it is kept."""
 
     kind: Kind
     name: Name
     version: Name
-    rollout: Count = 0  # 0: it did not come by a roll-out
+    rollout: Count = 0  # 0 if it was not installed by a roll-out
     since_ms: Milliseconds = 0
-    tree: Sha256 | None = None  # patches can build on it
+    tree: Sha256 | None = None  # the installed tree, on which deltas can build
 
 
 class Update(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """How far a gateway is with one roll-out."""
+    """A gateway's progress with one roll-out."""
 
     rollout: Count
     phase: Phase
-    reason: Reason = ""  # what it waits for, or what went wrong
+    reason: Reason = ""  # what the update is waiting for, or what went wrong
     since_ms: Milliseconds = 0
-    attempt: Count = 0  # of the permit or request that this is about; see `Permit`
+    attempt: Count = 0  # the attempt number of the permit or request; see `Permit`
     fetched_bytes: Count = 0
     total_bytes: Count = 0
 
 
 class ClusterPresence(msgspec.Struct, frozen=True, kw_only=True):
-    """The gateway's cluster, as it sees it."""
+    """The state of the gateway's cluster, as the gateway sees it."""
 
-    name: Short  # with its site, so that two clusters of one name are told apart
-    away: tuple[int, ...] = ()  # numbers of the members that it does not reach
+    name: Short  # includes the site, to distinguish clusters with the same name
+    away: tuple[int, ...] = ()  # numbers of the members that it cannot reach
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Always the whole state: a report that is lost or comes twice does no harm."""
+    """A gateway's complete state. A lost or duplicated report therefore does no harm."""
 
     gateway: Name
     group: Name
     site: Short = ""
     written_ms: Milliseconds = 0  # by the gateway's clock, which may be wrong
-    serial: Count = 0  # rises with each report, also over restarts: an older one from a stick is ignored
+    # increases with each report, even across restarts; an older report from a USB stick is ignored
+    serial: Count = 0
     machine: Short = ""
     python: Short = ""
     installed: tuple[Installed, ...] = ()
     updates: tuple[Update, ...] = ()
     cluster: ClusterPresence | None = None
-    shares_at: Short = ""  # URL at which neighbours get its pieces
-    trouble: Reason = ""  # not about one roll-out: an expired repository, a wrong clock
+    shares_at: Short = ""  # URL from which neighbours can download its pieces
+    # an error unrelated to any one roll-out, such as an expired repository or a wrong clock
+    trouble: Reason = ""
     condition: Condition | None = None  # None: unknown; older agents send none of the following fields
     run: Short = ""  # random, and new at each start of the agent: it distinguishes clones
-    host: Short = ""  # names the machine for operators
+    host: Short = ""  # identifies the machine to operators
     ask_s: Count = 0  # the usual interval between reports
     remote_support: bool | None = None  # whether the agent uploads logs and support files
 
@@ -92,38 +95,46 @@ class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def has_news(last: Report | None, report: Report) -> bool:
-    """Whether more has changed than dates, counts of bytes and the condition."""
+    """Return whether a report differs from the last one in more than dates, byte counts and the condition."""
 
-    def gist(one: Report) -> Report:
-        updates = tuple(replace(each, since_ms=0, fetched_bytes=0, total_bytes=0) for each in one.updates)
-        return replace(one, written_ms=0, serial=0, updates=updates, condition=None, run="")
+    def essentials(full: Report) -> Report:
+        updates = tuple(
+            replace(update, since_ms=0, fetched_bytes=0, total_bytes=0) for update in full.updates
+        )
+        return replace(full, written_ms=0, serial=0, updates=updates, condition=None, run="")
 
-    return last is None or gist(last) != gist(report)
+    return last is None or essentials(last) != essentials(report)
 
 
 class Permit(msgspec.Struct, frozen=True, kw_only=True):
-    """It is a gateway's turn. A higher attempt lets it try again what has failed."""
+    """Permission for a gateway to start a roll-out. A higher `attempt` lets it retry one that has failed."""
 
     rollout: Count
     attempt: Count = 1
 
 
 class Orders(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The answer to a report. Not signed: it only times what signed plans allow."""
+    """The server's response to a report.
 
-    publication: Count = 0  # version of the repository's timestamp: higher than the known one, there is news
+    It is not signed, because it only schedules what signed plans allow.
+    """
+
+    # version of the repository's timestamp; a higher one than known means a new publication
+    publication: Count = 0
     start: tuple[Permit, ...] = ()
-    go_back: tuple[Count, ...] = ()  # roll-outs
-    neighbours: tuple[Short, ...] = ()  # `shares_at` of all gateways of its site; empty: as told before
-    ask_again_s: Count = 0  # 0: at the usual time
-    turn_in_s: dict[Count, Count] = {}  # by roll-out: its turn comes no sooner, so fetching can wait
-    fallbacks: tuple[Count, ...] = ()  # of `GroupPlan.fallbacks`: it joined while a roll-out is not running
-    recalled: tuple[Count, ...] = ()  # roll-outs that were sent back before it began: nothing waits for them
+    go_back: tuple[Count, ...] = ()  # roll-outs to roll back
+    neighbours: tuple[Short, ...] = ()  # `shares_at` of all gateways of its site; empty means unchanged
+    ask_again_s: Count = 0  # delay until the next poll; 0 for the normal interval
+    turn_in_s: dict[Count, Count] = {}  # by roll-out: minimum time until its turn, so the download can wait
+    # from `GroupPlan.fallbacks`, for a gateway that joined while a roll-out is not running
+    fallbacks: tuple[Count, ...] = ()
+    # roll-outs that were rolled back before it started them; nothing waits for them
+    recalled: tuple[Count, ...] = ()
     upload: tuple[FileRequest, ...] = ()  # logs and support files that an administrator has requested
 
 
 def lasting_part(report: Report) -> tuple[Report, frozenset[str] | None]:
-    """Return what the server must persist when it changes: no dates and no counters."""
+    """Return the part of a report that the server must persist when it changes: no dates and no counters."""
     updates = tuple([replace(update, fetched_bytes=0) for update in report.updates])
     bare = replace(report, written_ms=0, serial=0, updates=updates, condition=None, run="")
     return bare, problem_types(report.condition)

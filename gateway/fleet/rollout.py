@@ -1,4 +1,7 @@
-"""What a group of gateways is to run, and by which rules it gets there. Signed with the keys of the group."""
+"""Roll-out plans: what a group of gateways should run, and under which rules.
+
+Signed with the group's keys.
+"""
 
 from __future__ import annotations
 
@@ -16,52 +19,62 @@ Minute: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=MINUTES_A_DAY)]
 
 
 class Window(msgspec.Struct, frozen=True, kw_only=True):
-    """When a gateway may switch, by the time zone of its site. An end before the start is on the next day."""
+    """A maintenance window, in the time zone of the gateway's site.
 
-    days: tuple[Annotated[int, msgspec.Meta(ge=0, le=6)], ...]  # on which it opens; 0 is Monday
+    An end before the start is on the next day.
+    """
+
+    # weekdays on which the window opens; 0 is Monday
+    days: tuple[Annotated[int, msgspec.Meta(ge=0, le=6)], ...]
     start_minute: Minute
     end_minute: Minute
 
 
 class Policy(msgspec.Struct, frozen=True, kw_only=True):
-    """The rules of a roll-out. Gateways keep the times; the fleet server keeps the stages."""
+    """The rules of a roll-out. Gateways enforce the times, and the fleet server enforces the stages."""
 
-    not_before_ms: Count = 0  # it may be fetched earlier
-    windows: tuple[Window, ...] = ()  # none: at any time
-    stages: tuple[Stage, ...] = ()  # how many gateways run it by the end of each; none: all at once
+    not_before_ms: Count = 0  # earliest installation time; the download may happen earlier
+    windows: tuple[Window, ...] = ()  # empty: at any time
+    stages: tuple[Stage, ...] = ()  # how many gateways run it by the end of each stage; empty: all at once
     pause_s: Count = 0  # between two stages
-    failures_max: Count = 0  # one more stops the roll-out
-    watch_s: Count = 600  # for so long a gateway must be healthy before it keeps the update
-    silent_s: Count = 3600  # a gateway that began and says nothing for so long has failed
-    may_return: bool = True  # the fleet server may send gateways back to what they ran before
+    failures_max: Count = 0  # the roll-out stops when this number is exceeded
+    watch_s: Count = 600  # how long a gateway must be healthy before it keeps the update
+    silent_s: Count = 3600  # a gateway that has started and does not report for this long has failed
+    may_return: bool = True  # whether the fleet server may roll gateways back to their previous version
 
 
 class ManifestReference(msgspec.Struct, frozen=True, kw_only=True):
-    """A manifest with its hash: an approval holds for these very bytes."""
+    """A manifest's path and hash. An approval applies to exactly these bytes."""
 
     path: str
     sha256: Sha256
 
 
 class Rollout(msgspec.Struct, frozen=True, kw_only=True):
-    """One version for one or more groups. Going back is a newer roll-out of an older version."""
+    """The roll-out of one version to one or more groups.
 
-    number: Count  # rises with each roll-out of the repository; the same in all groups that it is for
+    A downgrade is a newer roll-out of an older version.
+    """
+
+    number: Count  # increases with each roll-out of the repository; the same in all its groups
     kind: Kind
     name: Name
     version: Name
-    manifests: tuple[ManifestReference, ...]  # one for each processor and interpreter
+    manifests: tuple[ManifestReference, ...]  # one per processor architecture and interpreter
     policy: Policy = Policy()
     published_ms: Count
     published_by: str = ""
 
     @property
     def title(self) -> str:
-        """For people: `maps meters 1.4`."""
+        """A human-readable title, such as `maps meters 1.4`."""
         return f"{self.kind} {self.name} {self.version}"
 
     def replaces(self, kind: Kind, name: str) -> bool:
-        """Return whether it takes the place of that. A gateway has one release and one configuration."""
+        """Return whether this roll-out replaces the given kind and name.
+
+        A gateway has only one release and one configuration, whatever their names.
+        """
         return kind == self.kind and (kind in {"release", "configuration"} or name == self.name)
 
     def continues(self, other: Rollout) -> bool:
@@ -72,12 +85,13 @@ class Rollout(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GroupPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """The target `groups/GROUP.json`: the newest roll-out of each kind and name."""
+    """The TUF target `groups/GROUP.json`: the newest roll-out of each kind and name."""
 
     group: Name
     rollouts: tuple[Rollout, ...] = ()
-    moves: dict[Name, Name] = {}  # gateways that belong to another group from now on
-    earlier: tuple[Rollout, ...] | msgspec.UnsetType = msgspec.UNSET  # older plans must encode as signed
+    moves: dict[Name, Name] = {}  # gateway -> the group to which it now belongs
+    # unset by default, so that older plans encode exactly as they were signed
+    earlier: tuple[Rollout, ...] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def fallbacks(self) -> tuple[Rollout, ...]:
@@ -86,5 +100,5 @@ class GroupPlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def plan_path(group: str) -> str:
-    """The name of a group's plan as a target."""
+    """Return the TUF target path of a group's plan."""
     return f"groups/{group}.json"

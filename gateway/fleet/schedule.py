@@ -1,7 +1,7 @@
-"""When a roll-out may switch a gateway: from its first moment on, and inside its windows. Pure.
+"""Pure functions for when a roll-out may be installed: after its start time and within its windows.
 
-A window goes by what the clocks of the site show. The hour that summer time skips is in no window; the hour
-that comes twice is in its window both times.
+Windows use the site's local time. The hour that summer time skips is in no window, and the hour that occurs
+twice is in its window both times.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from gateway.fleet.rollout import MINUTES_A_DAY, Policy, Window
 _MINUTE_MS: Final = 60_000
 _MINUTES_A_WEEK: Final = 7 * MINUTES_A_DAY
 _SEARCHED_MINUTES: Final = 2 * _MINUTES_A_WEEK + MINUTES_A_DAY  # summer time can skip a window once
-_LAST_MS: Final = 253_370_764_800_000  # the year 9999 begins; Python has no dates after it
+_LAST_MS: Final = 253_370_764_800_000  # start of the year 9999, the last year that Python supports
 
 
 def is_open(policy: Policy, now_ms: int, zone: tzinfo) -> bool:
-    """Whether a gateway may begin to switch now."""
+    """Return whether a gateway may start installing now."""
     if now_ms < policy.not_before_ms:
         return False
     if not policy.windows:
@@ -29,7 +29,7 @@ def is_open(policy: Policy, now_ms: int, zone: tzinfo) -> bool:
 
 
 def next_opening(policy: Policy, now_ms: int, zone: tzinfo) -> int | None:
-    """The first moment from `now_ms` on at which `is_open` holds, in ms. None where there is none."""
+    """Return the first time in ms, from `now_ms` on, at which `is_open` is true, or None if there is none."""
     first_ms = max(now_ms, policy.not_before_ms)
     if first_ms >= _LAST_MS:
         return None
@@ -41,7 +41,9 @@ def next_opening(policy: Policy, now_ms: int, zone: tzinfo) -> int | None:
 
 
 def waiting_reason(policy: Policy, now_ms: int, zone: tzinfo) -> str:
-    """For people, where `is_open` does not hold: `its window opens on Sun 2027-03-28 03:00 CEST`."""
+    """Return why an update waits while `is_open` is false: `its window opens on Sun
+    2027-03-28 03:00 CEST`.
+    """
     opening_ms = next_opening(policy, now_ms, zone)
     if opening_ms is None:
         return "its window never opens"
@@ -49,7 +51,10 @@ def waiting_reason(policy: Policy, now_ms: int, zone: tzinfo) -> str:
 
 
 def _contains(window: Window, minute_of_week: int) -> bool:
-    """A window that ends when it starts lasts a whole day."""
+    """Return whether a minute of the week is in a window.
+
+    A window whose end equals its start lasts a whole day.
+    """
     length = (window.end_minute - window.start_minute) % MINUTES_A_DAY or MINUTES_A_DAY
     starts = (day * MINUTES_A_DAY + window.start_minute for day in window.days)
     return any((minute_of_week - start) % _MINUTES_A_WEEK < length for start in starts)

@@ -1,4 +1,7 @@
-"""The record of the configuration files from the fleet. The installer writes it, and the agent compares."""
+"""The record of the configuration files from the fleet.
+
+The installer writes it, and the agent checks for drift.
+"""
 
 from __future__ import annotations
 
@@ -10,12 +13,15 @@ from gateway.fleet.report import Installed
 
 
 class SentFiles(msgspec.Struct, frozen=True, kw_only=True):
-    """Names are relative to `home`, and digests are SHA-256 in hex. Credentials are not included."""
+    """The files that the fleet deployed.
+
+    Names are relative to `home`, and digests are SHA-256 in hex. Credentials are not included.
+    """
 
     installed: tuple[Installed, ...]  # the configuration and maps that this describes
     home: str
     configuration: str = ""  # identifies the sent configuration; empty if only maps were sent
-    version: str = ""  # that the gateway showed with it
+    version: str = ""  # the configuration version that the gateway reported with these files
     files: dict[str, str] = {}  # digests of the sent files
     local_files: dict[str, str] = {}  # digests of the other YAML files when the configuration was kept
     links: dict[str, str] = {}  # targets of the links to maps

@@ -1,4 +1,4 @@
-"""The service `fleet`: the gateway's side of its agent, and of the fleet server if it keeps the fleet."""
+"""The service `fleet`: connects the gateway to its agent and, if configured, to its fleet server."""
 
 from __future__ import annotations
 
@@ -48,15 +48,17 @@ from gateway.pipeline.flow.uplink import CommandMessage
 
 _log = logging.getLogger("gateway.fleet")
 
-LOOK_S: Final = 10.0  # between two questions to the agent
-ABSENT_NS_MAX: Final = 60 * NS_PER_S  # the agent may take so long to start, also after an update
-PAUSE_S: Final = 1.0  # between two notifications, in both directions
-RETRY_S: Final = 5.0  # where the fleet server or the uplink is not there
+LOOK_S: Final = 10.0  # interval between status requests to the agent
+ABSENT_NS_MAX: Final = 60 * NS_PER_S  # time allowed for the agent to start, including after an update
+PAUSE_S: Final = 1.0  # minimum interval between notifications, in both directions
+RETRY_S: Final = 5.0  # retry delay if the fleet server or the uplink is unavailable
 _TASKS: Final = ("fleet agent", "fleet news", "fleet server")
 
 
 class FleetService(Service[FleetSpec]):
-    """Writes their settings, passes notifications on, and shows the agent's state."""
+    """Writes the settings of the agent and the fleet server, forwards notifications, and reports the agent's
+    state.
+    """
 
     def __init__(
         self,
@@ -69,9 +71,10 @@ class FleetService(Service[FleetSpec]):
         publish: Callable[[str, bytes, bytes], Awaitable[str | None]],
         member: Callable[[], StoreMember | None],
     ) -> None:
-        """`publish(uplink, topic, payload)`: as `UplinkMessages.publish`.
+        """Create the service.
 
-        `member()`: the service `cluster`.
+        `publish(uplink, topic, payload)` works like `UplinkMessages.publish`. `member()` returns the service
+        `cluster`.
         """
         self._locations: Final = Locations.of(state)
         self._filesystem: Final = filesystem
@@ -84,16 +87,22 @@ class FleetService(Service[FleetSpec]):
         self._notified: Final = asyncio.Event()
         self._server_warnings: tuple[str, ...] = ()
         self._view: AgentView | None = None
-        self._absence = ""  # why the agent does not answer; empty also on a gateway that has joined no fleet
+        self._absence = ""  # why the agent does not respond; also empty if the gateway has not joined a fleet
         self._answered_ns = clock.monotonic_ns()
 
     async def start(self, section: FleetSpec) -> None:
-        """Raises `OSError` where the settings cannot be written."""
+        """Write the settings and start monitoring the agent.
+
+        Raises `OSError` if the settings cannot be written.
+        """
         await self.reload(section)
         self._supervisor.spawn(_TASKS[0], self._watch_agent)
 
     async def reload(self, section: FleetSpec) -> bool:
-        """Agent and fleet server notice new settings by themselves."""
+        """Apply a new configuration.
+
+        The agent and the fleet server pick up the new settings automatically.
+        """
         await self._run_in_thread(partial(self._write_settings, section))
         self._spec = section
         if _cluster(section) is None:
@@ -113,13 +122,19 @@ class FleetService(Service[FleetSpec]):
         return True
 
     async def stop(self) -> None:
-        """The settings stay: the agent works on without the gateway."""
+        """Stop the service.
+
+        The settings files are kept, because the agent keeps running without the gateway.
+        """
         self._store.close()
         for name in _TASKS:
             await self._supervisor.stop(name)
 
     def hear(self, message: CommandMessage) -> None:
-        """As `ReceivesMessages.hear`. A notification is only a hint, so its content does not matter."""
+        """Handle an MQTT notification; see `ReceivesMessages.hear`.
+
+        It is only a hint, so its content is ignored.
+        """
         self._notified.set()
         message.acknowledge()
 
@@ -155,29 +170,31 @@ class FleetService(Service[FleetSpec]):
 
     async def _watch_server(self) -> None:
         while True:
-            await asyncio.sleep(LOOK_S)  # it starts only once its settings are written
+            await asyncio.sleep(LOOK_S)  # the server starts only after its settings are written
             try:
                 view = await ask(
                     self._locations.server_socket, Question(action=server_view.ACTION), ServerView
                 )
             except FleetError as error:
-                self._server_warnings = (f"the fleet server does not run: {error}",)
+                self._server_warnings = (f"the fleet server is not running: {error}",)
             else:
-                self._server_warnings = tuple(f"fleet server: {trouble}" for trouble in view.troubles)
+                self._server_warnings = tuple(f"fleet server: {warning}" for warning in view.troubles)
 
     async def _publish_news(self, uplink: str, topic: str) -> None:
         seen = ""
         while True:
             try:
-                question = Question(action=news.ACTION, arguments={"seen": seen})
-                mark = await ask(self._locations.server_socket, question, str)
+                request = Question(action=news.ACTION, arguments={"seen": seen})
+                mark = await ask(self._locations.server_socket, request, str)
                 if mark not in {seen, ""}:
-                    refusal = await self._publish(uplink, topic.encode(), msgspec.json.encode({"news": mark}))
-                    if refusal is not None:
-                        _log.warning("the fleet's notification is refused", extra={"reason": refusal})
+                    rejection = await self._publish(
+                        uplink, topic.encode(), msgspec.json.encode({"news": mark})
+                    )
+                    if rejection is not None:
+                        _log.warning("fleet notification rejected", extra={"reason": rejection})
                 seen = mark
             except (FleetError, LinkError) as error:
-                _log.debug("the fleet's notification waits", extra={"reason": str(error)})
+                _log.debug("cannot publish the fleet notification, will retry", extra={"reason": str(error)})
                 await asyncio.sleep(RETRY_S)
             await asyncio.sleep(PAUSE_S)
 
@@ -186,45 +203,49 @@ class FleetService(Service[FleetSpec]):
         return (Component(kind=ComponentKind.SERVICE, name="fleet", tasks=_TASKS),)
 
     def health(self) -> ServiceHealth:
-        """Only warnings: values flow without updates, too."""
+        """Return the service's health.
+
+        Problems are only warnings, because values also flow without updates.
+        """
         return ServiceHealth(warnings=(*self._agent_warnings(), *self._server_warnings))
 
     def _agent_warnings(self) -> Iterable[str]:
         if self._view is not None:
             return self._view.warnings(self._clock.wall_ns() // 1_000_000)
         if self._absence and self._clock.monotonic_ns() - self._answered_ns > ABSENT_NS_MAX:
-            return (f"the agent does not run, so no update comes: {self._absence}",)
+            return (f"the fleet agent is not running, so no updates are received: {self._absence}",)
         return ()
 
     def status(self) -> AgentView:
-        """As the agent told it within the last seconds."""
+        """Return the state that the agent reported within the last few seconds."""
         return self._view or AgentView(is_running=False)
 
     def metrics(self) -> Iterable[Family]:
-        """Of the agent."""
+        """Yield the agent's metrics."""
         view = self.status()
-        phases = [] if view.report is None else [one.phase for one in view.report.updates]
+        phases = [] if view.report is None else [update.phase for update in view.report.updates]
         yield Family(
             name="gateway_fleet_agent_up",
-            help="1 while the fleet's agent answers.",
+            help="1 while the fleet agent responds.",
             kind="gauge",
             samples=(Sample(int(view.is_running)),),
         )
         yield Family(
             name="gateway_fleet_updates",
-            help="Updates of this gateway, by their phase.",
+            help="Number of this gateway's updates in each phase.",
             kind="gauge",
             samples=tuple(Sample(phases.count(phase), (("phase", phase),)) for phase in get_args(Phase)),
         )
         yield Family(
             name="gateway_fleet_unreached_seconds",
-            help="For how long the agent has not reached its server; 0 while it does.",
+            help="Time for which the agent has been unable to reach its server; 0 while it can.",
             kind="gauge",
             samples=(Sample(view.unreached_s),),
         )
         yield Family(
             name="gateway_fleet_fetched_bytes_total",
-            help="Updates that the agent has fetched since it started, over the line or from neighbours.",
+            help="Bytes of updates that the agent has downloaded since it started, from the server or from "
+            "neighbours.",
             kind="counter",
             samples=(
                 Sample(view.line_bytes_total, (("source", "line"),)),
@@ -234,7 +255,7 @@ class FleetService(Service[FleetSpec]):
 
 
 def agent_settings(spec: FleetSpec) -> FleetSettings:
-    """Reads the proxy's password. Raises `OSError`."""
+    """Return the agent's settings. Reads the proxy's password file, and may raise `OSError`."""
     section = spec.section
     return FleetSettings(
         gateway=spec.gateway.name,
@@ -253,7 +274,7 @@ def agent_settings(spec: FleetSpec) -> FleetSettings:
 
 
 def server_settings(spec: FleetSpec) -> ServerSettings | None:
-    """None for a gateway that does not keep the fleet."""
+    """Return the fleet server's settings, or None if this gateway is not a fleet server."""
     server = spec.section.server
     if server is None:
         return None
@@ -272,7 +293,10 @@ def server_settings(spec: FleetSpec) -> ServerSettings | None:
 
 
 def _cluster(spec: FleetSpec) -> ClusterSettings | None:
-    """Members that do not trust each other do not share the key of the fleet's authority."""
+    """Return the cluster that stores the fleet's state, or None.
+
+    Under PBFT the members do not trust each other, so they do not share the key of the fleet's CA.
+    """
     if spec.section.server is None or spec.cluster is None or spec.cluster.algorithm == "pbft":
         return None
     return ClusterSettings(name=spec.cluster.name, member=spec.cluster.member)

@@ -1,6 +1,8 @@
-"""What the section `fleet` says, as the gateway writes it down for the agent and the fleet server.
+"""The settings that the gateway derives from its `fleet` section and writes for the agent and the fleet
+server.
 
-They never read the YAML: they must work where the configuration is wrong and the gateway does not start.
+Those processes never read the YAML, because they must work even if the configuration is invalid and the
+gateway does not start.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ class Address(msgspec.Struct, frozen=True):
 
 
 class ProxySettings(msgspec.Struct, frozen=True, kw_only=True):
-    """`fleet: proxy`."""
+    """The settings from `fleet: proxy`."""
 
     address: Address
     username: str = ""
@@ -36,7 +38,7 @@ class ProxySettings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ShareSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """`fleet: share`."""
+    """The settings from `fleet: share`."""
 
     listen: Address
     neighbours: tuple[Address, ...] = ()
@@ -44,58 +46,61 @@ class ShareSettings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FleetSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """For the agent. The defaults hold on a gateway that has joined a fleet and has no section `fleet`."""
+    """The agent's settings.
 
-    gateway: str = ""  # as the configuration calls it; its name in the fleet is that of `Identity`
+    The defaults apply to a gateway that has joined a fleet but has no `fleet` section.
+    """
+
+    gateway: str = ""  # the name in the configuration; the name in the fleet is in `Identity`
     site: str = ""
-    time_zone: str | None = None  # None: that of the machine
+    time_zone: str | None = None  # None: the machine's time zone
     ask_s: float = 900.0
-    bytes_per_s: int = 0  # over the line; 0: no limit
-    line: str = ""  # an uplink; empty: all together
-    cheap_minutes: tuple[int, int] | None = None  # since midnight; the end may be on the next day
+    bytes_per_s: int = 0  # limit for downloads from the server; 0: no limit
+    line: str = ""  # name of an uplink; empty: all uplinks together
+    cheap_minutes: tuple[int, int] | None = None  # minutes since midnight; the end may be on the next day
     proxy: ProxySettings | None = None
     share: ShareSettings | None = None
     stick: StickRule = "ask"
-    stream: Address | None = None  # of the fleet server
+    stream: Address | None = None  # the fleet server's gRPC notification stream
     remote_support: bool = True
 
 
 class WebhookSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """One of `fleet: server: webhooks`. Without a key its messages are not signed."""
+    """One entry of `fleet: server: webhooks`. Without a key, its messages are not signed."""
 
     url: str
     key: bytes | None = None
 
 
 class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """The cluster in whose store the fleet is kept, and which member this gateway is."""
+    """The cluster whose store holds the fleet's state, and this gateway's member number."""
 
     name: str
     member: int
 
 
 class ServerSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """For the fleet server."""
+    """The fleet server's settings."""
 
     gateway: str = ""
     site: str = ""
     time_zone: str | None = None
     listen: Address
-    repository: str  # absolute
+    repository: str  # an absolute path
     names: tuple[str, ...] = ()
     stream: Address | None = None
     webhooks: tuple[WebhookSettings, ...] = ()
     serves_anybody: bool = False
-    cluster: ClusterSettings | None = None  # None: the fleet is kept in a file
+    cluster: ClusterSettings | None = None  # None: the fleet's state is stored in a file
 
 
 def read_settings(path: Path, kind: type[T]) -> T | None:
-    """None where the configuration has no such section. Raises `FleetError`."""
+    """Read a settings file. Return None if the configuration has no such section. Raises `FleetError`."""
     try:
         return msgspec.json.decode(read_regular(path), type=kind)
     except FileNotFoundError:
         return None
     except OSError as error:
-        raise FleetError(f"{path} cannot be read: {error.strerror}") from error
+        raise FleetError(f"cannot read {path}: {error.strerror}") from error
     except msgspec.DecodeError as error:
-        raise FleetError(f"{path} is damaged ({error}): restart the gateway, which writes it anew") from error
+        raise FleetError(f"{path} is damaged ({error}): restart the gateway to rewrite it") from error

@@ -1,4 +1,4 @@
-"""Where a repository is read from: a web server, a stick, or what a gateway has fetched."""
+"""The sources from which a repository is read: a web server, a USB stick, or a gateway's own downloads."""
 
 from __future__ import annotations
 
@@ -11,42 +11,49 @@ from gateway.fleet.errors import NotPublished, SourceUnavailable, UpdateRefused
 
 
 class Source(Protocol):
-    """Nothing that it delivers is trusted."""
+    """A source of repository files. Nothing that it returns is trusted."""
 
     def read(self, path: str, bytes_max: int) -> bytes:
-        """A whole file, by its path in the repository. Blocks.
+        """Return the whole file at a path in the repository. This call blocks.
 
-        Raises `NotPublished`, `SourceUnavailable`, and `UpdateRefused` where it is longer than `bytes_max`.
+        Raises `NotPublished` or `SourceUnavailable`. Raises `UpdateRefused` if the file is longer than
+        `bytes_max`.
         """
         ...
 
 
 class FolderSource:
-    """A repository in a folder that others can write. Links are not followed, and only plain files read."""
+    """A repository in a folder that others can write.
+
+    Links are not followed, and only regular files are read.
+    """
 
     def __init__(self, folder: Path) -> None:
         self.folder: Final = folder
 
     def read(self, path: str, bytes_max: int) -> bytes:
-        """As `Source.read`."""
+        """Return the whole file at a path in the repository. See `Source.read`."""
         try:
             with open(self.open_file(path), "rb") as file:
-                found = os.fstat(file.fileno())
-                if not stat.S_ISREG(found.st_mode):
-                    raise UpdateRefused(f"{self.folder / path}: found no plain file, expected one")
-                data = file.read(min(found.st_size, bytes_max) + 1)
+                status = os.fstat(file.fileno())
+                if not stat.S_ISREG(status.st_mode):
+                    raise UpdateRefused(f"{self.folder / path}: not a regular file")
+                data = file.read(min(status.st_size, bytes_max) + 1)
         except FileNotFoundError:
             raise NotPublished(f"{self.folder} has no file {path}") from None
         except OSError as error:
-            raise SourceUnavailable(f"{self.folder / path} cannot be read: {error.strerror}") from error
+            raise SourceUnavailable(f"cannot read {self.folder / path}: {error.strerror}") from error
         if len(data) > bytes_max:
             raise UpdateRefused(
-                f"{self.folder / path}: found more than {bytes_max:,} bytes, expected no more"
+                f"{self.folder / path}: found more than {bytes_max:,} bytes, expected at most that size"
             )
         return data
 
     def open_file(self, path: str) -> int:
-        """A descriptor, not always of a plain file. Raises `OSError` and `UpdateRefused`."""
+        """Open a path without following links, and return the descriptor, which need not be a regular file's.
+
+        Raises `OSError` or `UpdateRefused`.
+        """
         *folders, name = parts = path.split("/")
         if any(part in {"", ".", ".."} or "\0" in part for part in parts):
             raise UpdateRefused(f"found the path {path!r}, expected one inside the repository")

@@ -1,4 +1,6 @@
-"""The store of the cluster for the fleet server, a process of its own: a socket for the gateway's user."""
+"""A socket, restricted to the gateway's user, that gives the fleet server's process access to the cluster's
+store.
+"""
 
 from __future__ import annotations
 
@@ -14,21 +16,21 @@ BACKLOG: Final = 4
 
 
 class StoreOffer:
-    """`open` and `close` may be repeated."""
+    """The listener on the store socket. `open` and `close` are idempotent."""
 
     def __init__(self, socket: Path, member: Callable[[], StoreMember | None]) -> None:
-        """`member()`: the service `cluster`."""
+        """Create the listener. `member()` returns the service `cluster`."""
         self._socket: Final = socket
         self._member: Final = member
         self._server: asyncio.Server | None = None
 
     async def open(self) -> None:
-        """Raises `OSError`."""
+        """Start listening. Raises `OSError`."""
         if self._server is None:
             self._server = await open_control_socket(self._accept, self._socket, backlog=BACKLOG)
 
     def close(self) -> None:
-        """Connections that are open stay."""
+        """Stop listening. Established connections stay open."""
         if self._server is not None:
             self._server.close()
             self._server = None

@@ -1,4 +1,4 @@
-"""The enrolment tokens of the fleet that this gateway serves."""
+"""The console page for the enrolment tokens of the fleet that this gateway serves."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ async def show_fleet_tokens(request: PageRequest) -> dict[str, Any]:
     """Return the tokens, newest first, or why the fleet server does not list them."""
     try:
         return {"tokens": (await request.read("/fleet/tokens"))[::-1], "error": ""}
-    except Refused as refused:
-        if refused.problem.status not in {404, 409, 503}:
+    except Refused as rejection:
+        if rejection.problem.status not in {404, 409, 503}:
             raise
-        return {"tokens": [], "error": refused.problem.detail}
+        return {"tokens": [], "error": rejection.problem.detail}

@@ -1,4 +1,4 @@
-"""The rollouts that the installer has on trial or has rolled back. See `Feature.trials`."""
+"""The roll-outs that the installer has on probation or has rolled back. See `Feature.trials`."""
 
 from __future__ import annotations
 
@@ -15,13 +15,15 @@ def rollouts(state: Path) -> Iterator[tuple[str, bool]]:
     path = Locations.of(state).installer_status
     if not path.exists():
         return
-    from gateway.fleet.install_request import ROLLING_BACK, InstallerStatus  # for members of a fleet
+    # imported lazily: only needed in a fleet
+    from gateway.fleet.install_request import ROLLING_BACK, InstallerStatus
     from gateway.fleet.report import UNDER_WAY
 
     status = msgspec.json.decode(path.read_bytes(), type=InstallerStatus)
-    kept = {installed.rollout for installed in status.installed}
+    installed_rollouts = {installed.rollout for installed in status.installed}
     for update in status.updates:
-        if update.rollout in kept:  # undoing it later is no rollback of a trial
+        # undoing a kept update later is not a rollback during probation
+        if update.rollout in installed_rollouts:
             continue
         name = f"rollout {update.rollout} attempt {update.attempt}"
         if update.phase in UNDER_WAY:

@@ -16,6 +16,6 @@ LOG_PATH: Final = f"{PATH}log"  # GET: the lines in memory, oldest first
 class LoadedConfiguration(msgspec.Struct, frozen=True, kw_only=True):
     """The files from which the running configuration was read."""
 
-    main_file: str  # absolute
+    main_file: str  # an absolute path
     version: str  # does not depend on comments and formatting
     files: dict[str, str]  # SHA-256 in hex, by name relative to the folder of the main file

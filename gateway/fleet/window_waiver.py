@@ -25,13 +25,16 @@ class _Waiver(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def grant(locations: Locations, rollout: int, now_ms: int) -> None:
-    """Raises `OSError` or `StorageError`, for example if the caller is not root."""
+    """Grant a waiver for a roll-out.
+
+    Raises `OSError` or `StorageError`, for example if the caller is not root.
+    """
     data = msgspec.json.encode(_Waiver(rollout=rollout, granted_ms=now_ms))
     replace_file(RealFileSystem(), _path(locations, rollout), data)
 
 
 def is_granted(locations: Locations, rollout: int, now_ms: int) -> bool:
-    """Return whether root, or the user of this process, has granted it within `VALID_MS`."""
+    """Return whether root, or the user of this process, has granted a waiver within the last `VALID_MS`."""
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
     try:
         with open(os.open(_path(locations, rollout), flags), "rb", buffering=0) as file:
@@ -44,7 +47,7 @@ def is_granted(locations: Locations, rollout: int, now_ms: int) -> bool:
 
 
 def withdraw(locations: Locations, rollout: int) -> None:
-    """Raises `OSError`."""
+    """Remove the waiver for a roll-out, if there is one. Raises `OSError`."""
     _path(locations, rollout).unlink(missing_ok=True)
 
 

@@ -1,4 +1,4 @@
-"""Detects a clock that cannot decide whether a maintenance window is open."""
+"""Detects a clock that is too far behind to decide whether a maintenance window is open."""
 
 from __future__ import annotations
 

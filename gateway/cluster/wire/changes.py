@@ -1,4 +1,4 @@
-"""What keys hold, how that changed, and how somebody outside asks for what changed."""
+"""The store's items and changes, and the request with which a client watches for changes."""
 
 from __future__ import annotations
 
@@ -8,20 +8,20 @@ import msgspec
 
 from gateway.cluster.wire.commands import KEY_BYTES_MAX
 
-_LAST: Final = b"\xff" * (KEY_BYTES_MAX + 1)  # behind every key
+_LAST: Final = b"\xff" * (KEY_BYTES_MAX + 1)  # sorts after every key
 
 
 class Item(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """What a key holds."""
+    """The value of a key, with its revisions and its lease."""
 
     value: bytes
-    created: int  # revision
-    changed: int  # revision
+    created: int  # revision at which the key was created
+    changed: int  # revision of the last change
     lease: int = 0
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One key at one revision; without an item it was removed."""
+    """A change to one key at one revision. An `item` of None means that the key was deleted."""
 
     revision: int
     key: bytes
@@ -29,9 +29,10 @@ class Change(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Follow(msgspec.Struct, frozen=True, array_like=True, tag=66):
-    """What changed after a revision, as soon as something did: of keys as in `Look`.
+    """A long-polling request for the changes after a revision. The keys are selected as in `Look`.
 
-    `begun`: so many changes of the next revision have arrived already; it was too large for one answer.
+    `begun` is the number of changes of the next revision already received, if it was too large for one
+    response.
     """
 
     first: bytes
@@ -40,16 +41,19 @@ class Follow(msgspec.Struct, frozen=True, array_like=True, tag=66):
     begun: int = 0
 
     def concerns(self, key: bytes) -> bool:
-        """Whether it is about a key."""
+        """Return whether a key is in the requested range."""
         return self.first <= key < self.end if self.end else key == self.first
 
 
 def first_of(prefix: bytes) -> bytes:
-    """Where the range of `end_of` begins for people: keys with a zero byte in front are the gateway's own."""
+    """Return the start of the range of user keys with a prefix.
+
+    Keys that start with a zero byte are internal.
+    """
     return prefix or b"\x01"
 
 
 def end_of(prefix: bytes) -> bytes:
-    """The end of the range of all keys that begin so; without a prefix, of all there are."""
+    """Return the exclusive end of the range of keys with a prefix. An empty prefix covers all keys."""
     head = prefix.rstrip(b"\xff")
     return head[:-1] + bytes((head[-1] + 1,)) if head else _LAST

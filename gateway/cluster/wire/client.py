@@ -18,7 +18,10 @@ from gateway.core.session import Address
 
 
 class ClientSession(PlainSession):
-    """Greets, asks, and hears answers. What was asked and not answered when the link is lost is not known."""
+    """A client's protocol state: the handshake, requests and responses.
+
+    The outcome of requests in flight is unknown if the connection is lost.
+    """
 
     def __init__(self, cluster: str) -> None:
         super().__init__()
@@ -27,22 +30,25 @@ class ClientSession(PlainSession):
         self._asks: list[Ask] = []
 
     def connect(self) -> None:
-        """The link is open."""
+        """Queue the handshake once the connection is open."""
         self._out.append(encode_frame(Greeting(VERSION, self._cluster)))
 
-    def ask(self, ask: Ask) -> None:
-        """With others that come before the next flush; only once accepted."""
-        self._asks.append(ask)
+    def ask(self, request: Ask) -> None:
+        """Queue a request, to be batched with others until the next flush.
+
+        Call this only after the handshake.
+        """
+        self._asks.append(request)
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """One frame for everything that came up."""
+        """Return the pending output, with all queued requests in one frame."""
         if self._asks:
             self._out.append(encode_frame(Asks(tuple(self._asks))))
             self._asks = []
         return super().to_send(now_ns)
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
-        """As `Session.receive`."""
+        """Process received bytes and return the resulting events. See `Session.receive`."""
         events: list[Event] = []
         for frame in self._reader.read(data):
             if self._is_accepted and isinstance(frame, Replies):

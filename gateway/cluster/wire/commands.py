@@ -1,6 +1,6 @@
-"""What can be asked of the replicated store, and what it answers.
+"""The operations of the replicated store and their results.
 
-All of it travels and is kept as MessagePack.
+All of them are transmitted and stored as MessagePack.
 """
 
 from __future__ import annotations
@@ -10,19 +10,19 @@ from typing import Final, TypeAlias
 import msgspec
 
 # Limit (Cluster): One key in the cluster's store. The storage platform has a lower limit.
-# Beyond: The request is refused.
+# Beyond: The request is rejected.
 KEY_BYTES_MAX: Final = 1024
 # Limit (Cluster): The values of one write or transaction.
-# Beyond: The request is refused. Store larger values as files.
+# Beyond: The request is rejected. Store larger values as files.
 VALUE_BYTES_MAX: Final = 1 << 20
 # Limit (Cluster): Operations in one transaction.
-# Beyond: The transaction is refused.
-OPERATIONS_MAX: Final = 512  # in one transaction
-_OPERATIONS_OF_1_MAX: Final = 128  # in version 1 of the format `store`
+# Beyond: The transaction is rejected.
+OPERATIONS_MAX: Final = 512  # per transaction
+_OPERATIONS_OF_1_MAX: Final = 128  # the limit in version 1 of the format `store`
 
 
 class Put(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Set a key. `lease`: it goes with that lease; 0 for none."""
+    """Set a key. With a non-zero `lease`, the key is deleted when that lease ends."""
 
     key: bytes
     value: bytes
@@ -30,14 +30,14 @@ class Put(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class Delete(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Remove a key, or with `end` all from `key` up to and without `end`."""
+    """Delete a key or, with `end`, all keys from `key` up to but excluding `end`."""
 
     key: bytes
     end: bytes = b""
 
 
 class Check(msgspec.Struct, frozen=True, array_like=True):
-    """A condition on a key: the revision that changed it last (0: there is no such key), or its value."""
+    """A condition on a key: the revision of its last change (0 if the key must not exist), or its value."""
 
     key: bytes
     revision: int | None = None
@@ -45,10 +45,10 @@ class Check(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Transaction(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """`then` where every check holds, else `otherwise`; all at one revision.
+    """Apply `then` if every check is true, otherwise `otherwise`, atomically at one revision.
 
-    Each way may have needs of its own: where one of them does not hold, nothing is done, and the answer
-    is an error.
+    Each branch may have its own preconditions (`then_needs`, `otherwise_needs`). If one is false, nothing is
+    applied and the outcome is an error.
     """
 
     checks: tuple[Check, ...]
@@ -59,30 +59,33 @@ class Transaction(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class Grant(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """A lease; its number is the answer's revision. It ends `ttl_ms` after it was last renewed."""
+    """Create a lease that ends `ttl_ms` after its last renewal. Its ID is the outcome's revision."""
 
     ttl_ms: int
 
 
 class Renew(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """Let a lease last again as long as it was granted."""
+    """Renew a lease for its full time to live."""
 
     lease: int
 
 
 class Revoke(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """End a lease and remove its keys. `renewals`: only if it was renewed so often; how one runs out."""
+    """End a lease and delete its keys.
+
+    With `renewals`, only if its renewal count matches; expiry uses this.
+    """
 
     lease: int
     renewals: int | None = None
 
 
 class Open(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """A client session; its number is the answer's revision."""
+    """Open a client session. Its ID is the outcome's revision."""
 
 
 class Close(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """Forget a session."""
+    """Close a client session."""
 
     session: int
 
@@ -91,10 +94,10 @@ Operation: TypeAlias = Put | Delete | Transaction | Grant | Renew | Revoke | Ope
 
 
 class Request(msgspec.Struct, frozen=True, array_like=True):
-    """One entry of the log. `id` is the asking member's, to find who waits.
+    """One entry of the log. The proposing member assigns `id`, to match the outcome to the waiting caller.
 
-    With a session, the same `serial` is carried out once and answered again; `settled`: answers up to that
-    serial have arrived and can be forgotten.
+    Within a session, a repeated `serial` is executed once and gets the same outcome. The client has received
+    the outcomes up to the serial `settled`, so those can be discarded.
     """
 
     id: int
@@ -105,14 +108,14 @@ class Request(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Outcome(msgspec.Struct, frozen=True, array_like=True):
-    """What became of a request.
+    """The result of a request.
 
-    `revision` is the store's after it; `error` is for people, empty where none.
+    `revision` is the store's revision afterwards. `error` is a human-readable message, empty on success.
     """
 
     revision: int
-    is_done: bool = True  # of a transaction: whether its checks held
-    count: int = 0  # keys removed or set
+    is_done: bool = True  # for a transaction: whether its checks were true
+    count: int = 0  # number of keys deleted or set
     error: str = ""
 
 
@@ -121,17 +124,17 @@ _REQUEST: Final = msgspec.msgpack.Decoder(Request)
 
 
 def encode_request(request: Request) -> bytes:
-    """The data of an entry."""
+    """Encode a request as the data of a log entry."""
     return _ENCODER.encode(request)
 
 
 def decode_request(data: bytes) -> Request:
-    """The other way. Raises one of `DECODE_ERRORS`."""
+    """Decode the data of a log entry. Raises one of `DECODE_ERRORS`."""
     return _REQUEST.decode(data)
 
 
 def version_of(operation: Operation) -> int:
-    """The oldest version of the format `store` that has this operation."""
+    """Return the oldest version of the format `store` that supports this operation."""
     if not isinstance(operation, Transaction):
         return 1
     count = max(len(operation.checks), len(operation.then), len(operation.otherwise))
@@ -139,16 +142,16 @@ def version_of(operation: Operation) -> int:
 
 
 def problem_of(operation: Operation) -> str:
-    """Why it is not taken, for people; empty where it is."""
-    if isinstance(operation, Put):  # nearly always
+    """Return a message that says why an operation is invalid, or an empty string if it is valid."""
+    if isinstance(operation, Put):  # the most common case
         keys, size = [operation.key], len(operation.value)
     elif isinstance(operation, Transaction):
         checks = (*operation.checks, *operation.then_needs, *operation.otherwise_needs)
         count = max(len(checks), len(operation.then), len(operation.otherwise))
         if count > OPERATIONS_MAX:
             return f"found {count} operations, expected at most {OPERATIONS_MAX}"
-        keys = [one.key for one in (*checks, *operation.then, *operation.otherwise)]
-        puts = [one for one in (*operation.then, *operation.otherwise) if isinstance(one, Put)]
+        keys = [step.key for step in (*checks, *operation.then, *operation.otherwise)]
+        puts = [step for step in (*operation.then, *operation.otherwise) if isinstance(step, Put)]
         size = sum(len(put.value) for put in puts)
     elif isinstance(operation, Delete):
         keys, size = [operation.key], 0

@@ -1,7 +1,7 @@
-"""Files in the replicated store: a key says which content it has, and members pass contents on in pieces.
+"""Files in the replicated store: a key refers to the content, which members transfer in pieces.
 
-The store holds one line for each file. So a reader finds the whole old file or the whole new one, and what
-has tens of megabytes is neither in memory nor in snapshots.
+The store holds a one-line reference for each file. A reader therefore gets either the whole old file or the
+whole new one, and large files are kept neither in memory nor in snapshots.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import msgspec
 from gateway.core.errors import GatewayError
 
 # Limit (Cluster): A file under a key.
-# Beyond: The upload is refused, and nothing is stored.
+# Beyond: The upload is rejected, and nothing is stored.
 FILE_BYTES_MAX: Final = 100_000_000
 PIECE_BYTES_MAX: Final = 1 << 18
 ANY_TYPE: Final = "application/octet-stream"
@@ -23,7 +23,7 @@ _LINE: Final = re.compile(rb"file of (\d{1,12}) bytes, sha256 ([0-9a-f]{64}), (.
 
 
 class FileReference(msgspec.Struct, frozen=True):
-    """What a key of the store holds instead of the file itself."""
+    """The reference that a key holds in place of a file's content."""
 
     digest: str  # SHA-256 of the content, in hex
     size: int
@@ -31,21 +31,24 @@ class FileReference(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, value: bytes | None) -> Self | None:
-        """The file that a value stands for; None where it is an ordinary one."""
-        found = None if value is None else _LINE.fullmatch(value)
+        """Parse a value as a file reference. Return None for an ordinary value."""
+        matched = None if value is None else _LINE.fullmatch(value)
         return (
             None
-            if found is None
-            else cls(found[2].decode(), int(found[1]), found[3].decode("ascii", "replace"))
+            if matched is None
+            else cls(matched[2].decode(), int(matched[1]), matched[3].decode("ascii", "replace"))
         )
 
     def line(self) -> str:
-        """As the store holds it."""
+        """Return the reference in its stored form."""
         return f"file of {self.size} bytes, sha256 {self.digest}, {self.content_type}"
 
 
 def checked_type(text: str) -> str:
-    """A content type as it may be kept (RFC 9110 §8.3). Raises `GatewayError`."""
+    """Validate a content type (RFC 9110 §8.3) and return it, or the default if it is empty.
+
+    Raises `GatewayError`.
+    """
     if not text:
         return ANY_TYPE
     if _TYPE.fullmatch(text) is None:
@@ -54,15 +57,16 @@ def checked_type(text: str) -> str:
 
 
 def checked_size(size: int) -> None:
-    """Raises `GatewayError` where a file is too large."""
+    """Raise `GatewayError` if a file is too large."""
     if size > FILE_BYTES_MAX:
         raise GatewayError(f"found {size} bytes, expected at most {FILE_BYTES_MAX} in a file")
 
 
 class KeepPiece(msgspec.Struct, frozen=True, array_like=True, tag=68):
-    """A piece of a content, behind what the member has of it; without data it only tells how much that is.
+    """A request to append a piece to a file's content on a member. Without data it only queries the progress.
 
-    The answer's revision says how many bytes it has then; it is done once the whole content is on disk.
+    The outcome's revision is the number of bytes that the member has, and it is done once the whole content
+    is on disk.
     """
 
     digest: str
@@ -72,9 +76,12 @@ class KeepPiece(msgspec.Struct, frozen=True, array_like=True, tag=68):
 
 
 class GetFromOthers(msgspec.Struct, frozen=True, array_like=True, tag=69):
-    """Have a content sent by another member that has it. Answered at once, as `KeepPiece`.
+    """A request to a member to fetch a file's content from another member.
 
-    With `waits`, it first waits briefly for the transfer. The outcome has an error if no member has it.
+    It responds at once, as to `KeepPiece`.
+
+    With `waits`, it first waits briefly for the transfer. The outcome has an error if no member has the
+    content.
     """
 
     digest: str
@@ -83,7 +90,10 @@ class GetFromOthers(msgspec.Struct, frozen=True, array_like=True, tag=69):
 
 
 class ReadPiece(msgspec.Struct, frozen=True, array_like=True, tag=70):
-    """Up to `count` bytes of a content: one `Held`, whose revision is the size of all, or none."""
+    """A request for up to `count` bytes of a file's content.
+
+    The reply has one `Held`, whose revision is the total size, or none if the member lacks the content.
+    """
 
     digest: str
     offset: int
@@ -91,9 +101,11 @@ class ReadPiece(msgspec.Struct, frozen=True, array_like=True, tag=70):
 
 
 class SpreadFile(msgspec.Struct, frozen=True, array_like=True, tag=71):
-    """From the storage process to its own member: copy a complete content to a majority of the members.
+    """A request from the storage process to its own member to copy a file's content to a majority of the
+    members.
 
-    Answered at once; the outcome is done once a majority has it. Repeat the request until then.
+    The member responds at once; the outcome is done once a majority has the content. Repeat the request until
+    then.
     """
 
     digest: str

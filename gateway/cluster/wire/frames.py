@@ -1,6 +1,8 @@
-"""What travels to a member: `length u32, big endian | MessagePack`, one of the messages below.
+"""The frames exchanged with a member: `length u32, big endian | MessagePack`, holding one of the messages
+below.
 
-Members greet with `Hello`, clients with `Greeting`; both are welcome, or told why not.
+Members start with `Hello` and clients with `Greeting`. The response is a `Welcome`, which may give a reason
+for rejection.
 """
 
 from __future__ import annotations
@@ -18,15 +20,19 @@ from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.formats import FORMATS
 
-VERSION: Final = FORMATS["members"].oldest  # in a hello, so that each release can read the hello itself
+# sent in a hello, so that every release can parse the hello itself
+VERSION: Final = FORMATS["members"].oldest
 # Limit (Cluster): One frame between members.
 # Beyond: The connection is closed.
-FRAME_BYTES_MAX: Final = 16 << 20  # ours: an entry of 1 MB, batched, with room for what is to come
+FRAME_BYTES_MAX: Final = 16 << 20  # this project's choice: a batch of 1 MB entries, with headroom
 _LENGTH: Final = struct.Struct(">I")
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """The first frame of whoever connects. With `size` above 0 a snapshot of so many bytes follows."""
+    """The first frame from a connecting member.
+
+    If `size` is above 0, a snapshot of that many bytes follows.
+    """
 
     version: int
     cluster: str
@@ -35,57 +41,61 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):
     group: int = 0
     term: int = 0
     size: int = 0
-    runs: tuple[Run, ...] = ()  # of the sender, newest last; none from a release without them
-    records: int = 0  # of its log that are durable
-    seen: Seen | None = None  # of the receiver
-    newest: int = 0  # the sender speaks the versions from `version` up to this one; 0: only `version`
-    origin: str | None = None  # digest of the snapshot that its cluster began with, or ""; None: unknown
+    runs: tuple[Run, ...] = ()  # the sender's runs, newest last; empty from a release without them
+    records: int = 0  # number of durable records in the sender's log
+    seen: Seen | None = None  # what the sender last saw of the receiver
+    newest: int = 0  # the sender supports the versions from `version` up to this one; 0: only `version`
+    origin: str | None = None  # digest of the snapshot that its cluster started from, or ""; None: unknown
     restore: int = 0  # random number of the `gateway cluster restore` that created the sender; 0: none did
-    is_provisional: bool = False  # the sender takes no part now: another member may still object to it
+    # the sender is not participating yet, because another member may still reject it
+    is_provisional: bool = False
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """The first frame back: why not, where `refusal` says something."""
+    """The response to the first frame. A non-empty `refusal` is the reason why the connection is rejected."""
 
     refusal: str = ""
-    leader: int = 0  # for clients: who leads, where that is known; asked there, one way is saved
+    leader: int = 0  # for clients: the leader, if known; sending requests there saves a hop
 
 
 class Condition(msgspec.Struct, frozen=True, array_like=True):
-    """How the sender is, and what it knows of the receiver."""
+    """The sender's status, and what it knows about the receiver."""
 
-    applied: int  # entries
-    trouble: str = ""  # why it does not do its part, for people
-    removed_at: int = 0  # the receiver takes no part, as of this entry; 0: it does, or nothing is known
+    applied: int  # number of applied entries
+    trouble: str = ""  # human-readable reason why the sender is not working properly
+    # index of the entry that removed the receiver; 0 if it is a member or this is unknown
+    removed_at: int = 0
 
 
 class Messages(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """Everything for one member that came up at once, of all groups: (group, what its algorithm says)."""
+    """A batch of consensus messages for one member, from all groups, as pairs of (group, message)."""
 
     messages: tuple[tuple[int, bytes], ...]
-    records: int = 0  # of the sender's log that are durable
-    condition: Condition | None = None  # now and then
+    records: int = 0  # number of durable records in the sender's log
+    condition: Condition | None = None  # sent periodically
 
 
 class Part(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Bytes of a snapshot, in order."""
+    """The next chunk of a snapshot."""
 
     data: bytes
 
 
 class Taken(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """The snapshot is durable at the receiver."""
+    """The acknowledgement that the snapshot is durable at the receiver."""
 
 
 class Greeting(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """The first frame of a client, which is no member."""
+    """The first frame from a client that is not a member."""
 
     version: int
     cluster: str
 
 
 class Look(msgspec.Struct, frozen=True, array_like=True, tag=64):
-    """Keys from `first` up to and without `end`, or `first` alone where `end` is empty, as of now."""
+    """A request to read the current keys from `first` up to but excluding `end`, or only `first` if `end` is
+    empty.
+    """
 
     first: bytes
     end: bytes = b""
@@ -93,21 +103,27 @@ class Look(msgspec.Struct, frozen=True, array_like=True, tag=64):
 
 
 class Signed(msgspec.Struct, frozen=True, array_like=True, tag=65):
-    """What a client signed, who trusts no single member: a `Request` of `gateway.cluster.consensus.pbft`."""
+    """A signed `Request` of `gateway.cluster.consensus.pbft`, from a client that trusts no single member."""
 
     request: bytes
 
 
 class Vouch(msgspec.Struct, frozen=True, array_like=True, tag=67):
-    """A `Follow` of a client who trusts no single member: the answer bears a code made for him."""
+    """A `Follow` from a client that trusts no single member.
+
+    The response has an authentication code for that client.
+    """
 
     follow: Follow
     client: int
-    timestamp: int  # of the question, rising: an old answer answers nothing
+    timestamp: int  # increases with each request, so that an old response cannot be replayed
 
 
 class Ask(msgspec.Struct, frozen=True, array_like=True):
-    """What a client wants. `id` is its own, to tell answers apart; the rest is as in `Request`."""
+    """A client's request.
+
+    The client chooses `id` to match the response; the other fields are as in `Request`.
+    """
 
     id: int
     what: Operation | Look | Signed | Follow | Vouch | FileAsk
@@ -117,38 +133,36 @@ class Ask(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Asks(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """Everything that a client came to want at once."""
+    """A batch of requests from one client."""
 
     asks: tuple[Ask, ...]
 
 
 class Held(msgspec.Struct, frozen=True, array_like=True):
-    """A key, what it holds, and the revision that changed it last."""
+    """A key with its value and the revision of its last change."""
 
     key: bytes
     value: bytes
     revision: int
-    created: int = 0  # the revision since which the key is there; 0 from a release that does not say
+    created: int = 0  # revision at which the key was created; 0 from a release that does not send it
     lease: int = 0
 
 
 class Reply(msgspec.Struct, frozen=True, array_like=True):
-    """The answer to the `Ask` of that id: an outcome, else why there is none."""
+    """The response to the `Ask` with the same ID: an outcome, or the reason why there is none."""
 
     id: int
     outcome: Outcome | None
     reason: str = ""
-    is_unknown: bool = False  # it may have happened, or happen still; else it did not and will not
+    is_unknown: bool = False  # the request may have been applied or may still be; if false, it never will be
     found: tuple[Held, ...] = ()
-    signed: bytes = (
-        b""  # where that was `Signed`: a `Reply` of `gateway.cluster.consensus.pbft`; `Vouch`: a code
-    )
-    changes: tuple[Change, ...] = ()  # where that was `Follow`; all up to the outcome's revision, and more
-    changed: int = 0  # where that was `Look`: the newest revision at which a key changed
+    signed: bytes = b""  # for `Signed`: a `Reply` of `gateway.cluster.consensus.pbft`; for `Vouch`: the code
+    changes: tuple[Change, ...] = ()  # for `Follow`: all changes up to the outcome's revision, possibly more
+    changed: int = 0  # for `Look`: the newest revision at which any key changed
 
 
 class Replies(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """Answers that came up at once."""
+    """A batch of responses."""
 
     replies: tuple[Reply, ...]
 
@@ -159,25 +173,28 @@ _DECODER: Final = msgspec.msgpack.Decoder(Frame)
 
 
 def encode_frame(frame: Frame) -> bytes:
-    """The bytes of one frame."""
+    """Encode a frame with its length prefix."""
     body = _ENCODER.encode(frame)
     return _LENGTH.pack(len(body)) + body
 
 
 class FrameReader:
-    """Frames out of a stream of bytes, however it is cut."""
+    """An incremental parser that extracts frames from a byte stream."""
 
     def __init__(self, bytes_max: int = FRAME_BYTES_MAX) -> None:
         self._buffer = bytearray()
         self.bytes_max = bytes_max
 
     def read(self, data: bytes) -> list[Frame]:
-        """The frames that are whole now. Raises `RemoteProtocolError`; nothing can follow that."""
+        """Add received bytes and return the frames that are now complete.
+
+        Raises `RemoteProtocolError`, after which the stream cannot be read further.
+        """
         buffer: bytes | bytearray = data
-        if self._buffer:  # hardly ever: most come whole
+        if self._buffer:  # rare: most frames arrive in one piece
             self._buffer += data
             buffer = self._buffer
-        found: list[Frame] = []
+        frames: list[Frame] = []
         start = 0
         while len(buffer) - start >= _LENGTH.size:
             (length,) = _LENGTH.unpack_from(buffer, start)
@@ -187,7 +204,7 @@ class FrameReader:
             if len(buffer) < end:
                 break
             try:
-                found.append(_DECODER.decode(memoryview(buffer)[start + _LENGTH.size : end]))
+                frames.append(_DECODER.decode(memoryview(buffer)[start + _LENGTH.size : end]))
             except DECODE_ERRORS as error:
                 raise RemoteProtocolError(f"frame of {length} bytes: {error}") from error
             start = end
@@ -195,4 +212,4 @@ class FrameReader:
             self._buffer += data[start:]
         elif start:
             del self._buffer[:start]
-        return found
+        return frames

@@ -1,4 +1,4 @@
-"""Reads and writes a large MessagePack map of items in pieces. msgspec only handles whole messages."""
+"""Read and write a large MessagePack map of items in batches, since msgspec only handles whole messages."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import msgspec
 
 from gateway.cluster.wire.changes import Item
 
-BATCH_KEYS: Final = 1024  # that are decoded at a time …
-BATCH_BYTES: Final = 1 << 20  # … or about this many bytes
+BATCH_KEYS: Final = 1024  # maximum number of keys decoded at a time
+BATCH_BYTES: Final = 1 << 20  # approximate maximum number of bytes decoded at a time
 _FIXMAP, _FIXARRAY, _BIN8, _MAP16, _MAP32 = 0x80, 0x90, 0xC4, 0xDE, 0xDF
 _LENGTH_BYTES: Final = {0xC4: 1, 0xC5: 2, 0xC6: 4}  # bin 8, 16 and 32
 _INTEGER_BYTES: Final = tuple(1 + (1 << (first & 3)) if 0xCC <= first <= 0xD3 else 1 for first in range(256))
@@ -26,8 +26,8 @@ def map_header(count: int) -> bytes:
     return bytes((_MAP32,)) + count.to_bytes(4, "big")
 
 
-def read_items(data: bytes | memoryview, at: int, take: Callable[[dict[bytes, Item]], None]) -> int:
-    """Pass the entries of the map at offset `at` to `take`, in batches. Return the offset after the map.
+def read_items(data: bytes | memoryview, at: int, consume: Callable[[dict[bytes, Item]], None]) -> int:
+    """Pass the entries of the map at offset `at` to `consume`, in batches. Return the offset after the map.
 
     Raises `msgspec.DecodeError`.
     """
@@ -35,7 +35,7 @@ def read_items(data: bytes | memoryview, at: int, take: Callable[[dict[bytes, It
         left, at = _read_header(data, at)
         while left:
             count, end = _skip_entries(data, at, min(left, BATCH_KEYS))
-            take(_decode(map_header(count) + data[at:end]))
+            consume(_decode(map_header(count) + data[at:end]))
             left, at = left - count, end
     except (IndexError, KeyError) as error:
         raise msgspec.DecodeError(f"the keys after byte {at} are truncated or malformed") from error

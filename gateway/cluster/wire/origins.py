@@ -1,6 +1,6 @@
 """Distinguishes a restored cluster from its predecessor, which has the same name and member numbers.
 
-Members of different clusters refuse each other, and ignore each other's objections. So a restored majority
+Members of different clusters reject each other, and ignore each other's rejections. So a restored majority
 forms the new cluster while an old member still runs, and a restored minority cannot affect a healthy cluster.
 """
 
@@ -12,7 +12,7 @@ from typing import Final
 from gateway.cluster.wire.frames import Hello
 from gateway.cluster.wire.runs import Seen, what_is_forgotten
 
-# The member that is refused recognises these texts in `Welcome.refusal`: do not change them.
+# The rejected member recognises these texts in `Welcome.refusal`: do not change them.
 OTHER_CLUSTER: Final = "it belongs to another cluster with this name"
 NUMBER_IN_USE: Final = "which has a member with this number"
 _OTHER_NAME: Final = "found cluster "
@@ -23,13 +23,13 @@ def origin_of(snapshot: bytes) -> str:
     return hashlib.sha256(snapshot).hexdigest()[:16]
 
 
-def is_foreign(own: Hello, other: Hello) -> bool:
-    """Return whether two members belong to different clusters, given their greetings to each other."""
-    if _is_replaced(own.seen, other) or _is_replaced(other.seen, own):
+def is_foreign(local: Hello, other: Hello) -> bool:
+    """Return whether two members belong to different clusters, given the hellos that they exchanged."""
+    if _is_replaced(local.seen, other) or _is_replaced(other.seen, local):
         return True  # the origins may be equal: one file can be restored twice
-    if _is_continued(own.seen, other) or _is_continued(other.seen, own):
+    if _is_continued(local.seen, other) or _is_continued(other.seen, local):
         return False  # the origins may differ: a rollback to an older release drops the origin
-    return own.origin is not None and other.origin is not None and own.origin != other.origin
+    return local.origin is not None and other.origin is not None and local.origin != other.origin
 
 
 def _is_replaced(seen: Seen | None, member: Hello) -> bool:
@@ -44,11 +44,11 @@ def _is_continued(seen: Seen | None, member: Hello) -> bool:
 
 
 def foreign_refusal(*, is_restored: bool, is_number_used: bool) -> str:
-    """Return the refusal that a member sends to a member of another cluster."""
+    """Return the rejection text that a member sends to a member of another cluster."""
     kind = "restored from a snapshot" if is_restored else "not restored"
     return f"{OTHER_CLUSTER} ({kind}){f', {NUMBER_IN_USE}' if is_number_used else ''}"
 
 
-def is_foreign_refusal(refusal: str) -> bool:
-    """Return whether a refusal comes from a member of another cluster, with this name or another one."""
-    return refusal.startswith((OTHER_CLUSTER, _OTHER_NAME))
+def is_foreign_refusal(reason: str) -> bool:
+    """Return whether a rejection comes from a member of another cluster, with this name or another one."""
+    return reason.startswith((OTHER_CLUSTER, _OTHER_NAME))

@@ -1,6 +1,6 @@
-"""The two ends of a connection to a member. Whoever connects sends; the other end only answers.
+"""The two ends of a connection to a member. The connecting end sends, and the other end only responds.
 
-So two members have two connections, and neither waits for the other's.
+Two members therefore have two connections, and neither waits for the other's.
 """
 
 from __future__ import annotations
@@ -31,40 +31,40 @@ from gateway.core.errors import RemoteProtocolError
 from gateway.core.formats import FORMATS
 from gateway.core.session import Address
 
-QUEUE_BYTES_MAX: Final = 32 << 20  # messages that wait for one member; above it the newest are dropped
-HELLO_BYTES_MAX: Final = 4096  # before it is known who speaks
+QUEUE_BYTES_MAX: Final = 32 << 20  # messages queued for one member; above this limit, new ones are dropped
+HELLO_BYTES_MAX: Final = 4096  # frame size limit until the peer has identified itself
 PART_BYTES: Final = 256 << 10
 SNAPSHOT_BYTES_MAX: Final = 1 << 30
-SILENCE_NS_MAX: Final = 10_000_000_000  # an answer that does not come in this time will not
-# Limit (Cluster): Unanswered requests of one client.
+SILENCE_NS_MAX: Final = 10_000_000_000  # timeout for a hello, a response or the next part of a snapshot
+# Limit (Cluster): Pending requests of one client.
 # Beyond: The connection is closed.
-ASKS_MAX: Final = 4096  # of one client, not answered yet
-REPLIES_BYTES_MAX: Final = 64 << 20  # for one client, until he takes them; what is more, he must ask again
+ASKS_MAX: Final = 4096  # pending requests per client
+REPLIES_BYTES_MAX: Final = 64 << 20  # unsent responses per client; beyond this, the client must retry
 
 
 class Accepted(msgspec.Struct, frozen=True):
-    """The other end takes what we send. `leader`: who leads, as far as it knows."""
+    """Event: the peer accepted the handshake. `leader` is the leader that it knows."""
 
     leader: int = 0
 
 
 class Rejected(msgspec.Struct, frozen=True):
-    """It does not, and says why."""
+    """Event: the peer rejected the handshake."""
 
     reason: str
 
 
 class Received(msgspec.Struct, frozen=True):
-    """Messages of a member."""
+    """Event: messages from a member have arrived."""
 
     sender: int
     messages: tuple[tuple[int, bytes], ...]
-    records: int = 0  # of its log that are durable
+    records: int = 0  # number of durable records in the sender's log
     condition: Condition | None = None
 
 
 class SnapshotReceived(msgspec.Struct, frozen=True):
-    """A snapshot of a member that leads; `SnapshotReceiver.taken` answers."""
+    """Event: a snapshot from the leader has arrived. Acknowledge it with `Receiver.taken`."""
 
     sender: int
     group: int
@@ -73,21 +73,21 @@ class SnapshotReceived(msgspec.Struct, frozen=True):
 
 
 class SnapshotTaken(msgspec.Struct, frozen=True):
-    """The other end has it, durably."""
+    """Event: the peer has stored the snapshot durably."""
 
 
 class PartSent(msgspec.Struct, frozen=True):
-    """A part of a snapshot has been sent, and the next one is ready."""
+    """Event: a part of a snapshot has been sent, and the next one is ready."""
 
 
 class Asked(msgspec.Struct, frozen=True):
-    """What a client wants; `Receiver.reply` answers each."""
+    """Event: requests from a client have arrived. Respond to each with `Receiver.reply`."""
 
     asks: tuple[Ask, ...]
 
 
 class Answered(msgspec.Struct, frozen=True):
-    """What a member answers."""
+    """Event: responses from a member have arrived."""
 
     replies: tuple[Reply, ...]
 
@@ -98,7 +98,7 @@ Event: TypeAlias = (
 
 
 class PlainSession:
-    """What all have: nothing to say about time or drained wires."""
+    """The base class of these sessions, with no deadlines and no reaction to a drained send buffer."""
 
     ignores_sent = True
 
@@ -106,49 +106,52 @@ class PlainSession:
         self._reader = FrameReader()
         self._out: list[bytes] = []
 
-    def to_send(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - the protocol's
-        """As `Session.to_send`."""
-        found, self._out = self._out, []
-        return found
+    def to_send(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - required by `Session`
+        """Return and clear the pending output. See `Session.to_send`."""
+        output, self._out = self._out, []
+        return output
 
     def sent(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """As `Session.sent`."""
+        """Handle a drained send buffer, which produces no events. See `Session.sent`."""
         return []
 
     def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """As `Session.lost`."""
+        """Reset the state after the connection is lost. See `Session.lost`."""
         self._reader = FrameReader()
         self._out.clear()
         return []
 
     def deadline_ns(self) -> int | None:
-        """As `Session.deadline_ns`."""
+        """Return None, because this session has no deadline."""
         return None
 
     def on_deadline(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """As `Session.on_deadline`."""
+        """Handle a deadline, which produces no events. See `Session.on_deadline`."""
         return []
 
 
 class Sender(PlainSession):
-    """Our end of the connection to one member. Outlives the link; what waits when it is lost is dropped."""
+    """The sending end of the connection to one member.
+
+    It survives reconnects, but queued messages are dropped.
+    """
 
     def __init__(self, hello: Hello) -> None:
         super().__init__()
-        self.hello = hello  # what the next connection is greeted with
-        self.records = 0  # of our log that are durable
+        self.hello = hello  # sent at the start of the next connection
+        self.records = 0  # number of durable records in the local log
         self._condition: Condition | None = None
         self.is_accepted = False
         self._waiting: list[tuple[int, bytes]] = []
         self._waiting_bytes = 0
-        self.dropped = 0  # messages that nobody will get
+        self.dropped = 0  # number of dropped messages
 
     def connect(self) -> None:
-        """The link is open."""
+        """Queue the hello once the connection is open."""
         self._out.append(encode_frame(self.hello))
 
     def post(self, group: int, message: bytes) -> bool:
-        """Send a message, with others that come before the next flush. False where it is dropped."""
+        """Queue a message, to be batched with others until the next flush. Return False if it is dropped."""
         if not self.is_accepted or self._waiting_bytes + len(message) > QUEUE_BYTES_MAX:
             self.dropped += 1
             return False
@@ -157,13 +160,13 @@ class Sender(PlainSession):
         return True
 
     def tell(self, condition: Condition) -> None:
-        """Say how we are, with the next frame."""
+        """Send this member's status with the next frame."""
         if self.is_accepted:
             self._condition = condition
 
     @property
     def waiting_bytes(self) -> int:
-        """Of messages."""
+        """The total size of the queued messages."""
         return self._waiting_bytes
 
     @property
@@ -172,24 +175,24 @@ class Sender(PlainSession):
         return bool(self._waiting) or self._condition is not None
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """One frame for everything that came up."""
+        """Return the pending output, with all queued messages in one frame."""
         if self.is_waiting:
             self._out.append(encode_frame(Messages(tuple(self._waiting), self.records, self._condition)))
             self._waiting, self._waiting_bytes, self._condition = [], 0, None
         return super().to_send(now_ns)
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
-        """As `Session.receive`."""
+        """Process received bytes and return the resulting events. See `Session.receive`."""
         events: list[Event] = []
         for frame in self._reader.read(data):
             if not isinstance(frame, Welcome) or self.is_accepted:
-                raise unexpected(frame, "a welcome, once")
+                raise unexpected(frame, "a single welcome")
             self.is_accepted = not frame.refusal
             events.append(Rejected(frame.refusal) if frame.refusal else Accepted(frame.leader))
         return events
 
     def lost(self, now_ns: int) -> list[Event]:
-        """As `Session.lost`."""
+        """Reset the state after the connection is lost. See `Session.lost`."""
         self.is_accepted = False
         self.dropped += len(self._waiting)
         self._waiting, self._waiting_bytes, self._condition = [], 0, None
@@ -197,7 +200,7 @@ class Sender(PlainSession):
 
 
 class SnapshotSender(PlainSession):
-    """Our end of a connection for one snapshot."""
+    """The sending end of a connection that transfers one snapshot."""
 
     def __init__(self, hello: Hello, data: bytes, now_ns: int) -> None:
         super().__init__()
@@ -208,11 +211,11 @@ class SnapshotSender(PlainSession):
         self._until_ns = now_ns + SILENCE_NS_MAX
 
     def connect(self) -> None:
-        """The link is open."""
+        """Queue the hello once the connection is open."""
         self._out.append(encode_frame(self._hello))
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """A part at a time, as the wire takes them."""
+        """Return the next part of the snapshot. Parts are sent one at a time, as the send buffer drains."""
         if self._is_accepted and self._at < len(self._data):
             part = self._data[self._at : self._at + PART_BYTES]
             self._at += len(part)
@@ -227,7 +230,7 @@ class SnapshotSender(PlainSession):
         return [PartSent()] if self._is_accepted and self._at < len(self._data) else []
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
-        """As `Session.receive`."""
+        """Process received bytes and return the resulting events. See `Session.receive`."""
         events: list[Event] = []
         for frame in self._reader.read(data):
             if isinstance(frame, Welcome) and not self._is_accepted:
@@ -236,28 +239,38 @@ class SnapshotSender(PlainSession):
             elif isinstance(frame, Taken) and self._at == len(self._data):
                 events.append(SnapshotTaken())
             else:
-                raise unexpected(frame, "a welcome, then word that the snapshot is taken")
+                raise unexpected(frame, "a welcome, then the acknowledgement of the snapshot")
         return events
 
     def deadline_ns(self) -> int | None:
-        """As `Session.deadline_ns`."""
+        """Return the time by which the peer must respond or accept the next part."""
         return self._until_ns
 
     def on_deadline(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """As `Session.on_deadline`."""
-        raise RemoteProtocolError(f"no answer within {SILENCE_NS_MAX // 10**9} s")
+        """Raise `RemoteProtocolError`, because the peer has timed out."""
+        raise RemoteProtocolError(f"no response within {SILENCE_NS_MAX // 10**9} s")
 
 
 class Receiver(PlainSession):
-    """The end that was connected to: messages of one member, one snapshot of it, or a client."""
+    """The accepting end of a connection.
+
+    It receives a member's messages, one snapshot, or a client's requests.
+    """
 
     def __init__(
-        self, judge: Callable[[Hello | Greeting], str], now_ns: int, *, leader: Callable[[], int] = lambda: 0
+        self,
+        check_hello: Callable[[Hello | Greeting], str],
+        now_ns: int,
+        *,
+        leader: Callable[[], int] = lambda: 0,
     ) -> None:
-        """`judge(hello)`: why whoever connected is refused; empty where he is welcome."""
+        """Create the receiver.
+
+        `check_hello(hello)` returns the reason for rejecting the peer, or an empty string to accept it.
+        """
         super().__init__()
         self._reader = FrameReader(HELLO_BYTES_MAX)
-        self._judge: Final = judge
+        self._judge: Final = check_hello
         self._leader: Final = leader
         self._hello: Hello | Greeting | None = None
         self._parts: list[bytes] = []
@@ -265,11 +278,11 @@ class Receiver(PlainSession):
         self._until_ns: int | None = now_ns + SILENCE_NS_MAX
         self._is_refused = False
         self._replies: list[Reply] = []
-        self._replies_bytes = 0  # of values
-        self._unanswered = 0  # also those whose answer did not go out yet
+        self._replies_bytes = 0  # total size of the values in `_replies`
+        self._unanswered = 0  # includes requests whose response is queued but not yet sent
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
-        """As `Session.receive`."""
+        """Process received bytes and return the resulting events. See `Session.receive`."""
         events: list[Event] = []
         for frame in self._reader.read(data):
             hello = self._hello
@@ -281,9 +294,9 @@ class Receiver(PlainSession):
                 events.append(Received(hello.sender, frame.messages, frame.records, frame.condition))
             elif isinstance(frame, Part) and 0 < len(frame.data) <= self._missing:
                 self._until_ns = now_ns + SILENCE_NS_MAX
-                if whole := self._take_part(frame):
-                    self._until_ns = None  # now it waits for us
-                    events.append(SnapshotReceived(hello.sender, hello.group, hello.term, whole))
+                if snapshot := self._take_part(frame):
+                    self._until_ns = None  # now the sender waits for the acknowledgement
+                    events.append(SnapshotReceived(hello.sender, hello.group, hello.term, snapshot))
             else:
                 raise unexpected(frame, "parts of a snapshot" if hello.size else "messages")
         return events
@@ -295,26 +308,28 @@ class Receiver(PlainSession):
 
     @property
     def is_busy(self) -> bool:
-        """Whether it is a member's connection, which is always in use, or a client waits for a reply."""
+        """Whether this is a member's connection, which is always in use, or a client is waiting for a
+        response.
+        """
         return isinstance(self._hello, Hello) or bool(self._unanswered)
 
     def _take_part(self, part: Part) -> bytes:
-        """The whole snapshot with its last part."""
+        """Add a part. Return the complete snapshot after the last part, otherwise empty bytes."""
         self._parts.append(part.data)
         self._missing -= len(part.data)
         if self._missing:
             return b""
-        whole = b"".join(self._parts)
+        snapshot = b"".join(self._parts)
         self._parts = []
-        return whole
+        return snapshot
 
     def _take_asks(self, frame: Frame) -> Asked:
         if not isinstance(frame, Asks):
-            raise unexpected(frame, "what a client asks")
+            raise unexpected(frame, "client requests")
         self._unanswered += len(frame.asks)
         if self._unanswered > ASKS_MAX:
             raise RemoteProtocolError(
-                f"found {self._unanswered} requests without an answer, expected at most {ASKS_MAX}"
+                f"found {self._unanswered} pending requests, expected at most {ASKS_MAX}"
             )
         return Asked(frame.asks)
 
@@ -334,7 +349,7 @@ class Receiver(PlainSession):
             reason = f"found a snapshot of {size} bytes, expected at most {SNAPSHOT_BYTES_MAX}"
         self._out.append(encode_frame(Welcome(reason, self._leader())))
         if reason:
-            self._is_refused = True  # whoever stays, or says more, is cut off
+            self._is_refused = True  # a peer that stays connected or sends more is disconnected
             return
         self._hello, self._missing = frame, size
         self._reader.bytes_max = FRAME_BYTES_MAX
@@ -342,28 +357,33 @@ class Receiver(PlainSession):
             self._until_ns = None
 
     def deadline_ns(self) -> int | None:
-        """As `Session.deadline_ns`: for a hello, and from part to part of a snapshot."""
+        """Return the deadline for the hello or for the next part of a snapshot, or None."""
         return self._until_ns
 
     def on_deadline(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """As `Session.on_deadline`."""
+        """Raise `RemoteProtocolError`, because the peer has timed out."""
         expected = "a hello" if self._hello is None else "more of the snapshot"
         raise RemoteProtocolError(f"found nothing for {SILENCE_NS_MAX // 10**9} s, expected {expected}")
 
     def taken(self) -> None:
-        """The snapshot is durable."""
+        """Acknowledge that the snapshot is durable."""
         self._out.append(encode_frame(Taken()))
 
     def reply(self, reply: Reply) -> None:
-        """Answer a client, with others that come up before the next flush."""
-        size = _size_of(reply) if reply.found or reply.changes else 0  # nearly always none
+        """Queue a response to a client, to be batched with others until the next flush."""
+        size = _size_of(reply) if reply.found or reply.changes else 0  # most replies carry no values
         if size and self._replies_bytes + size > REPLIES_BYTES_MAX:
-            reply, size = Reply(reply.id, None, f"{self._replies_bytes} bytes of answers wait already"), 0
+            reply, size = (
+                Reply(
+                    reply.id, None, f"response buffer is full: {self._replies_bytes} bytes are already queued"
+                ),
+                0,
+            )
         self._replies.append(reply)
         self._replies_bytes += size
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """One frame for all answers, or as many as they need."""
+        """Return the pending output, with the queued responses in as few frames as possible."""
         if self._replies:
             self._out += _frames_of(tuple(self._replies))
             self._unanswered -= len(self._replies)
@@ -372,13 +392,16 @@ class Receiver(PlainSession):
 
 
 def _size_of(reply: Reply) -> int:
-    """Of the values in it."""
-    changed = (one.item.value for one in reply.changes if one.item is not None)
-    return sum(len(held.value) for held in reply.found) + sum(map(len, changed))
+    """Return the total size of the values in a reply."""
+    changed = (change.item.value for change in reply.changes if change.item is not None)
+    return sum(len(item.value) for item in reply.found) + sum(map(len, changed))
 
 
 def _frames_of(replies: tuple[Reply, ...]) -> list[bytes]:
-    """One answer always fits a frame; many large ones do not."""
+    """Encode replies, splitting them over several frames if necessary.
+
+    A single reply always fits in one frame.
+    """
     data = encode_frame(Replies(replies))
     if len(data) <= FRAME_BYTES_MAX or len(replies) == 1:
         return [data]
@@ -387,5 +410,5 @@ def _frames_of(replies: tuple[Reply, ...]) -> list[bytes]:
 
 
 def unexpected(frame: Frame, expected: str) -> RemoteProtocolError:
-    """A frame that has no place here."""
+    """Return the error for a frame that is not valid at this point."""
     return RemoteProtocolError(f"found {type(frame).__name__.lower()}, expected {expected}")

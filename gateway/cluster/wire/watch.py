@@ -1,4 +1,6 @@
-"""Where somebody is who watches the store: what he asks next, and what an answer tells him."""
+"""The client's position in a watch on the store: it builds the next request and turns responses
+into updates.
+"""
 
 from __future__ import annotations
 
@@ -14,43 +16,51 @@ from gateway.core.errors import GatewayError, RemoteProtocolError
 
 
 class Compacted(GatewayError):
-    """Revisions that were asked for are no longer kept. `oldest`: the first one that is."""
+    """The requested revision has been compacted. `oldest` is the first revision that is still available."""
 
     def __init__(self, wanted: int, oldest: int) -> None:
-        super().__init__(f"revision {wanted} is no longer kept: the oldest one that is, is {oldest}")
+        super().__init__(f"revision {wanted} has been compacted: the oldest available revision is {oldest}")
         self.oldest: Final = oldest
 
 
 class Update(msgspec.Struct, frozen=True):
-    """Everything that changed at one revision; without changes: nothing more did, up to there."""
+    """All changes at one revision.
+
+    An update without changes means that nothing else changed up to that revision.
+    """
 
     revision: int
     changes: tuple[Change, ...] = ()
 
 
 class Course:
-    """Goes from revision to revision, whoever answers: all members tell the same of each."""
+    """A cursor over the store's revisions. Any member can serve it, because all report the same changes."""
 
     def __init__(self, first: bytes, end: bytes, *, after: int) -> None:
-        """`first`, `end`: keys as in `Look`."""
+        """Create the cursor. `first` and `end` select the keys as in `Look`."""
         self._first: Final = first
         self._end: Final = end
-        self.after = after  # up to there everything was told
-        self._begun: tuple[Change, ...] = ()  # of the next revision, which did not fit one answer
+        self.after = after  # all changes up to this revision have been delivered
+        # changes of the next revision, which did not fit in one response
+        self._begun: tuple[Change, ...] = ()
 
     def question(self) -> Follow:
-        """What to ask next."""
+        """Return the next request."""
         return Follow(self._first, self._end, self.after, len(self._begun))
 
     @property
     def begun_bytes(self) -> int:
-        """Of keys and values that belong to a revision which is not whole yet."""
-        return sum(len(one.key) + (0 if one.item is None else len(one.item.value)) for one in self._begun)
+        """The size of the buffered keys and values of a revision that is not complete yet."""
+        return sum(
+            len(change.key) + (0 if change.item is None else len(change.item.value)) for change in self._begun
+        )
 
     def take(self, reply: Reply) -> list[Update]:
-        """What an answer with an outcome tells, in order; never nothing.
+        """Advance by a response that has an outcome, and return its updates in order.
 
-        Raises `Compacted`, and `RemoteProtocolError` where it does not fit what was asked.
+        There is always at least one.
+
+        Raises `Compacted`, or `RemoteProtocolError` if the response does not match the request.
         """
         assert reply.outcome is not None
         if reply.outcome.error:
@@ -58,21 +68,21 @@ class Course:
         upto = max(self.after, reply.outcome.revision)
         self._check(reply.changes)
         changes = self._begun + reply.changes
-        found = [
+        updates = [
             Update(revision, tuple(same))
             for revision, same in groupby(changes, key=attrgetter("revision"))
             if revision <= upto
         ]
         self.after = upto
         self._begun = tuple(change for change in changes if change.revision > upto)
-        return found or [Update(upto)]
+        return updates or [Update(upto)]
 
     def _check(self, changes: tuple[Change, ...]) -> None:
-        question, revision = self.question(), self._begun[-1].revision if self._begun else self.after + 1
+        request, revision = self.question(), self._begun[-1].revision if self._begun else self.after + 1
         for change in changes:
-            if change.revision < revision or not question.concerns(change.key):
+            if change.revision < revision or not request.concerns(change.key):
                 raise RemoteProtocolError(
-                    f"found a change of {change.key!r} at revision {change.revision}, expected one of the"
-                    f" keys that were asked for, from revision {revision} on"
+                    f"found a change of {change.key!r} at revision {change.revision}, expected one of the "
+                    f"requested keys, at revision {revision} or later"
                 )
             revision = change.revision

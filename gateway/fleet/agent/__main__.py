@@ -1,4 +1,6 @@
-"""`python -m gateway.fleet.agent`: the agent without the rest of the command line, which takes memory."""
+"""`python -m gateway.fleet.agent`: runs the agent without loading the rest of the command line, to save
+memory.
+"""
 
 from __future__ import annotations
 
@@ -14,10 +16,8 @@ from gateway.terminal.http_client import usual_state
 
 
 def main() -> None:
-    """Exits with 1 where the agent cannot run."""
-    parser = argparse.ArgumentParser(
-        prog="python -m gateway.fleet.agent", description="Run the fleet's agent."
-    )
+    """Run the agent. Exits with status 1 if it cannot run."""
+    parser = argparse.ArgumentParser(prog="python -m gateway.fleet.agent", description="Run the fleet agent.")
     parser.add_argument("--state", type=Path, metavar="DIR", help="state directory of the gateway")
     state = parser.parse_args().state or usual_state()
     try:

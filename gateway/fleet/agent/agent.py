@@ -1,4 +1,7 @@
-"""The agent of one gateway with one identity and one set of settings: its parts, and what joins them."""
+"""The fleet agent for one identity and one set of settings.
+
+It assembles and coordinates the agent's components.
+"""
 
 from __future__ import annotations
 
@@ -43,24 +46,27 @@ from gateway.fleet.wrong_clock import is_clock_behind
 
 _log = logging.getLogger("gateway.fleet")
 
-STEP_S: Final = 2.0  # between two looks at the installer's status and the clock
-BUSY_STEP_S: Final = 0.25  # while the installer has a request, or switches
-ORDERS_S: Final = 15.0  # so long after a check-in its permits are used
+STEP_S: Final = 2.0  # interval between checks of the installer's status and the clock
+BUSY_STEP_S: Final = 0.25  # the same while the installer has a request or is installing
+ORDERS_S: Final = 15.0  # how long the permits from a check-in stay valid
 LISTEN_AGAIN_S: Final = 10.0
 CLOCK_BEHIND_MS_MAX: Final = 86_400_000
 
 
 class Agent:
-    """`run` it. All methods are called in the event loop."""
+    """The fleet agent. Start it with `run`; all methods must be called in the event loop."""
 
     def __init__(self, gateway: Gateway, clock: Clock, *, is_prompt: bool) -> None:
-        """`is_prompt`: a person has just changed something, so it asks at once. Raises `FleetError`."""
+        """Create the agent. Raises `FleetError`.
+
+        With `is_prompt` it polls immediately, because an operator has just changed something.
+        """
         self.gateway: Final = gateway
         self._clock: Final = clock
         self._zone: Final = zone_of(gateway.settings.time_zone)
         self._memory: Final = read_memory(gateway.locations)
         self._installer = InstallerStatus()
-        self._troubles: Final[dict[str, str]] = {}  # by the part that has them
+        self._troubles: Final[dict[str, str]] = {}  # current errors, by component
         self._full: Final = FullListeners()
         self._read_installer()
         self._group: Final = asyncio.TaskGroup()
@@ -87,18 +93,18 @@ class Agent:
         self._share: Final = (
             None if share is None else ShareServer(share, Inbox(gateway.locations.inbox), self.notified)
         )
-        self._orders: tuple[Orders, int] | None = None  # with the monotonic time at which they came
+        self._orders: tuple[Orders, int] | None = None  # with the monotonic time at which they arrived
         self._updates: tuple[Update, ...] = ()
         self._certificate_end_ms = certificate_end_ms(gateway.locations)
-        self._is_started = False  # what changes before that waits for the first question
+        self._is_started = False  # changes before this is set wait for the first poll
 
     @property
     def is_installing(self) -> bool:
-        """Whether an update is being switched or watched."""
-        return any(one.phase in UNDER_WAY for one in self._installer.updates)
+        """Whether an update is being installed or is on probation."""
+        return any(entry.phase in UNDER_WAY for entry in self._installer.updates)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run all of the agent's tasks until cancelled."""
         try:
             async with self._group:
                 await self._watch.look()
@@ -118,10 +124,10 @@ class Agent:
         finally:
             self._contact.close()
 
-    # For people and the gateway
+    # Interface for operators and the gateway
 
     def view(self) -> AgentView:
-        """As of the last step."""
+        """Return the agent's state as of the last step."""
         view, supply = view_of(self.gateway.identity, self.gateway.settings, self._memory), self._supply
         return replace(
             view,
@@ -138,36 +144,48 @@ class Agent:
         )
 
     def notified(self) -> None:
-        """Somebody says that there is news."""
+        """Handle a notification that updates may be available."""
         self._contact.notified()
 
     async def ask_now(self) -> None:
-        """Returns once the server's answer is verified, or it is clear why not. Raises `FleetError`."""
+        """Poll now, and return once the server's response is verified or has failed. Raises `FleetError`."""
         if not self.gateway.identity.url:
-            raise FleetError("this gateway has no server to ask: its updates come by stick")
+            raise FleetError("this gateway has no update server: it gets its updates by USB stick")
         self._supply.end_pauses()
         await self._contact.ask_now()
         await self._supply.verification_ended()
         self._step()
 
     def demand(self, number: str, by: str) -> None:
-        """A person wants a roll-out now: it waits for no turn, window or cheap hour. Raises `FleetError`."""
-        offer = next((one for one in self._offers() if str(one.rollout.number) == number.strip(" #")), None)
+        """Install a roll-out at an operator's request, without waiting for a turn, window or cheap hour.
+
+        Raises `FleetError`.
+        """
+        offer = next(
+            (
+                candidate
+                for candidate in self._offers()
+                if str(candidate.rollout.number) == number.strip(" #")
+            ),
+            None,
+        )
         if offer is None:
-            numbers = ", ".join(str(one.rollout.number) for one in self._offers()) or "there is none"
+            numbers = (
+                ", ".join(str(candidate.rollout.number) for candidate in self._offers()) or "there are none"
+            )
             raise FleetError(f"found the roll-out {number!r:.40}, expected one for this gateway: {numbers}")
-        update = next((one for one in self._updates if one.rollout == offer.rollout.number), None)
+        update = next((entry for entry in self._updates if entry.rollout == offer.rollout.number), None)
         if offer.manifest is None:
             raise FleetError(offer.unfit)
         if update is not None and (update.phase == "kept" or update.phase in UNDER_WAY):
             state = "installed" if update.phase == "kept" else "being installed"
-            raise FleetError(f"{offer.rollout.title} is {state} already")
-        self._memory.notes[offer.rollout.number].demanded_by = by or "a person at the gateway"
+            raise FleetError(f"{offer.rollout.title} is already {state}")
+        self._memory.notes[offer.rollout.number].demanded_by = by or "an operator at the gateway"
         self._supply.end_pauses()
         self._step()
         self._save()
 
-    # The step
+    # The main loop
 
     async def _keep_stepping(self) -> None:
         while True:
@@ -176,7 +194,7 @@ class Agent:
             self._step()
 
     def _step(self) -> Report:
-        """Look at everything, and do what follows from it. Returns the report of now, without a serial."""
+        """Evaluate the current state and act on it. Return the current report, without a serial number."""
         if self._share is not None:
             self._full.observe("share", self._share.load(), self._clock.monotonic_ns())
         installed = self._installer.installed
@@ -184,12 +202,16 @@ class Agent:
         if installed != self._installer.installed:
             self._supply.store_changed()
         report = report_without_updates(self.gateway.identity, self.gateway.settings, self._installer)
-        situation = self._situation(next(one.version for one in report.installed if one.kind == "release"))
+        situation = self._situation(next(item.version for item in report.installed if item.kind == "release"))
         updates = updates_of(situation)
         self._ask_installer(situation, updates)
         self._supply.steer(
             self._plan.fetches(situation, updates, self._supply.checked, self._watch.line),
-            [one.rollout for one in updates if one.phase != "kept" and one.rollout in situation.notes],
+            [
+                entry.rollout
+                for entry in updates
+                if entry.phase != "kept" and entry.rollout in situation.notes
+            ],
             is_installing=self._is_inbox_in_use(),
         )
         report = replace(
@@ -238,9 +260,9 @@ class Agent:
         )
 
     def _is_inbox_in_use(self) -> bool:
-        """Whether the installer reads it now, or is about to."""
-        is_asked = self._requests.is_pending(self._installer) and not self._requests.trouble()
-        return is_asked or any(one.phase == "installing" for one in self._installer.updates)
+        """Return whether the installer is reading the inbox or is about to."""
+        is_requested = self._requests.is_pending(self._installer) and not self._requests.trouble()
+        return is_requested or any(entry.phase == "installing" for entry in self._installer.updates)
 
     def _ask_installer(self, situation: Situation, updates: tuple[Update, ...]) -> None:
         memory = self._memory
@@ -256,15 +278,15 @@ class Agent:
         if request.action == "install" and request.rollout not in self._supply.checked:
             return
         try:
-            is_made = self._requests.make(request, self._installer)
+            is_submitted = self._requests.make(request, self._installer)
         except FleetError as error:
             self._troubles["request"] = str(error)
             return
         self._troubles.pop("request", None)
-        if is_made and request.action != "go_back":
-            memory.has_new_keys = False  # the installer takes them over with each verification
-        if is_made and request.action == "install":
-            self._orders = None  # a permit holds once
+        if is_submitted and request.action != "go_back":
+            memory.has_new_keys = False  # the installer applies new keys with each verification
+        if is_submitted and request.action == "install":
+            self._orders = None  # a permit is valid only once
             notes = memory.notes[request.rollout]
             notes.attempt, notes.requests, notes.demanded_by = request.attempt, notes.requests + 1, ""
             self._save()
@@ -278,7 +300,10 @@ class Agent:
             self._troubles["installer"] = self._installer.trouble
 
     def _offers(self) -> tuple[Offer, ...]:
-        """None of a group that the gateway leaves, or has left."""
+        """Return the offered roll-outs.
+
+        There are none from a group that the gateway is leaving or has left.
+        """
         verified = self._memory.verified
         if verified is None or verified.plan.group != self.gateway.identity.group or self._has_moved():
             return ()
@@ -286,36 +311,38 @@ class Agent:
         return (*verified.offers, *fallbacks)
 
     def _has_moved(self) -> bool:
-        """Whether the plan sends it to a group that the installer has not made it join yet."""
+        """Return whether the plan moves the gateway to another group and the installer has not applied that
+        yet.
+        """
         identity, verified = self.gateway.identity, self._memory.verified
         if verified is None or verified.plan.group != identity.group:
             return False
         return verified.plan.moves.get(identity.gateway, identity.group) != identity.group
 
     def _trouble(self) -> str:
-        found = [
+        errors = [
             self._supply.trouble,
             *self._troubles.values(),
             *self._full.troubles.values(),
             warning_of_allowance(self.gateway.locations),
         ]
         if not self.is_installing:
-            found.append(self._requests.trouble())
+            errors.append(self._requests.trouble())
         if self._now_ms() - self._clock.wall_ns() // 1_000_000 > CLOCK_BEHIND_MS_MAX:
-            found.append("the gateway's clock is behind the date of the newest publication: set it")
-        return "; ".join(filter(None, found))[:REASON_CHARACTERS_MAX]
+            errors.append("the gateway's clock is behind the date of the newest publication: set the clock")
+        return "; ".join(filter(None, errors))[:REASON_CHARACTERS_MAX]
 
     def _log_changes(self, last: Report | None, report: Report) -> None:
-        before = set() if last is None else {(one.rollout, one.phase) for one in last.updates}
-        for one in report.updates:
-            if (one.rollout, one.phase) not in before:
-                facts = {"rollout": one.rollout, "phase": one.phase}
+        before = set() if last is None else {(entry.rollout, entry.phase) for entry in last.updates}
+        for entry in report.updates:
+            if (entry.rollout, entry.phase) not in before:
+                facts = {"rollout": entry.rollout, "phase": entry.phase}
                 _log.info(
-                    "an update has a new phase", extra=facts | ({"reason": one.reason} if one.reason else {})
+                    "update phase changed", extra=facts | ({"reason": entry.reason} if entry.reason else {})
                 )
 
     def _save(self) -> None:
-        """On a full disk the agent works on from its memory, and says so."""
+        """Persist the agent's state. If the disk is full, continue from memory and report the error."""
         try:
             write_record(self.gateway.locations.agent_memory, self._memory)
         except FleetError as error:
@@ -324,18 +351,21 @@ class Agent:
             self._troubles.pop("memory", None)
 
     def _now_ms(self) -> int:
-        """It cannot be earlier than the newest publication."""
+        """Return the current time in ms, but no earlier than the newest publication."""
         verified = self._memory.verified
         return max(self._clock.wall_ns() // 1_000_000, 0 if verified is None else verified.published_ms)
 
-    # The other parts
+    # Callbacks and background tasks
 
     def _new_report(self) -> Report:
         report = self._memory.report = self._step()
         return report
 
     async def _fresh_report(self) -> Report:
-        """The server gives a member of a cluster its turn by this, so the gateway is asked first."""
+        """Query the gateway, then return a new report.
+
+        The server uses it to schedule the members of a cluster.
+        """
         await self._watch.look()
         return self._new_report()
 
@@ -369,7 +399,10 @@ class Agent:
         await follow_news(self.gateway.locations, server, self.notified)
 
     async def _keep_sharing(self, share: ShareServer) -> None:
-        """Its address may come only after the agent has started."""
+        """Run the share server, retrying until it can listen.
+
+        Its address may appear only after the agent starts.
+        """
         with contextlib.closing(share):
             while True:
                 try:

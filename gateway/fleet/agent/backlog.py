@@ -1,7 +1,8 @@
-"""Adds up what a gateway has accepted and not delivered. No I/O.
+"""Sum up the data that a gateway has accepted but not yet delivered. No I/O.
 
-Each queue is read from one place only. Data for two receivers is in two queues, and counts in each.
-The structs have only the fields that are needed: the gateway may be of another release than its agent.
+Each queue is read from only one part of the status. Data for two receivers is in two queues, and counts in
+each. The structs have only the necessary fields, because the gateway may run a different release from its
+agent.
 """
 
 from __future__ import annotations
@@ -17,7 +18,10 @@ _QUEUE_KINDS: Final = frozenset({"recipient", "site"})
 
 
 class Backlog(msgspec.Struct, frozen=True):
-    """One queue, or the sum of several. Size and age cover only the queues that report them."""
+    """The backlog of one queue, or the sum of several.
+
+    Size and age cover only the queues that report them.
+    """
 
     items: int
     size_bytes: int = 0
@@ -28,7 +32,7 @@ class _Destination(msgspec.Struct, frozen=True):
     waiting: int = 0
     waiting_bytes: int = 0
     oldest_s: float | None = None
-    refused: int = 0  # set aside, and not included in `waiting`
+    refused: int = 0  # dead-lettered; not included in `waiting`
 
 
 class _Documents(msgspec.Struct, frozen=True):
@@ -36,25 +40,25 @@ class _Documents(msgspec.Struct, frozen=True):
 
 
 class Services(msgspec.Struct, frozen=True):
-    """The field `services` of the status."""
+    """The `services` field of the gateway's status."""
 
     documents: _Documents | None = None
 
     def backlogs(self) -> Iterator[Backlog]:
-        """Yield the document queues, including held and removed ones."""
+        """Yield the backlogs of the document queues, including held and removed ones."""
         for queue in self.documents.destinations if self.documents else ():
             yield Backlog(queue.waiting, queue.waiting_bytes, queue.oldest_s)
             yield Backlog(queue.refused)
 
 
 class Server(msgspec.Struct, frozen=True):
-    """An element of `servers`."""
+    """An element of `servers` in the gateway's status."""
 
     backlog: int = 0
 
 
 class Component(msgspec.Struct, frozen=True):
-    """An element of `components`."""
+    """An element of `components` in the gateway's status."""
 
     kind: str
     state: str = "ok"
@@ -63,12 +67,15 @@ class Component(msgspec.Struct, frozen=True):
 
     @property
     def backlog(self) -> Backlog:
-        """The part of its pending work that the status has nowhere else."""
+        """The part of the component's pending work that appears nowhere else in the status."""
         return Backlog(self.pending if self.kind in _QUEUE_KINDS else 0)
 
     @property
     def may_have_refused_messages(self) -> bool:
-        """An uplink that is no longer configured shows them only by its state."""
+        """Whether this is an uplink that may have rejected messages.
+
+        A removed uplink shows them only by its state.
+        """
         return self.kind == "uplink" and (self.state == "degraded" or "messages" in self.pending_unit)
 
 
@@ -79,19 +86,19 @@ class _RefusedTopic(msgspec.Struct, frozen=True):
 
 
 class RefusedMessages(msgspec.Struct, frozen=True):
-    """The messages that brokers have refused. They have left the backlog of their uplink."""
+    """The messages that brokers have rejected. They are no longer in their uplink's backlog."""
 
     topics: tuple[_RefusedTopic, ...] = ()
 
     def backlogs(self, now: datetime | None) -> Iterator[Backlog]:
-        """Yield each topic, with the time since its first refusal as the age."""
+        """Yield a backlog for each topic, with the time since its first rejection as the age."""
         for topic in self.topics:
             age_s = None if now is None else (now - topic.since).total_seconds()
             yield Backlog(topic.messages, topic.size_bytes, age_s)
 
 
 def total(queues: Iterable[Backlog]) -> Backlog:
-    """Return the sum, with the greatest age."""
+    """Return the sum of the backlogs, with the greatest age."""
     backlogs = list(queues)
     return Backlog(
         sum(backlog.items for backlog in backlogs),

@@ -60,7 +60,9 @@ async def collect_log(locations: Locations, main_file: str) -> bytes:
 async def collect_support(locations: Locations, main_file: str) -> bytes:
     """Return the archive that `gateway support` writes, without the values of tags, and with a log."""
     if not main_file:
-        raise FleetError("the agent does not know where the configuration is: start this release once")
+        raise FleetError(
+            "the agent does not know the path of the configuration: start the gateway once with this release"
+        )
     try:
         log = await collect_log(locations, main_file)
     except FleetError as error:
@@ -76,7 +78,7 @@ async def collect_support(locations: Locations, main_file: str) -> bytes:
             copy = partial(_for_upload, file, log, is_installed=locations.is_installed)
             return await BlockingCall("support file", copy).result()
     except (OSError, zipfile.BadZipFile) as error:
-        raise FleetError(f"the support file cannot be written: {error}") from error
+        raise FleetError(f"cannot write the support file: {error}") from error
 
 
 def _for_upload(file: Path, log: bytes, *, is_installed: bool) -> bytes:
@@ -109,8 +111,10 @@ def _qualities(data: bytes) -> bytes:
         points = msgspec.json.decode(data, type=_Points).points
     except msgspec.DecodeError:
         return b'{"error": "the gateway did not return a list of points"}'
-    kept = [{key: value for key, value in point.items() if key in _POINT_FIELDS} for point in points]
-    return msgspec.json.encode(_Points(kept))
+    without_values = [
+        {key: value for key, value in point.items() if key in _POINT_FIELDS} for point in points
+    ]
+    return msgspec.json.encode(_Points(without_values))
 
 
 async def _run(name: str, *command: str, data: bytes = b"") -> bytes:
@@ -120,7 +124,7 @@ async def _run(name: str, *command: str, data: bytes = b"") -> bytes:
     except TimeoutError:
         raise FleetError(f"{name} did not finish within {COLLECT_S_MAX:g} s") from None
     except OSError as error:
-        raise FleetError(f"{name} cannot be started: {error.strerror}") from error
+        raise FleetError(f"cannot start {name}: {error.strerror}") from error
     if child.returncode:
         last_line = child.stderr.decode(errors="replace").strip().rpartition("\n")[2]
         raise FleetError(f"{name} exited with {child.returncode}: {hide_secrets(last_line, lambda _: '***')}")

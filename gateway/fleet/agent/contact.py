@@ -1,4 +1,4 @@
-"""A gateway's questions to its server: check-ins with a fleet server, looks at a plain web server."""
+"""Poll the gateway's server: check in with a fleet server, or read the timestamp from a plain web server."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _log = logging.getLogger("gateway.fleet")
 
 
 class Contact:
-    """`run` asks at the times of `AskingTimes`."""
+    """The poller. `run` polls the server on the schedule of `AskingTimes`."""
 
     def __init__(
         self,
@@ -39,10 +39,11 @@ class Contact:
         report: Callable[[], Awaitable[Report]],
         ended: Callable[[Report, str | None, Orders | None], None],
     ) -> None:
-        """`report()`: the gateway's, as of now. `first_s_max`: as for `AskingTimes`.
+        """Create the poller.
 
-        `ended(report, mark, orders)` follows each question. `mark` names the server's newest publication,
-        and is None where the server did not answer. Only a fleet server gives `orders`.
+        `report()` returns the gateway's current report. `first_s_max` is passed to `AskingTimes`.
+        `ended(report, mark, orders)` is called after each poll: `mark` identifies the server's newest
+        publication, and is None if the server did not respond. Only a fleet server sends `orders`.
         """
         self._gateway: Final = gateway
         self._memory: Final = memory
@@ -54,35 +55,36 @@ class Contact:
         self._wake: Final = asyncio.Event()
         self._waiters: list[asyncio.Future[None]] = []
         self._asked_s = self._now_s()
-        self._told: Report | None = None  # the last report that the server has answered
-        self._sent_problems: frozenset[str] | None = None  # of the newest report; None before the first
-        self.trouble = ""  # why the last question failed
+        self._told: Report | None = None  # the last report that the server has acknowledged
+        # problem types in the newest report; None before the first
+        self._sent_problems: frozenset[str] | None = None
+        self.trouble = ""  # why the last poll failed
 
     @property
     def next_question_s(self) -> float:
-        """0 while one is under way."""
+        """The seconds until the next poll; 0 while a poll is in progress."""
         left_s = self._times.due_s - self._now_s()
         return round(left_s, 1) if 0 < left_s < float("inf") else 0.0
 
     def changed(self) -> None:
-        """The report says something new."""
+        """Schedule an early check-in, because the report has changed."""
         if self._gateway.identity.is_paired:
             self._times.changed(self._now_s())
             self._wake.set()
 
     def observe(self, condition: Condition | None) -> None:
-        """Report early if the gateway's problems are no longer those of the last report."""
+        """Report early if the gateway's problems differ from those in the last report."""
         if self._gateway.identity.is_paired and self._sent_problems not in {None, problem_types(condition)}:
             self._times.condition_changed(self._now_s())
             self._wake.set()
 
     def notified(self) -> None:
-        """Somebody says that there is news."""
+        """Schedule a poll after a notification that updates may be available."""
         self._times.notified(self._now_s())
         self._wake.set()
 
     async def ask_now(self) -> None:
-        """Returns when a question that began after this call has ended."""
+        """Poll now, and return when a poll that started after this call has finished."""
         waiter = asyncio.get_running_loop().create_future()
         self._waiters.append(waiter)
         self._times.demanded(self._now_s())
@@ -90,7 +92,7 @@ class Contact:
         await waiter
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Poll on schedule until cancelled."""
         while True:
             while (left_s := self._times.due_s - self._now_s()) > 0:
                 self._wake.clear()
@@ -102,7 +104,7 @@ class Contact:
                     waiter.set_result(None)
 
     def close(self) -> None:
-        """After `run`."""
+        """Close the connection. Call this after `run` has ended."""
         self._upstream.close()
 
     async def _ask(self) -> None:
@@ -118,26 +120,29 @@ class Contact:
             raise
         except FleetError as error:
             if not self.trouble:
-                _log.warning("the server is not reached", extra={"reason": str(error)})
+                _log.warning("update server unreachable", extra={"reason": str(error)})
             self._memory.unreached_s += self._now_s() - (before_s if self.trouble else self._asked_s)
             self._asked_s, self.trouble = self._now_s(), str(error)
             self._times.failed(self._now_s(), is_hurried=self._is_awaited(report))
             self._ended(report, None, None)
             return
         if self.trouble:
-            _log.info("the server is reached again")
+            _log.info("update server reachable again")
         self.trouble, self._told = "", report
         self._memory.unreached_s, self._memory.contact_ms = 0.0, max(0, self._clock.wall_ns() // 1_000_000)
         self._times.answered(self._now_s(), 0 if orders is None else orders.ask_again_s)
         self._ended(report, mark, orders)
 
     def _is_awaited(self, report: Report) -> bool:
-        """Whether the fleet server may count this gateway's silence as a failure."""
-        is_active = any(one.phase in UNDER_WAY or one.phase == "ready" for one in report.updates)
+        """Return whether the fleet server may count a missing report from this gateway as a failure."""
+        is_active = any(update.phase in UNDER_WAY or update.phase == "ready" for update in report.updates)
         return self._gateway.identity.is_paired and (is_active or has_news(self._told, report))
 
     def _question(self, report: Report) -> tuple[str, Orders | None]:
-        """Blocks."""
+        """Poll the server (blocking).
+
+        Return the mark of its newest publication, and its orders if it sends any.
+        """
         if self._gateway.identity.is_paired:
             orders = self._upstream.check_in(report)
             return str(orders.publication), orders

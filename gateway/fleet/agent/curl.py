@@ -1,4 +1,7 @@
-"""HTTP/2 and HTTP/3 to a plain web server, by libcurl. Only the process that fetches loads it. Blocks."""
+"""A blocking HTTP/2 and HTTP/3 client for plain web servers, using libcurl.
+
+Only the download process imports it.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ _PROTOCOLS: Final = {pycurl.CURL_HTTP_VERSION_2_0: "HTTP/2", pycurl.CURL_HTTP_VE
 
 
 class CurlClient:
-    """Tries QUIC and TCP side by side, and keeps the one that answers first. Implements `Downloader`."""
+    """A `Downloader` that tries QUIC and TCP concurrently, and uses whichever responds first."""
 
     def __init__(
         self,
@@ -34,9 +37,12 @@ class CurlClient:
         *,
         authority: Path | None,
         proxy: ProxySettings | None,
-        patience: StallLimits = StallLimits(),  # noqa: B008 - it is frozen
+        patience: StallLimits = StallLimits(),  # noqa: B008 - immutable
     ) -> None:
-        """`url`: with https. `authority`: None for the certificates that Python trusts."""
+        """Create the client.
+
+        `url` must be HTTPS. If `authority` is None, Python's default CA certificates are used.
+        """
         self.url = url.rstrip("/")
         self.protocol = ""
         self.received_bytes = 0
@@ -46,24 +52,24 @@ class CurlClient:
         self._handle: pycurl.Curl | None = None
 
     def download(self, path: str, sink: Sink, *, offset: int, bytes_max: int) -> Reply:
-        """As `Downloader.download`."""
+        """Download a file from `offset` into `sink`. See `Downloader.download`."""
         handle = self._handle = self._handle or self._open()
-        answer = _Answer(f"{self.url}/{path}", sink, offset, bytes_max)
+        response = _Answer(f"{self.url}/{path}", sink, offset, bytes_max)
         handle.setopt(pycurl.URL, f"{self.url}/{quote(path)}")
         handle.setopt(pycurl.HTTPHEADER, [f"Range: bytes={offset}-"] if offset else [])
-        handle.setopt(pycurl.HEADERFUNCTION, answer.take_header_line)
-        handle.setopt(pycurl.WRITEFUNCTION, answer.take_body)
+        handle.setopt(pycurl.HEADERFUNCTION, response.take_header_line)
+        handle.setopt(pycurl.WRITEFUNCTION, response.take_body)
         try:
             handle.perform()
         except pycurl.error as error:
-            raise answer.error or SourceUnavailable(f"{self.url}: {error.args[-1]}") from error
+            raise response.error or SourceUnavailable(f"{self.url}: {error.args[-1]}") from error
         finally:
-            self.received_bytes += answer.received_bytes
+            self.received_bytes += response.received_bytes
         self.protocol = _PROTOCOLS.get(handle.getinfo(pycurl.INFO_HTTP_VERSION), "HTTP/1.1")
-        return answer.reply()
+        return response.reply()
 
     def close(self) -> None:
-        """As `Downloader.close`."""
+        """Close the connection. The next request reconnects."""
         if self._handle is not None:
             self._handle.close()
             self._handle = None
@@ -81,7 +87,7 @@ class CurlClient:
         if authorities is not None:
             handle.setopt(pycurl.CAINFO, str(authorities))
             handle.unsetopt(pycurl.CAPATH)
-        # An empty proxy keeps libcurl from looking into the environment.
+        # An empty proxy stops libcurl from using the proxy environment variables.
         handle.setopt(pycurl.PROXY, "" if self._proxy is None else f"http://{self._proxy.address}")
         handle.setopt(pycurl.NOPROXY, "")
         if self._proxy is not None and self._proxy.username:
@@ -91,7 +97,10 @@ class CurlClient:
 
 
 class _Answer:
-    """Takes what libcurl receives. An exception cannot pass through libcurl, so it is kept in `error`."""
+    """The receiver of libcurl's callbacks.
+
+    Exceptions cannot pass through libcurl, so they are stored in `error`.
+    """
 
     def __init__(self, url: str, sink: Sink, offset: int, bytes_max: int) -> None:
         self._url: Final = url
@@ -110,7 +119,7 @@ class _Answer:
         return Reply(self._status, self._explanation, self._fields)
 
     def take_header_line(self, line: bytes) -> int | None:
-        """0 ends the transfer."""
+        """Handle one header line. Return 0 to abort the transfer."""
         self.received_bytes += len(line)
         self._header_bytes += len(line)
         if self._header_bytes > HEADER_BYTES_MAX:
@@ -119,7 +128,7 @@ class _Answer:
             )
             return 0
         text = line.decode("latin-1")
-        if text.startswith("HTTP/"):  # also after the answer of a proxy
+        if text.startswith("HTTP/"):  # a new status line also follows a proxy's response
             self._status, self._fields = int(text.split()[1]), {}
         else:
             name, _, value = text.partition(":")
@@ -127,7 +136,7 @@ class _Answer:
         return None
 
     def take_body(self, data: bytes) -> int | None:
-        """0 ends the transfer."""
+        """Handle a chunk of the body. Return 0 to abort the transfer."""
         self.received_bytes += len(data)
         try:
             if self._status not in {HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT}:

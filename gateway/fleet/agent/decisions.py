@@ -1,4 +1,6 @@
-"""What a gateway says of each roll-out, and what it asks of its installer next. Pure."""
+"""Pure functions that decide the phase that a gateway reports for each roll-out, and its next installer
+request.
+"""
 
 from __future__ import annotations
 
@@ -25,59 +27,66 @@ from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND
 
 RETRY_S_MIN: Final = 5
 RETRY_S_MAX: Final = 86_400
-SWITCH_S: Final = 300  # that a member of a cluster is given to switch, besides its watch
-BEGIN_S: Final = 60  # of its share of the time, in which it may begin
+SWITCH_S: Final = 300  # time that a cluster member gets to install, in addition to its watch period
+BEGIN_S: Final = 60  # a member may start only this early in its time slot
 _ENDED: Final[frozenset[Phase]] = frozenset({"refused", "failed", "returned"})
 _OWN: Final[frozenset[Phase]] = frozenset({"fetching", "waiting", "ready"})
 
 
 class ClusterSeat(msgspec.Struct, frozen=True, kw_only=True):
-    """This gateway among the members of its cluster."""
+    """This gateway's position among the members of its cluster."""
 
-    position: int = 0  # from 0, in the order of their numbers
+    position: int = 0  # zero-based, in the order of the member numbers
     members: int = 1
     away: tuple[int, ...] = ()
 
 
 class Situation(msgspec.Struct, frozen=True, kw_only=True):
-    """All that the decisions depend on."""
+    """All the inputs that the decisions depend on."""
 
     now_ms: int
     zone: tzinfo
     is_paired: bool
     offers: tuple[Offer, ...]
-    notes: Mapping[int, RolloutNotes]  # for each offer
+    notes: Mapping[int, RolloutNotes]  # one entry per offer
     installer: InstallerStatus
-    release: str  # the version that runs
-    expires_ms: int = 0  # of the repository's signatures
-    postponed: Mapping[int, str] = {}  # roll-outs that are not fetched now, and why
+    release: str  # the version of the running release
+    expires_ms: int = 0  # when the repository's signatures expire
+    postponed: Mapping[int, str] = {}  # roll-outs whose download is postponed, with the reason
     cluster: ClusterSeat | None = None
-    recalled: tuple[int, ...] = ()  # as `Orders.recalled`
-    is_clock_behind: bool = False  # then `now_ms` stands still at the date of the newest publication
+    recalled: tuple[int, ...] = ()  # from `Orders.recalled`
+    is_clock_behind: bool = False  # if so, `now_ms` is fixed at the date of the newest publication
 
 
 def updates_of(situation: Situation) -> tuple[Update, ...]:
-    """In the order of installation. One that the plan no longer has is listed while it is under way."""
-    found: list[tuple[Offer, Update]] = []
+    """Return the state of each update, in installation order.
+
+    An update that is no longer in the plan is listed while it is in progress.
+    """
+    results: list[tuple[Offer, Update]] = []
     for offer in sorted(
-        situation.offers, key=lambda one: (KINDS.index(one.rollout.kind), one.rollout.number)
+        situation.offers,
+        key=lambda candidate: (KINDS.index(candidate.rollout.kind), candidate.rollout.number),
     ):
-        update = _said_by_installer(situation, offer) or _before_installing(situation, offer, found)
-        found.append((offer, replace(update, reason=update.reason[:REASON_CHARACTERS_MAX])))
+        update = _said_by_installer(situation, offer) or _before_installing(situation, offer, results)
+        results.append((offer, replace(update, reason=update.reason[:REASON_CHARACTERS_MAX])))
     planned = {offer.rollout.number for offer in situation.offers}
-    others = [one for one in situation.installer.updates if one.rollout not in planned]
-    return (*(one for one in others if one.phase in UNDER_WAY), *(update for _, update in found))
+    others = [entry for entry in situation.installer.updates if entry.rollout not in planned]
+    return (*(entry for entry in others if entry.phase in UNDER_WAY), *(update for _, update in results))
 
 
 def is_open_update(update: Update) -> bool:
-    """Whether it is still to be installed, so that its pieces are needed."""
+    """Return whether an update has yet to be installed, so that its pieces are needed."""
     return update.phase in _OWN or (update.phase == "refused" and not update.attempt)
 
 
 def next_request(
     situation: Situation, updates: tuple[Update, ...], orders: Orders | None, *, is_unreached: bool
 ) -> InstallRequest | None:
-    """`orders`: only directly after they came. `is_unreached`: the last check-in has failed."""
+    """Return the next request for the installer, or None.
+
+    Pass `orders` only immediately after they arrive. `is_unreached` means that the last check-in failed.
+    """
     for update in updates:
         if orders is not None and update.rollout in orders.go_back and update.phase in {"watching", "kept"}:
             return InstallRequest(action="go_back", rollout=update.rollout, attempt=max(1, update.attempt))
@@ -98,16 +107,18 @@ def next_request(
 
 
 def note_orders(notes: Mapping[int, RolloutNotes], reported: tuple[Update, ...], orders: Orders) -> None:
-    """Remember what outlasts the answer to a report: higher attempts, and what the server holds back."""
+    """Record the lasting effects of the server's orders: higher attempt numbers, and roll-outs that it holds
+    back.
+    """
     attempts = {permit.rollout: permit.attempt for permit in orders.start}
     for update in reported:
-        known = notes.get(update.rollout)
-        if known is None:
+        rollout_notes = notes.get(update.rollout)
+        if rollout_notes is None:
             continue
-        if attempts.get(update.rollout, 0) > known.attempt:
-            known.attempt, known.requests = attempts[update.rollout], 0
+        if attempts.get(update.rollout, 0) > rollout_notes.attempt:
+            rollout_notes.attempt, rollout_notes.requests = attempts[update.rollout], 0
         elif update.phase == "ready" and update.rollout not in attempts:
-            known.needs_permit = True
+            rollout_notes.needs_permit = True
 
 
 def _needs_server(situation: Situation, notes: RolloutNotes) -> bool:
@@ -115,23 +126,25 @@ def _needs_server(situation: Situation, notes: RolloutNotes) -> bool:
 
 
 def _said_by_installer(situation: Situation, offer: Offer) -> Update | None:
-    """None where the installer has nothing to say, or where it is time for another try."""
+    """Return the update's state according to the installer, or None if it has none or a retry is due."""
     number, installer = offer.rollout.number, situation.installer
     notes = situation.notes[number]
-    said = next((one for one in installer.updates if one.rollout == number), None)
-    if said is None:
-        kept = next((one for one in installer.installed if one.rollout == number), None)
-        return None if kept is None else Update(rollout=number, phase="kept", since_ms=kept.since_ms)
-    if said.phase in UNDER_WAY or said.phase == "kept":
-        return said
-    if notes.demanded_by or notes.attempt > said.attempt:
+    reported = next((entry for entry in installer.updates if entry.rollout == number), None)
+    if reported is None:
+        installed = next((item for item in installer.installed if item.rollout == number), None)
+        return (
+            None if installed is None else Update(rollout=number, phase="kept", since_ms=installed.since_ms)
+        )
+    if reported.phase in UNDER_WAY or reported.phase == "kept":
+        return reported
+    if notes.demanded_by or notes.attempt > reported.attempt:
         return None
-    if said.phase in _ENDED:
-        return said
-    # Each try may restart the gateway twice, so the pauses grow. A clock that was set back ends one.
+    if reported.phase in _ENDED:
+        return reported
+    # Each attempt may restart the gateway twice, so the delay grows. Setting the clock back ends a delay.
     first_s = max(RETRY_S_MIN, offer.rollout.policy.watch_s)
     pause_s = backoff_delay(first_s, max(notes.requests - 1, 0), limit=RETRY_S_MAX)
-    return said if 0 <= situation.now_ms - said.since_ms < 1000 * pause_s else None
+    return reported if 0 <= situation.now_ms - reported.since_ms < 1000 * pause_s else None
 
 
 def _before_installing(situation: Situation, offer: Offer, earlier: list[tuple[Offer, Update]]) -> Update:
@@ -147,7 +160,7 @@ def _before_installing(situation: Situation, offer: Offer, earlier: list[tuple[O
     elif stock is not None and stock.trouble:
         phase, reason = "refused" if stock.is_refused else "waiting", stock.trouble
     else:
-        reason = "" if stock is None else situation.postponed.get(number, "")  # its size is found out first
+        reason = "" if stock is None else situation.postponed.get(number, "")  # the size is determined first
         phase = "waiting" if reason else "fetching"
     return Update(
         rollout=number,
@@ -159,7 +172,7 @@ def _before_installing(situation: Situation, offer: Offer, earlier: list[tuple[O
 
 
 def _obstacle(situation: Situation, offer: Offer, earlier: list[tuple[Offer, Update]]) -> str:
-    """Why a roll-out that is all there cannot begin; empty where it can."""
+    """Return why a fully downloaded roll-out cannot start, or an empty string if it can."""
     policy, notes = offer.rollout.policy, situation.notes[offer.rollout.number]
     if 0 < situation.expires_ms <= situation.now_ms:
         return "the repository's signatures have expired"
@@ -171,14 +184,17 @@ def _obstacle(situation: Situation, offer: Offer, earlier: list[tuple[Offer, Upd
         return _waiting_reason(policy, situation.now_ms // 60_000 * 60_000, situation.zone)
     for other, update in earlier:
         if update.phase not in {*_ENDED, "kept"} and _builds_on(situation, offer, other):
-            return f"{other.rollout.title} comes first"
+            return f"{other.rollout.title} must be installed first"
     if situation.cluster is not None and not notes.demanded_by and not _needs_server(situation, notes):
         return _cluster_obstacle(situation.cluster, policy, situation.now_ms)
     return ""
 
 
 def _builds_on(situation: Situation, offer: Offer, other: Offer) -> bool:
-    """Nothing else waits: a release for next Sunday must not hold up a configuration for today."""
+    """Return whether `offer` must wait for `other`.
+
+    Only real dependencies wait: a release for next Sunday must not hold up a configuration for today.
+    """
     if other.rollout.number in situation.recalled and other.rollout.kind != "release":
         return False
     if other.rollout.kind == "release":
@@ -188,7 +204,7 @@ def _builds_on(situation: Situation, offer: Offer, other: Offer) -> bool:
 
 
 def _runs_on(offer: Offer, release: str) -> bool:
-    """Whether this release is new enough for it."""
+    """Return whether a release is new enough for an offer."""
     try:
         check_needs(Needs(release_min=offer.manifest.needs.release_min if offer.manifest else ""), release)
     except UpdateRefused:
@@ -197,16 +213,19 @@ def _runs_on(offer: Offer, release: str) -> bool:
 
 
 def _cluster_obstacle(seat: ClusterSeat, policy: Policy, now_ms: int) -> str:
-    """Without a server that gives turns, members take turns by the clock."""
+    """Return why this cluster member must wait, or an empty string.
+
+    Without a server that assigns turns, the members use time slots.
+    """
     if seat.away:
-        return f"member {', '.join(map(str, seat.away))} of its cluster is away"
-    turn, elapsed_s = divmod(now_ms // 1000, policy.watch_s + SWITCH_S)
-    if seat.members > 1 and (turn % seat.members != seat.position or elapsed_s >= BEGIN_S):
-        return "the members of its cluster take turns"
+        return f"member {', '.join(map(str, seat.away))} of its cluster is unreachable"
+    slot, elapsed_s = divmod(now_ms // 1000, policy.watch_s + SWITCH_S)
+    if seat.members > 1 and (slot % seat.members != seat.position or elapsed_s >= BEGIN_S):
+        return "the members of its cluster update one at a time"
     return ""
 
 
 @lru_cache(maxsize=64)
 def _waiting_reason(policy: Policy, minute_ms: int, zone: tzinfo) -> str:
-    """The search for the next window takes milliseconds, and the agent decides every second."""
+    """Return a cached `waiting_reason`: the search takes milliseconds, and the agent decides every second."""
     return waiting_reason(policy, minute_ms, zone)

@@ -1,4 +1,4 @@
-"""Compares the configuration on disk, and the one that runs, with what the fleet has sent. Blocks."""
+"""Compare the configuration on disk, and the running one, with what the fleet has sent. All calls block."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from gateway.fleet.update_api import LoadedConfiguration
 
 
 class DriftDetector:
-    """A file is hashed again only after its metadata has changed."""
+    """Detects configuration drift. A file is hashed again only after its metadata has changed."""
 
     def __init__(self, locations: Locations) -> None:
         self._locations: Final = locations
@@ -29,7 +29,7 @@ class DriftDetector:
     def differences(self, installer: InstallerStatus, loaded: LoadedConfiguration | None) -> list[str] | None:
         """Return a line for each difference, or None if that is unknown, as during an update.
 
-        `loaded` is None if the gateway does not run, or is too old to report its files.
+        `loaded` is None if the gateway is not running, or is too old to report its files.
         """
         installed = with_files(installer.installed)
         if not installed:
@@ -40,7 +40,7 @@ class DriftDetector:
             sent = read_record(self._locations.sent_files, SentFiles)
         except (FleetError, msgspec.DecodeError):
             return None
-        if sent is None or sent.installed != installed:  # an older installer has written none
+        if sent is None or sent.installed != installed:  # an older installer does not write this record
             return None
         if loaded is not None and loaded.version == sent.version:
             # A reload that changes only comments or formatting leaves the previous digests in place.
@@ -48,26 +48,26 @@ class DriftDetector:
         return [*self._on_disk(sent, loaded), *self._running(sent, loaded)]
 
     def _on_disk(self, sent: SentFiles, loaded: LoadedConfiguration | None) -> Iterator[str]:
-        home, running = Path(sent.home), {} if loaded is None else loaded.files
-        self._digests = {path: self._digest(path) for path in (home / name for name in sent.files)}
+        config_dir, running = Path(sent.home), {} if loaded is None else loaded.files
+        self._digests = {path: self._digest(path) for path in (config_dir / name for name in sent.files)}
         for name, expected in sent.files.items():
-            digest = self._digests[home / name][1]
+            digest = self._digests[config_dir / name][1]
             if not digest:
                 yield f"{name} is missing or unreadable"
             elif digest != expected:
                 yield f"{name} was changed" + " (not loaded yet)" * (running.get(name) == expected)
             elif running.get(name, expected) != expected:
-                yield f"the gateway runs another version of {name}"
+                yield f"the gateway is running a different version of {name}"
         for name, target in sent.links.items():
-            if os.path.realpath(home / name) != os.path.realpath(target):
+            if os.path.realpath(config_dir / name) != os.path.realpath(target):
                 yield f"{name} was replaced or removed"
 
     def _running(self, sent: SentFiles, loaded: LoadedConfiguration | None) -> Iterator[str]:
         if loaded is None or not sent.configuration:
             return
-        home = Path(sent.home)
-        if os.path.realpath(Path(loaded.main_file).parent) != os.path.realpath(home):
-            yield f"the gateway runs {loaded.main_file}, not the configuration in {home}"
+        config_dir = Path(sent.home)
+        if os.path.realpath(Path(loaded.main_file).parent) != os.path.realpath(config_dir):
+            yield f"the gateway runs {loaded.main_file}, not the configuration in {config_dir}"
             return
         changed = [
             name
@@ -75,11 +75,12 @@ class DriftDetector:
             if name not in sent.files and sent.local_files.get(name) != digest
         ]
         if changed:
-            from gateway.config.yaml_files import yaml_files  # rarely needed
+            from gateway.config.yaml_files import yaml_files  # imported lazily: rarely needed
 
-            comparable = set(yaml_files(home, self._locations.state))  # as the installer has listed them
+            # the same files that the installer listed
+            comparable = set(yaml_files(config_dir, self._locations.state))
             for name in changed:
-                if home / name in comparable:
+                if config_dir / name in comparable:
                     yield f"{name} was {'changed' if name in sent.local_files else 'added'}"
 
     def _digest(self, path: Path) -> tuple[tuple[int, ...], str]:

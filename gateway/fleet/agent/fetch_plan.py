@@ -1,4 +1,7 @@
-"""Which roll-outs are fetched now, and which wait for a better hour. No I/O; time is an argument."""
+"""Decide which roll-outs are downloaded now, and which wait for a better hour.
+
+No I/O; time is an argument.
+"""
 
 from __future__ import annotations
 
@@ -21,15 +24,16 @@ _SMALLEST_FIRST: Final[tuple[Kind, ...]] = ("configuration", "maps", "firmware",
 
 
 class FetchPlan:
-    """Judges each roll-out anew once a minute, and when something new is known of it."""
+    """The download schedule. Each roll-out is re-evaluated once a minute, and whenever its inputs change."""
 
     def __init__(self, zone: tzinfo) -> None:
         self._zone: Final = zone
         self._turns_ms: Mapping[int, int] = {}
-        self._reasons: dict[int, tuple[object, str]] = {}  # each with what it was worked out from
+        # cached reasons, each with the inputs from which it was computed
+        self._reasons: dict[int, tuple[object, str]] = {}
 
     def expect_turns(self, turn_in_s: Mapping[int, int], now_ms: int) -> None:
-        """As `Orders.turn_in_s` has just said."""
+        """Record the expected turns from the latest `Orders.turn_in_s`."""
         self._turns_ms = {number: now_ms + 1000 * seconds for number, seconds in turn_in_s.items()}
 
     def postponed(
@@ -40,14 +44,18 @@ class FetchPlan:
         line: Line,
         now_ms: int,
     ) -> dict[int, str]:
-        """The roll-outs that wait, with the reason. `checked`: those whose size is known."""
+        """Return the roll-outs whose download is postponed, with the reason.
+
+        `checked` are those of known size.
+        """
         before, self._reasons = self._reasons, {}
         for offer in offers:
             number, stock = offer.rollout.number, notes[offer.rollout.number].stock
             if notes[number].demanded_by or (stock is not None and stock.is_complete):
                 continue
             missing_bytes = 0 if stock is None else stock.total_bytes - stock.fetched_bytes
-            if number not in checked:  # the least that can wait: what is larger begins no later
+            # assume the smallest size that can be postponed; a larger one starts no later
+            if number not in checked:
                 missing_bytes = max(missing_bytes, SMALL_BYTES + 1)
             basis = (now_ms // 60_000, number in checked, self._turns_ms.get(number))
             if number in before and before[number][0] == basis:
@@ -63,28 +71,30 @@ class FetchPlan:
         checked: Collection[int],
         line: Line,
     ) -> dict[int, Fetch]:
-        """What is to be fetched or sized up now, the most urgent first."""
-        wanted = {one.rollout for one in updates if is_open_update(one)}
-        found: dict[int, Fetch] = {}
-        for offer in sorted(situation.offers, key=lambda one: _SMALLEST_FIRST.index(one.rollout.kind)):
+        """Return the jobs that should now download a roll-out or determine its size, most urgent first."""
+        needed = {update.rollout for update in updates if is_open_update(update)}
+        jobs: dict[int, Fetch] = {}
+        for offer in sorted(
+            situation.offers, key=lambda candidate: _SMALLEST_FIRST.index(candidate.rollout.kind)
+        ):
             number, notes = offer.rollout.number, situation.notes[offer.rollout.number]
             is_waiting = number in situation.postponed
             is_done = is_waiting or (notes.stock is not None and notes.stock.is_complete)
-            if number not in wanted or offer.manifest is None or (number in checked and is_done):
+            if number not in needed or offer.manifest is None or (number in checked and is_done):
                 continue
             bytes_max = SMALL_BYTES if is_waiting else None
             if not (is_waiting or number in checked or notes.demanded_by or line.budget_left_bytes is None):
                 bytes_max = max(SMALL_BYTES + 1, line.budget_left_bytes)
-            found[number] = Fetch(manifest=offer.manifest, missing_bytes_max=bytes_max)
-        return found
+            jobs[number] = Fetch(manifest=offer.manifest, missing_bytes_max=bytes_max)
+        return jobs
 
     def _reason(self, rollout: Rollout, missing_bytes: int, line: Line, now_ms: int) -> str:
         if line.budget_left_bytes is not None and missing_bytes > max(SMALL_BYTES, line.budget_left_bytes):
-            return f"it takes more than the line's budget has left ({size(missing_bytes)})"
+            return f"its download exceeds the uplink's remaining data budget ({size(missing_bytes)})"
         turn_ms = max(now_ms, self._turns_ms.get(rollout.number, 0))
         needed_ms = next_opening(rollout.policy, turn_ms, self._zone) or now_ms
         fetch_ms = fetch_time_ms(line, missing_bytes, now_ms=now_ms, needed_ms=needed_ms, zone=self._zone)
         if fetch_ms <= now_ms:
             return ""
         local = datetime.fromtimestamp(fetch_ms // 1000, self._zone)
-        return f"it is fetched on {local:%a %H:%M}, when the line is cheap or quiet"
+        return f"it will be downloaded on {local:%a %H:%M}, when the network link is cheap or idle"

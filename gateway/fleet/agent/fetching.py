@@ -1,4 +1,7 @@
-"""Brings the pieces of one manifest into the inbox: from neighbours first, else over the line. Blocks."""
+"""Download the pieces of one manifest into the inbox, from neighbours first and otherwise from the server.
+
+Blocks.
+"""
 
 from __future__ import annotations
 
@@ -25,11 +28,14 @@ from gateway.fleet.manifest import Piece
 from gateway.fleet.report import NO_DISK_SPACE
 from gateway.fleet.source import FolderSource
 
-TELL_S: Final = 1.0  # between two lines about its progress
+TELL_S: Final = 1.0  # minimum interval between progress reports
 
 
 class Fetcher:
-    """Keeps `state` up to date, and calls `tell` when the agent should hear of it."""
+    """Downloads one manifest's pieces.
+
+    It updates `state`, and calls `tell` to report progress to the agent.
+    """
 
     def __init__(
         self,
@@ -38,13 +44,13 @@ class Fetcher:
         upstream: Upstream,
         swarm: Swarm,
         state: JobState,
-        tell: Callable[[], None],
+        on_progress: Callable[[], None],
     ) -> None:
         self._gateway: Final = gateway
         self._task: Final = task
         self._upstream: Final = upstream
         self._state: Final = state
-        self._tell: Final = tell
+        self._tell: Final = on_progress
         self._inbox: Final = Inbox(gateway.locations.inbox)
         self._source: Final = FolderSource(gateway.locations.inbox)
         self._store: Final = FileStore(gateway.locations.store)
@@ -53,13 +59,16 @@ class Fetcher:
         self._told_s = 0.0
 
     def fetch(self) -> None:
-        """Recipes come first and tell what else is needed. Raises `FleetError`; what has come stays."""
+        """Download all missing pieces, starting with the recipes, which determine the rest.
+
+        Raises `FleetError`. Data that has already been downloaded is kept.
+        """
         self._upstream.prefer_newer_protocols()
         while missing := self._take_stock():
             missing_bytes = self._stock.total_bytes - self._stock.fetched_bytes
             bytes_max = self._task.missing_bytes_max
             if not self._gateway.identity.url:
-                raise SourceUnavailable("a part of it is missing: import the stick again")
+                raise SourceUnavailable("part of the update is missing: import the USB stick again")
             if bytes_max is not None and missing_bytes > bytes_max and self._has_recipes():
                 return
             self._check_room(missing_bytes)
@@ -67,14 +76,17 @@ class Fetcher:
                 self._fetch_piece(piece)
 
     def _take_stock(self) -> Sequence[Piece]:
-        """Returns what is missing."""
+        """Update the inbox statistics, and return the pieces that are missing."""
         name = self._gateway.identity.gateway
         needed = needed_pieces(self._task.manifest, name, self._store, self._source)
         missing = [piece for piece in needed if not self._inbox.has(piece)]
         total_bytes = sum(piece.size_bytes for piece in needed)
         self._stock = self._state.stock = InboxContents(
             pieces=tuple(piece.sha256 for piece in needed),
-            fetched_bytes=total_bytes - sum(one.size_bytes - self._inbox.begun_bytes(one) for one in missing),
+            fetched_bytes=total_bytes
+            - sum(
+                missing_piece.size_bytes - self._inbox.begun_bytes(missing_piece) for missing_piece in missing
+            ),
             total_bytes=total_bytes,
             is_complete=not missing,
         )
@@ -93,7 +105,7 @@ class Fetcher:
         try:
             if self._task.manifest.kind == "configuration":
                 check_room_for_update(self._gateway.locations.agent, size_bytes)
-            else:  # the installer would refuse it
+            else:  # the installer would reject it otherwise
                 check_room(RealFileSystem(), self._gateway.locations.agent, size_bytes)
         except (StorageFull, OSError) as error:
             raise FleetError(f"{NO_DISK_SPACE}: {error}") from error
@@ -102,7 +114,7 @@ class Fetcher:
         with self._inbox.receiving(piece) as partial:
             others_bytes = self._stock.fetched_bytes - min(partial.size_bytes, piece.size_bytes)
 
-            def take(offset: int, data: bytes) -> None:
+            def sink(offset: int, data: bytes) -> None:
                 partial.write(offset, data)
                 self._count(others_bytes + offset + len(data))
 
@@ -110,20 +122,21 @@ class Fetcher:
                 return
             data = self._swarm.fetch(piece)
             if data is not None:
-                take(0, data)
+                sink(0, data)
                 if partial.finish():
                     return
-            had_beginning = partial.size_bytes > 0  # a power cut may have spoiled it
-            if not (self._download(partial, take) or (had_beginning and self._download(partial, take))):
+            is_resumed = partial.size_bytes > 0  # a power cut may have corrupted the existing part
+            if not (self._download(partial, sink) or (is_resumed and self._download(partial, sink))):
                 raise UpdateRefused(
-                    f"{self._gateway.identity.url}: {piece.path} is altered: it is not what was signed"
+                    f"{self._gateway.identity.url}: {piece.path} is altered: it does not match its "
+                    "signed hash"
                 )
 
-    def _download(self, partial: PartialPiece, take: Callable[[int, bytes], None]) -> bool:
-        """Whether it is whole and sound now."""
+    def _download(self, partial: PartialPiece, sink: Callable[[int, bytes], None]) -> bool:
+        """Download the rest of a piece from the server. Return whether it is now complete and intact."""
         piece, began_s = partial.piece, time.monotonic()
         try:
-            self._upstream.download(piece.path, take, offset=partial.size_bytes, bytes_max=piece.size_bytes)
+            self._upstream.download(piece.path, sink, offset=partial.size_bytes, bytes_max=piece.size_bytes)
         finally:
             self._state.line_s += time.monotonic() - began_s
             self._count(self._stock.fetched_bytes)

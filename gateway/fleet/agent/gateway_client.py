@@ -1,4 +1,4 @@
-"""Requests from the agent to its gateway, over the control socket. Blocks."""
+"""Blocking requests from the agent to its gateway, over the control socket."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ T = TypeVar("T")
 
 
 def get(locations: Locations, path: str, result: type[T]) -> T:
-    """Return the parsed response. Raises one of `GET_ERRORS`."""
+    """Send a GET request and return the parsed response. Raises one of `GET_ERRORS`."""
     connection = SocketConnection(locations.state / SOCKET, timeout_s=TIMEOUT_S)
     with contextlib.closing(connection):
         reply = connection.fetch("GET", path)

@@ -20,7 +20,10 @@ LOOK_S: Final = 60.0
 
 
 class GatewayWatch:
-    """A gateway that does not run stays a member of its cluster, and misses nobody: it is away itself."""
+    """The agent's view of its gateway.
+
+    A stopped gateway still counts as a member of its cluster, and reports no other member as unreachable.
+    """
 
     def __init__(self, gateway: Gateway, memory: Memory, clock: Clock, zone: tzinfo) -> None:
         self._gateway: Final = gateway
@@ -30,38 +33,52 @@ class GatewayWatch:
         self._call: Final = BlockingCall("gateway status", Observer(gateway.locations).observe)
         self._looking: Final = asyncio.Lock()
         self._uplinks: tuple[Uplink, ...] = ()
-        self._counted: tuple[int, int] | None = None  # when, and the bytes of the uplinks until then
+        self._counted: tuple[int, int] | None = None  # time and total uplink bytes at the last sample
         self._seat = ClusterSeat()
         self.condition: Condition | None = None  # as of the last `look`
 
     @property
     def seat(self) -> ClusterSeat | None:
-        """None without a cluster."""
+        """The gateway's position in its cluster, or None without a cluster."""
         return self._seat if self._memory.cluster else None
 
     @property
     def presence(self) -> ClusterPresence | None:
-        """None without a cluster."""
+        """The state of the gateway's cluster for the report, or None without a cluster."""
         name = self._memory.cluster
         return ClusterPresence(name=name, away=self._seat.away) if name else None
 
     @property
     def line(self) -> Line:
-        """The speed is what the last fetch had, else what the uplinks have found out."""
-        settings, known = self._gateway.settings, [one for one in self._uplinks if one.line_bytes_per_s]
-        speeds = [max(one.line_bytes_per_s or 0, UNKNOWN_BYTES_PER_S * one.line_at_least) for one in known]
+        """The state of the network link.
+
+        Its speed is that of the last download, or else the uplinks' estimate.
+        """
+        settings, measured = (
+            self._gateway.settings,
+            [uplink for uplink in self._uplinks if uplink.line_bytes_per_s],
+        )
+        speeds = [
+            max(uplink.line_bytes_per_s or 0, UNKNOWN_BYTES_PER_S * uplink.line_at_least)
+            for uplink in measured
+        ]
         speed = self._memory.line_bytes_per_s or min(speeds, default=UNKNOWN_BYTES_PER_S)
-        budgets = [one.budget for one in self._uplinks if one.budget is not None]
+        budgets = [uplink.budget for uplink in self._uplinks if uplink.budget is not None]
         return Line(
             traffic=self._memory.traffic,
             cheap_minutes=settings.cheap_minutes,
             bytes_per_s=min(speed, settings.bytes_per_s or speed),
-            is_congested=any(one.line in {"limited", "bad"} for one in self._uplinks),
-            budget_left_bytes=min((one.limit_bytes - one.used_bytes for one in budgets), default=None),
+            is_congested=any(uplink.line in {"limited", "bad"} for uplink in self._uplinks),
+            budget_left_bytes=min(
+                (uplink.limit_bytes - uplink.used_bytes for uplink in budgets), default=None
+            ),
         )
 
     async def look(self) -> bool:
-        """Ask the gateway. True where an hour of traffic was learned, which is worth saving."""
+        """Sample the gateway's status.
+
+        Return True if an hour of traffic statistics was completed and should be saved.
+        """
         async with self._looking:
             observation = await self._call.result()
         status, self.condition = observation.status, observation.condition
@@ -70,11 +87,11 @@ class GatewayWatch:
             self._uplinks, self._counted, self._seat = (), None, ClusterSeat()
             return False
         self._take_cluster(status)
-        wanted = self._gateway.settings.line
-        self._uplinks = tuple(one for one in status.uplinks if wanted in {"", one.name})
-        total_bytes = sum(one.sent_bytes_total + one.received_bytes_total for one in self._uplinks)
+        uplink_name = self._gateway.settings.line
+        self._uplinks = tuple(uplink for uplink in status.uplinks if uplink_name in {"", uplink.name})
+        total_bytes = sum(uplink.sent_bytes_total + uplink.received_bytes_total for uplink in self._uplinks)
         before, self._counted = self._counted, (self._clock.monotonic_ns(), total_bytes)
-        if before is None or total_bytes < before[1]:  # the gateway has started anew
+        if before is None or total_bytes < before[1]:  # the gateway has restarted
             return False
         span_s, now_ms = (self._counted[0] - before[0]) / 1e9, self._clock.wall_ns() // 1_000_000
         return self._memory.traffic.add(now_ms, self._zone, total_bytes - before[1], span_s)
@@ -84,10 +101,12 @@ class GatewayWatch:
         self._memory.cluster = "" if cluster is None else f"{status.site}/{cluster.name}"[-256:]
         if cluster is not None:
             others = [
-                one for one in cluster.members if one.number != cluster.member and one.role != "outside"
+                member
+                for member in cluster.members
+                if member.number != cluster.member and member.role != "outside"
             ]
             self._seat = ClusterSeat(
-                position=sum(one.number < cluster.member for one in others),
+                position=sum(member.number < cluster.member for member in others),
                 members=len(others) + 1,
-                away=tuple(one.number for one in others if not one.is_connected),
+                away=tuple(member.number for member in others if not member.is_connected),
             )

@@ -1,4 +1,7 @@
-"""The pieces in a gateway's inbox: whole ones under their names, and beginnings that a cut left. Blocks."""
+"""The pieces in a gateway's inbox: complete ones under their names, and partial downloads.
+
+All calls block.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ from gateway.fleet.manifest import Piece
 
 
 class PartialPiece:
-    """A piece on its way. Every method raises `FleetError`."""
+    """A piece that is being downloaded. Every method raises `FleetError`."""
 
     def __init__(self, piece: Piece, descriptor: int, path: Path, destination: Path) -> None:
         self.piece: Final = piece
@@ -26,11 +29,11 @@ class PartialPiece:
 
     @property
     def size_bytes(self) -> int:
-        """How much of it is there."""
+        """The number of bytes downloaded so far."""
         return os.fstat(self._descriptor).st_size
 
     def write(self, offset: int, data: bytes) -> None:
-        """A `Sink`. What lay behind these bytes is cut off."""
+        """Write data at an offset and truncate the file after it. Implements `Sink`."""
         with _writing(self._path):
             while data:
                 written = os.pwrite(self._descriptor, data, offset)
@@ -38,7 +41,10 @@ class PartialPiece:
             os.ftruncate(self._descriptor, offset)
 
     def finish(self) -> bool:
-        """Give it its name, durably. False where it has other bytes than that name says: it is empty then."""
+        """Verify the piece and move it durably to its final name.
+
+        If its hash does not match, empty the file and return False.
+        """
         with _writing(self._path):
             if Piece.of(os.pread(self._descriptor, self.piece.size_bytes + 1, 0)) != self.piece:
                 os.ftruncate(self._descriptor, 0)
@@ -50,18 +56,21 @@ class PartialPiece:
 
 
 class Inbox:
-    """The process that fetches writes it; the agent reads it for neighbours."""
+    """The directory of downloads.
+
+    The download process writes it, and the agent reads it to serve neighbours.
+    """
 
     def __init__(self, folder: Path) -> None:
         self.folder: Final = folder
         self._partial: Final = folder / "partial"
 
     def path_of(self, sha256: str) -> Path:
-        """Where a whole piece lies."""
+        """Return the path of a complete piece."""
         return self.folder / Piece(sha256, 0).path
 
     def has(self, piece: Piece) -> bool:
-        """Whether it is there and sound. It is read for that."""
+        """Return whether a piece exists and is intact. This reads and hashes the whole file."""
         try:
             with self.path_of(piece.sha256).open("rb") as file:
                 return hashlib.file_digest(file, "sha256").hexdigest() == piece.sha256
@@ -69,7 +78,7 @@ class Inbox:
             return False
 
     def begun_bytes(self, piece: Piece) -> int:
-        """How much a cut has left of it."""
+        """Return the number of bytes of a piece that an interrupted download has left."""
         try:
             return min((self._partial / piece.sha256).stat().st_size, piece.size_bytes)
         except FileNotFoundError:
@@ -77,7 +86,7 @@ class Inbox:
 
     @contextlib.contextmanager
     def receiving(self, piece: Piece) -> Iterator[PartialPiece]:
-        """Meanwhile `is_receiving` holds. Raises `FleetError`."""
+        """Open and lock a piece's partial file. `is_receiving` is true meanwhile. Raises `FleetError`."""
         path = self._partial / piece.sha256
         with _writing(path):
             self._partial.mkdir(parents=True, exist_ok=True)
@@ -89,7 +98,7 @@ class Inbox:
             os.close(descriptor)
 
     def is_receiving(self, sha256: str) -> bool:
-        """Whether a process is fetching it now. One that has died holds no lock."""
+        """Return whether a process is downloading the piece now. A process that has died holds no lock."""
         try:
             with (self._partial / sha256).open("rb") as file:
                 fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -102,9 +111,9 @@ class Inbox:
     def clean(
         self, *, pieces: Collection[str], files: Collection[str], spared_s: float, now_s: float
     ) -> None:
-        """Remove all but these pieces and these files of metadata. Raises `FleetError`.
+        """Remove everything except these pieces and these metadata files. Raises `FleetError`.
 
-        Whole pieces also stay for `spared_s` after they came. `now_s`: by the wall clock.
+        Complete pieces are also kept for `spared_s` seconds after their download. `now_s` is wall-clock time.
         """
 
         def stays(path: Path) -> bool:
@@ -128,4 +137,4 @@ def _writing(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise FleetError(f"{path} cannot be written: {error.strerror}") from error
+        raise FleetError(f"cannot write {path}: {error.strerror}") from error

@@ -1,6 +1,7 @@
-"""Work that the agent gives to a process that ends: all that needs TUF, libcurl or much memory.
+"""Jobs that the agent runs in a short-lived subprocess: everything that needs TUF, libcurl or much memory.
 
-The job goes in as JSON. Out come lines of `JobState`, of which the last is the result.
+The job is passed as JSON on standard input. The output is lines of `JobState`, of which the last is the
+result.
 """
 
 from __future__ import annotations
@@ -26,24 +27,24 @@ LINE_BYTES_MAX: Final = 64_000_000
 
 
 class Verify(msgspec.Struct, frozen=True, tag=True):
-    """Verify what the server has, and put its metadata into the inbox."""
+    """A task to verify the server's repository and store its metadata in the inbox."""
 
 
 class Fetch(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """Find out what a manifest needs, and fetch what is missing."""
+    """A task to determine which pieces a manifest needs, and download the missing ones."""
 
     manifest: Manifest
-    missing_bytes_max: int | None = None  # where more is missing, it only finds out how much
+    missing_bytes_max: int | None = None  # if more than this is missing, only determine the size
 
 
 class Import(msgspec.Struct, frozen=True, tag=True):
-    """Take a stick into the inbox."""
+    """A task to import a USB stick into the inbox."""
 
     folder: str
 
 
 class WriteReport(msgspec.Struct, frozen=True, tag=True):
-    """Sign a report, and put it on a stick."""
+    """A task to sign a report and write it to a USB stick."""
 
     folder: str
     report: Report
@@ -53,7 +54,7 @@ Task: TypeAlias = Verify | Fetch | Import | WriteReport
 
 
 class Gateway(msgspec.Struct, frozen=True, kw_only=True):
-    """The gateway for which the agent works."""
+    """The locations, identity and settings of the gateway for which the agent works."""
 
     locations: Locations
     identity: Identity
@@ -61,12 +62,12 @@ class Gateway(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def shares_at(self) -> str:
-        """As `Report.shares_at`."""
+        """The URL at which this gateway shares pieces, or an empty string. See `Report.shares_at`."""
         return "" if self.settings.share is None else f"http://{self.settings.share.listen}"
 
 
 class Job(msgspec.Struct, frozen=True):
-    """What the process reads."""
+    """The input of the worker process."""
 
     gateway: Gateway
     task: Task
@@ -74,26 +75,29 @@ class Job(msgspec.Struct, frozen=True):
 
 
 class JobState(msgspec.Struct, kw_only=True, omit_defaults=True):
-    """How far a job is."""
+    """The progress or result of a job."""
 
     verified: Verified | None = None
     has_new_keys: bool = False
     stock: InboxContents | None = None
     line_bytes: int = 0
-    line_s: float = 0.0  # that pieces took over the line
+    line_s: float = 0.0  # time spent downloading pieces from the server
     neighbour_bytes: int = 0
     protocol: str = ""
-    trouble: str = ""  # why it has ended early
-    is_refused: bool = False  # as `InboxContents.is_refused`
+    trouble: str = ""  # why the job failed
+    is_refused: bool = False  # see `InboxContents.is_refused`
 
 
 def decode_job(data: bytes) -> Job:
-    """As `run_job` wrote it."""
+    """Decode a job that `run_job` has encoded."""
     return msgspec.json.decode(data, type=Job, dec_hook=lambda _kind, text: Path(text))
 
 
 async def run_job(job: Job, progressed: Callable[[JobState], None] = lambda _: None) -> JobState:
-    """The result; every failure is in its `trouble`. Cancelling kills the process, which loses nothing."""
+    """Run a job in a subprocess and return its result. Any failure is reported in the result's `trouble`.
+
+    Cancelling kills the process, which loses no data.
+    """
     state = JobState()
     command = python_command("-m", "gateway.fleet.agent.worker")
     async with contextlib.AsyncExitStack() as stack:
@@ -102,7 +106,7 @@ async def run_job(job: Job, progressed: Callable[[JobState], None] = lambda _: N
                 child_process(command, stdin=PIPE, stdout=PIPE, limit=LINE_BYTES_MAX)
             )
         except OSError as error:
-            return JobState(trouble=f"the agent cannot start a process: {error.strerror}")
+            return JobState(trouble=f"the agent cannot start its worker process: {error.strerror}")
         assert process.stdin is not None
         assert process.stdout is not None
         process.stdin.write(msgspec.json.encode(job, enc_hook=str))
@@ -112,5 +116,5 @@ async def run_job(job: Job, progressed: Callable[[JobState], None] = lambda _: N
             progressed(state)
         code = await process.wait()
     if code:
-        state.trouble = f"the agent's process for this has ended with code {code}: see the agent's log"
+        state.trouble = f"the agent's worker process exited with code {code}: see the agent's log"
     return state

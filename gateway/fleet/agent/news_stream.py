@@ -1,4 +1,7 @@
-"""Hears of news over the fleet server's gRPC stream. Imported only where `fleet: stream` is set."""
+"""Receive update notifications over the fleet server's gRPC stream.
+
+Imported only if `fleet: stream` is set.
+"""
 
 from __future__ import annotations
 
@@ -21,17 +24,20 @@ RETRY_FIRST_S: Final = 2.0
 RETRY_LIMIT_S: Final = 600.0
 WATCH: Final = f"/{DESCRIPTOR.services_by_name['NewsService'].full_name}/Watch"
 _OPTIONS: Final = (
-    # Each fleet server's certificate has this name. The authority proves the server, not its address.
+    # Every fleet server's certificate has this name. The CA authenticates the server, not its address.
     ("grpc.ssl_target_name_override", "localhost"),
     ("grpc.enable_http_proxy", 0),
     ("grpc.max_receive_message_length", 1024),
-    ("grpc.keepalive_time_ms", 240_000),  # routers forget a silent connection after five minutes
+    ("grpc.keepalive_time_ms", 240_000),  # routers drop an idle connection after five minutes
     ("grpc.http2.max_pings_without_data", 0),
 )
 
 
 async def follow_news(locations: Locations, server: Address, notified: Callable[[], None]) -> None:
-    """Until cancelled. `notified()`: there is news, also such as came while the stream was down."""
+    """Call `notified()` for each announcement, including any made while the stream was down.
+
+    Runs until cancelled.
+    """
     backoff = Backoff(first_s=RETRY_FIRST_S, limit_s=RETRY_LIMIT_S)
     seen: str | None = None
     is_down = False
@@ -46,13 +52,15 @@ async def follow_news(locations: Locations, server: Address, notified: Callable[
             if not is_down:
                 reason = error if isinstance(error, OSError) else error.details()
                 facts = {"server": str(server), "reason": str(reason)}
-                _log.warning("the stream of news is down: the agent asks at its usual times", extra=facts)
+                _log.warning(
+                    "notification stream is down: the agent polls at its normal interval", extra=facts
+                )
             is_down = True
         await asyncio.sleep(backoff.wait_s())
 
 
 async def watch_news(locations: Locations, server: Address) -> AsyncIterator[str]:
-    """The marks of one stream. Raises `grpc.aio.AioRpcError` and `OSError`."""
+    """Open one stream and yield the mark of each announcement. Raises `grpc.aio.AioRpcError` or `OSError`."""
     credentials = grpc.ssl_channel_credentials(
         root_certificates=locations.authority.read_bytes(),
         private_key=locations.signing_key.read_bytes(),
@@ -65,11 +73,11 @@ async def watch_news(locations: Locations, server: Address) -> AsyncIterator[str
             response_deserializer=WatchResponse.FromString,
         )
         call = watch(WatchRequest())
-        try:  # a call that meets a server as it stops is neither answered nor ended
+        try:  # a call that reaches a server during its shutdown gets no response and is never ended
             async with asyncio.timeout(FIRST_ANSWER_S):
                 response = await call.read()
         except TimeoutError:
-            raise TimeoutError(f"no answer within {FIRST_ANSWER_S:g} s") from None
+            raise TimeoutError(f"no response within {FIRST_ANSWER_S:g} s") from None
         while isinstance(response, WatchResponse):
             yield response.mark
             response = await call.read()

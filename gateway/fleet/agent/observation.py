@@ -24,10 +24,10 @@ from gateway.fleet.update_api import CONFIGURATION_PATH, LoadedConfiguration
 _log = logging.getLogger("gateway.fleet")
 
 REFUSED_PATH: Final = "/v1/uplinks/refused"  # importing it from the API would load pydantic
-_OWN_FINDING: Final = "fleet: "  # the gateway repeats the agent's warnings, which the report has already
+_OWN_FINDING: Final = "fleet: "  # the gateway repeats the agent's warnings, which are already in the report
 
 
-# A subset of `gateway.pipeline.views.source`: the gateway may be of another release than its agent.
+# A subset of `gateway.pipeline.views.source`: the gateway may run a different release from its agent.
 
 
 class _Budget(msgspec.Struct, frozen=True):
@@ -94,22 +94,22 @@ class Status(msgspec.Struct, frozen=True):
 
 
 class Observation(msgspec.Struct, frozen=True, kw_only=True):
-    """One sample."""
+    """One sample of the gateway's status and condition."""
 
-    status: Status | None  # None: the gateway did not answer
+    status: Status | None  # None: the gateway did not respond
     condition: Condition
-    main_file: str  # of the running configuration; empty if unknown
+    main_file: str  # main file of the running configuration; empty if unknown
 
 
 class Observer:
-    """Call `observe` from one thread at a time."""
+    """Takes samples of the gateway. Call `observe` from only one thread at a time."""
 
     def __init__(self, locations: Locations) -> None:
         self._locations: Final = locations
         self._drift: Final = DriftDetector(locations)
 
     def observe(self) -> Observation:
-        """Take a sample. What cannot be determined is None in it."""
+        """Take a sample. Fields that cannot be determined are None."""
         installer = self._installer()
         status: Status | None = None
         try:
@@ -117,13 +117,13 @@ class Observer:
         except (FileNotFoundError, ConnectionRefusedError):
             condition = Condition(process="stopped")
         except GET_ERRORS as error:
-            _log.debug("the gateway does not report its status", extra={"reason": str(error)})
+            _log.debug("cannot read the gateway's status", extra={"reason": str(error)})
             condition = Condition(process="unresponsive")
         else:
             condition = _condition_of(status, self._refused(status))
         loaded = None if status is None else self._loaded()
         drift = None if installer is None else self._drift.differences(installer, loaded)
-        is_valid = drift is not None and installer == self._installer()  # no update has run meanwhile
+        is_valid = drift is not None and installer == self._installer()  # no update has run in the meantime
         free = [amount for amount in (condition.free_bytes, self._free_bytes()) if amount is not None]
         return Observation(
             status=status,
@@ -145,7 +145,7 @@ class Observer:
         try:
             return get(self._locations, CONFIGURATION_PATH, LoadedConfiguration)
         except GET_ERRORS as error:  # an older gateway does not have the route
-            _log.debug("the gateway does not report its files", extra={"reason": str(error)})
+            _log.debug("cannot read the gateway's list of configuration files", extra={"reason": str(error)})
             return None
 
     def _refused(self, status: Status) -> RefusedMessages | None:
@@ -154,7 +154,7 @@ class Observer:
         try:
             return get(self._locations, REFUSED_PATH, RefusedMessages)
         except GET_ERRORS as error:
-            _log.debug("the gateway does not report its refused messages", extra={"reason": str(error)})
+            _log.debug("cannot read the gateway's rejected messages", extra={"reason": str(error)})
             return None
 
     def _free_bytes(self) -> int | None:
@@ -164,26 +164,29 @@ class Observer:
             return None
 
 
-def _backlogs(status: Status, refused: RefusedMessages | None) -> Iterator[Backlog]:
+def _backlogs(status: Status, rejected: RefusedMessages | None) -> Iterator[Backlog]:
     for uplink in status.uplinks:
         yield Backlog(uplink.backlog, uplink.backlog_bytes, uplink.backlog_age_s)
     yield from (Backlog(server.backlog) for server in status.servers)
     yield from (component.backlog for component in status.components)
     yield from status.services.backlogs()
-    if refused is not None:
-        yield from refused.backlogs(status.time)
+    if rejected is not None:
+        yield from rejected.backlogs(status.time)
 
 
-def _condition_of(status: Status, refused: RefusedMessages | None) -> Condition:
-    """`refused` is None if unknown; an otherwise empty backlog is then unknown too."""
-    points, backlog = status.points, total(_backlogs(status, refused))
+def _condition_of(status: Status, rejected: RefusedMessages | None) -> Condition:
+    """Return the condition for a status.
+
+    `rejected` is None if unknown; an otherwise empty backlog is then unknown too.
+    """
+    points, backlog = status.points, total(_backlogs(status, rejected))
     condition = Condition(
         process="running",
         uptime_s=max(0, int(status.uptime_s)),
         good_tags=points.good,
         bad_tags=points.bad,
         tags=points.good + points.uncertain + points.bad,
-        backlog=None if refused is None and not backlog.items else backlog.items,
+        backlog=None if rejected is None and not backlog.items else backlog.items,
         backlog_bytes=backlog.size_bytes,
         backlog_age_s=None if backlog.age_s is None else max(0, int(backlog.age_s)),
         free_bytes=status.journal.free_bytes,

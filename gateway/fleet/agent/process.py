@@ -1,4 +1,7 @@
-"""The agent's process: its socket, and a new `Agent` whenever identity or settings change."""
+"""The agent's process.
+
+It serves the local socket, and creates a new `Agent` when the identity or settings change.
+"""
 
 from __future__ import annotations
 
@@ -29,24 +32,31 @@ from gateway.fleet.settings import FleetSettings, read_settings
 
 _log = logging.getLogger("gateway.fleet")
 
-LOOK_S: Final = 1.0  # at identity, settings and the current release
-ASK_NOW_S: Final = 25.0  # a slower question goes on after `ask-now` has answered
+LOOK_S: Final = 1.0  # interval for checking the identity, the settings and the current release
+ASK_NOW_S: Final = 25.0  # a slower poll continues after `ask-now` has returned
 
 
 class AgentProcess:
-    """`run` returns where the gateway has nothing to do with a fleet, or runs another release."""
+    """The agent's process.
+
+    `run` returns if the gateway is not in a fleet, or has switched to another release.
+    """
 
     def __init__(self, locations: Locations, clock: Clock) -> None:
         self._locations: Final = locations
         self._clock: Final = clock
         self._release: Final = self._current_release()
         self._agent: Agent | None = None
-        self._absence = NOT_JOINED  # why there is none
-        self._is_open: Final = asyncio.Event()  # to requests: not while one agent gives way to the next
-        self._requests: Final[set[asyncio.Task[None]]] = set()  # that the agent works on
+        self._absence = NOT_JOINED  # why there is no agent
+        # set while requests are accepted; cleared while the agent is being replaced
+        self._is_open: Final = asyncio.Event()
+        self._requests: Final[set[asyncio.Task[None]]] = set()  # requests in progress
 
     async def run(self) -> None:
-        """Raises `FleetError` where another agent runs, or this user may not write the state."""
+        """Run until the process should exit.
+
+        Raises `FleetError` if another agent is running, or if this user cannot write the state directory.
+        """
         locations = self._locations
         with contextlib.ExitStack() as stack:
             try:
@@ -54,7 +64,9 @@ class AgentProcess:
                 stack.callback(RealFileSystem().lock(locations.agent / "lock").close)
                 stack.callback((await serve(locations.agent_socket, self._actions())).close)
             except StorageError as error:
-                raise FleetError(f"another agent runs with the state {locations.state}") from error
+                raise FleetError(
+                    f"another agent is running with the state directory {locations.state}"
+                ) from error
             except OSError as error:
                 raise FleetError(f"the agent cannot use {locations.agent}: {error.strerror}") from error
             stack.callback(locations.agent_socket.unlink, missing_ok=True)
@@ -62,17 +74,21 @@ class AgentProcess:
             while not (reason := self._reason_to_end()):
                 await self._run_agent(is_prompt=not is_first)
                 is_first = False
-            _log.info("the agent ends", extra={"reason": reason})
+            _log.info("agent exiting", extra={"reason": reason})
 
     async def _run_agent(self, *, is_prompt: bool) -> None:
-        """Until its files change. Joining anew removes its memory, even where the identity stays the same."""
+        """Run one agent until its files change.
+
+        Joining again deletes its state, even if the identity is the same.
+        """
         seen = self._file_marks()
         async with asyncio.TaskGroup() as group:
             agent = self._agent = self._make_agent(is_prompt=is_prompt)
             task = None if agent is None else group.create_task(agent.run())
             self._is_open.set()
             try:
-                while self._file_marks() == seen and not self._reason_to_end():  # noqa: ASYNC110 - others write them
+                # others write them
+                while self._file_marks() == seen and not self._reason_to_end():  # noqa: ASYNC110
                     await asyncio.sleep(LOOK_S)
             finally:
                 self._is_open.clear()
@@ -84,7 +100,7 @@ class AgentProcess:
                 task.cancel()
 
     async def _request(self, work: Callable[[Agent], Coroutine[Any, Any, None]]) -> None:
-        """Work ends with its agent, and begins again with the next one. Raises `FleetError`."""
+        """Run `work` on the current agent, restarting it if the agent is replaced. Raises `FleetError`."""
         while True:
             while not self._is_open.is_set():
                 await self._is_open.wait()
@@ -110,68 +126,74 @@ class AgentProcess:
             agent = Agent(gateway, self._clock, is_prompt=is_prompt)
         except FleetError as error:
             self._absence = str(error)
-            _log.warning("the agent waits", extra={"reason": self._absence})
+            _log.warning("agent cannot start yet", extra={"reason": self._absence})
             return None
         facts = {"gateway": identity.gateway, "group": identity.group, "server": identity.url or "none"}
-        _log.info("the agent runs", extra=facts)
+        _log.info("agent started", extra=facts)
         return agent
 
     def _file_marks(self) -> list[tuple[int, int] | None]:
         marks: list[tuple[int, int] | None] = []
         for path in (self._locations.identity, self._locations.settings):
             try:
-                found = path.stat()
-            except OSError:  # reading it tells why
+                status = path.stat()
+            except OSError:  # the error is reported when the file is read
                 marks.append(None)
             else:
-                marks.append((found.st_ino, found.st_mtime_ns))
+                marks.append((status.st_ino, status.st_mtime_ns))
         return marks
 
     def _reason_to_end(self) -> str:
-        """Not for a release on trial: the agent of the last good one is to report its failure."""
+        """Return why the process should exit, or an empty string.
+
+        It does not exit for a release on probation, because the last good release's agent must report its
+        failure.
+        """
         if not any(self._file_marks()):
-            return "the gateway has joined no fleet, and its configuration has no section `fleet`"
+            return "the gateway has not joined a fleet, and its configuration has no `fleet` section"
         if self._agent is not None and self._agent.is_installing:
             return ""
-        return "" if self._current_release() == self._release else "it starts again from the current release"
+        return "" if self._current_release() == self._release else "restarting with the current release"
 
     def _current_release(self) -> str | None:
-        """None also for an agent that runs from other files than the gateway's releases."""
+        """Return the current release, or None if there is none or this agent does not run from one of the
+        releases.
+        """
         programs = self._locations.programs
         return linked(str(programs), CURRENT) if Path(sys.prefix).is_relative_to(programs) else None
 
     def _actions(self) -> dict[str, Action]:
-        """Each answers with the view."""
+        """Return the socket's request handlers. Each responds with the agent's view."""
 
         async def status(_: Question) -> AgentView:
             if self._agent is None and self._absence != NOT_JOINED:
                 raise FleetError(self._absence)
             return AgentView() if self._agent is None else self._agent.view()
 
-        async def notified(question: Question) -> AgentView:
+        async def notified(request: Question) -> AgentView:
             if self._agent is not None:
                 self._agent.notified()
-            return await status(question)
+            return await status(request)
 
-        async def ask_now(question: Question) -> AgentView:
+        async def ask_now(request: Question) -> AgentView:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(ASK_NOW_S):
                     await self._request(Agent.ask_now)
-            return await status(question)
+            return await status(request)
 
-        async def import_folder(question: Question) -> AgentView:
-            folder = question.argument("folder")
-            if not os.path.isabs(folder) or "\0" in folder:  # noqa: PTH117 - any text
+        async def import_folder(request: Question) -> AgentView:
+            folder = request.argument("folder")
+            if not os.path.isabs(folder) or "\0" in folder:  # noqa: PTH117 - any string
                 raise FleetError(f"found the folder {folder!r:.200}, expected an absolute path")
             await self._request(lambda agent: agent.sticks.import_folder(folder))
-            return await status(question)
+            return await status(request)
 
-        async def install(question: Question) -> AgentView:
+        async def install(request: Question) -> AgentView:
             async def demand(agent: Agent) -> None:
-                agent.demand(question.argument("rollout"), question.by)
+                agent.demand(request.argument("rollout"), request.by)
 
             await self._request(demand)
-            return await status(question)
+            return await status(request)
 
         return {
             "status": status,
@@ -183,7 +205,7 @@ class AgentProcess:
 
 
 async def run_agent(locations: Locations) -> None:
-    """Until SIGTERM or SIGINT, or until it ends by itself. Raises `FleetError`."""
+    """Run the agent until SIGTERM or SIGINT, or until it exits by itself. Raises `FleetError`."""
     task = asyncio.create_task(AgentProcess(locations, SystemClock()).run())
     on_stop_signal(task.cancel)
     with contextlib.suppress(asyncio.CancelledError):

@@ -1,4 +1,6 @@
-"""A gateway's report and the agent's view, from the files alone: also where the agent does not run."""
+"""Build a gateway's report and the agent's view from files alone, so that this also works without a running
+agent.
+"""
 
 from __future__ import annotations
 
@@ -24,11 +26,11 @@ from gateway.pipeline.status.own_version import own_version
 MACHINE: Final = platform.machine()
 PYTHON: Final = f"{sys.version_info.major}.{sys.version_info.minor}"
 RELEASE: Final = Installed(kind="release", name="edge-gateway", version=own_version())
-NOT_JOINED: Final = "this gateway has joined no fleet: see `gateway fleet pair` and `gateway fleet join`"
+NOT_JOINED: Final = "this gateway has not joined a fleet: see `gateway fleet pair` and `gateway fleet join`"
 
 
 def read_installer_status(locations: Locations) -> InstallerStatus:
-    """An empty one before the first update. Raises `FleetError`."""
+    """Read the installer's status, which is empty before the first update. Raises `FleetError`."""
     try:
         return read_record(locations.installer_status, InstallerStatus) or InstallerStatus()
     except msgspec.DecodeError as error:
@@ -36,8 +38,11 @@ def read_installer_status(locations: Locations) -> InstallerStatus:
 
 
 def report_without_updates(identity: Identity, settings: FleetSettings, installer: InstallerStatus) -> Report:
-    """Until a release has come by a roll-out, it lists the one that this code belongs to."""
-    has_release = any(one.kind == "release" for one in installer.installed)
+    """Return the base report.
+
+    Until a roll-out installs a release, it lists the release of the running code.
+    """
+    has_release = any(item.kind == "release" for item in installer.installed)
     return Report(
         gateway=identity.gateway,
         group=identity.group,
@@ -49,21 +54,21 @@ def report_without_updates(identity: Identity, settings: FleetSettings, installe
 
 
 def following(last: Report | None, report: Report, now_ms: int) -> Report:
-    """The report with its date and serial, and with the time since which each phase holds."""
-    before = {} if last is None else {one.rollout: one for one in last.updates}
+    """Return the report with its date and serial number, and with the time at which each phase started."""
+    before = {} if last is None else {entry.rollout: entry for entry in last.updates}
 
     def dated(update: Update) -> Update:
-        known = before.get(update.rollout)
-        since_ms = known.since_ms if known is not None and known.phase == update.phase else now_ms
+        previous = before.get(update.rollout)
+        since_ms = previous.since_ms if previous is not None and previous.phase == update.phase else now_ms
         return replace(update, since_ms=update.since_ms or since_ms)
 
-    # The clock carries the serial on where the agent's memory was lost.
+    # Using the clock keeps the serial number increasing even if the agent's state was lost.
     serial = max(0 if last is None else last.serial + 1, now_ms)
     return replace(report, updates=tuple(map(dated, report.updates)), written_ms=now_ms, serial=serial)
 
 
 def current_view(locations: Locations) -> AgentView:
-    """What the files tell of an agent that does not run. Raises `FleetError`."""
+    """Return the view of an agent that is not running, from its files. Raises `FleetError`."""
     identity = read_identity(locations)
     if identity is None:
         return AgentView(is_running=False)
@@ -73,7 +78,7 @@ def current_view(locations: Locations) -> AgentView:
 
 
 def view_of(identity: Identity, settings: FleetSettings, memory: Memory) -> AgentView:
-    """The part of the view that is in the agent's memory."""
+    """Return the part of the view that comes from the agent's persistent state."""
     verified = memory.verified
     return AgentView(
         identity=identity,
@@ -102,6 +107,6 @@ def _report_of(locations: Locations, identity: Identity, memory: Memory) -> Repo
     installer, settings = read_installer_status(locations), read_settings(locations.settings, FleetSettings)
     report = report_without_updates(identity, settings or FleetSettings(), installer)
     last = memory.report or report
-    updates = {one.rollout: one for one in (*last.updates, *installer.updates)}
+    updates = {entry.rollout: entry for entry in (*last.updates, *installer.updates)}
     report = replace(report, updates=tuple(updates.values()), cluster=last.cluster, trouble=last.trouble)
     return following(memory.report, report, max(0, time.time_ns() // 1_000_000))

@@ -1,4 +1,4 @@
-"""The agent's side of `request.json`: one request at a time, and none twice in a hurry."""
+"""The agent's side of `request.json`: one installer request at a time, and no rapid repeats."""
 
 from __future__ import annotations
 
@@ -13,37 +13,46 @@ from gateway.fleet.locations import Locations
 
 _log = logging.getLogger("gateway.fleet")
 
-ANSWER_S: Final = 120.0  # for the installer to take a request, and to say something of it
+ANSWER_S: Final = 120.0  # time for the installer to pick up a request and report on it
 
 
 class Requests:
-    """The installer removes a request a moment before its status tells of it."""
+    """The agent's requests to the installer.
+
+    The installer removes a request shortly before its status reflects it.
+    """
 
     def __init__(self, locations: Locations, clock: Clock) -> None:
         self._path: Final = locations.request
         self._clock: Final = clock
         self._last: InstallRequest | None = None
-        self._status: InstallerStatus | None = None  # when the last one was made
+        self._status: InstallerStatus | None = None  # the installer's status when the last request was made
         self._made_s = self._now_s()
 
     def is_pending(self, status: InstallerStatus) -> bool:
-        """Whether the installer has yet to take the last request, or to tell of it."""
-        tells = self._last is not None and self._last.action != "refresh"
-        return self._path.exists() or (tells and status == self._status and self._age_s() < ANSWER_S)
+        """Return whether the installer has yet to pick up the last request, or to report on it."""
+        expects_status = self._last is not None and self._last.action != "refresh"
+        return self._path.exists() or (expects_status and status == self._status and self._age_s() < ANSWER_S)
 
     def trouble(self) -> str:
-        """Where no installer takes the request."""
+        """Return a warning if no installer has picked up the request in time, otherwise an empty string."""
         if self._age_s() < ANSWER_S or not self._path.exists():
             return ""
-        return f"the installer has not taken its request for over {duration(ANSWER_S)}: does its unit run?"
+        return (
+            f"the installer has not picked up its request for over {duration(ANSWER_S)}: is its systemd unit "
+            "running?"
+        )
 
     def make(self, request: InstallRequest, status: InstallerStatus) -> bool:
-        """False where it repeats too soon what has come to nothing. Raises `FleetError`."""
+        """Submit a request.
+
+        Return False if it would repeat an ineffective request too soon. Raises `FleetError`.
+        """
         if request == self._last and request.action != "install" and self._age_s() < ANSWER_S:
             return False
         write_record(self._path, request)
         self._last, self._status, self._made_s = request, status, self._now_s()
-        _log.info("the installer is asked", extra={"action": request.action, "rollout": request.rollout})
+        _log.info("installer request submitted", extra={"action": request.action, "rollout": request.rollout})
         return True
 
     def _age_s(self) -> float:

@@ -1,4 +1,7 @@
-"""Metadata comes once over a site's line too: all but the timestamp is named by its hash in another file."""
+"""Share TUF metadata between neighbours, so that a site downloads it only once.
+
+This works because every metadata file except the timestamp has its hash listed in another file.
+"""
 
 from __future__ import annotations
 
@@ -31,16 +34,22 @@ class _Metadata(msgspec.Struct):
 
 
 class SharedMetadata:
-    """A `Source`. Neighbours deliver only the very bytes that the server names, and TUF verifies them all."""
+    """A `Source` that tries neighbours first.
+
+    They supply only bytes with the listed hash, and TUF verifies them.
+    """
 
     def __init__(self, server: Source, swarm: Swarm, inbox: Inbox) -> None:
         self._server: Final = server
         self._swarm: Final = swarm
         self._inbox: Final = inbox
-        self._listed: Final[dict[str, Piece]] = {}  # by path
+        self._listed: Final[dict[str, Piece]] = {}  # files listed in the metadata read so far, by path
 
     def read(self, path: str, bytes_max: int) -> bytes:
-        """As `Source.read`. A target is asked for with its length."""
+        """Return the whole file at a path; see `Source.read`.
+
+        For a target, `bytes_max` is its exact length.
+        """
         target = _TARGET.fullmatch(path)
         piece = Piece(target[1], bytes_max) if target else self._listed.get(path)
         if piece is None or piece.size_bytes > bytes_max:
@@ -57,7 +66,7 @@ class SharedMetadata:
     def _note_listed(self, data: bytes) -> None:
         with contextlib.suppress(
             msgspec.DecodeError, UnicodeError, RecursionError
-        ):  # TUF will say what it is
+        ):  # TUF reports invalid metadata
             for name, listed in msgspec.json.decode(data, type=_Metadata).signed.meta.items():
                 if listed.length is not None and "sha256" in listed.hashes:
                     piece = Piece(listed.hashes["sha256"], listed.length)

@@ -1,6 +1,7 @@
-"""What a gateway offers its site over HTTP: pieces by their hash, claims on them, and a webhook for news.
+"""The HTTP server for a gateway's neighbours: pieces by hash, claims on pieces, and a notification webhook.
 
-Nothing is listed, so only who knows a piece's hash gets the piece. Nobody can make the gateway fetch one.
+Nothing is listed, so a client must know a piece's hash to get it. No client can make the gateway download a
+piece.
 """
 
 from __future__ import annotations
@@ -28,9 +29,9 @@ from gateway.fleet.settings import ShareSettings
 _log = logging.getLogger("gateway.fleet")
 
 # Limit (Fleet): Connections to a gateway that shares updates.
-# Beyond: The oldest one without a request, of the peer that holds most, is closed.
+# Beyond: The oldest idle connection of the peer with the most connections is closed.
 CONNECTIONS_MAX: Final = 256
-SENDING_MAX: Final = 4  # pieces at once; further neighbours are told to come again
+SENDING_MAX: Final = 4  # concurrent transfers; further neighbours are told to retry
 REQUEST_BYTES_MAX: Final = 16_384
 SILENT_S: Final = 10.0
 _PIECE: Final = re.compile(r"/pieces/[0-9a-f]{2}/([0-9a-f]{64})")
@@ -38,10 +39,10 @@ _CLAIM: Final = re.compile(r"/claims/([0-9a-f]{64})")
 
 
 class ShareServer:
-    """One request on each connection."""
+    """The HTTP server that shares pieces with neighbours. It handles one request per connection."""
 
     def __init__(self, settings: ShareSettings, inbox: Inbox, notified: Callable[[], None]) -> None:
-        """`notified()`: somebody has posted to `/notify`."""
+        """Create the server. `notified()` is called for each POST to `/notify`."""
         self.settings: Final = settings
         self.url: Final = f"http://{settings.listen}"
         self.sent_bytes = 0
@@ -56,16 +57,16 @@ class ShareServer:
         self._sending = 0
 
     async def start(self) -> None:
-        """Raises `OSError`."""
+        """Start listening. Raises `OSError`."""
         listen = self.settings.listen
         self._server = await asyncio.start_server(self._converse, listen.host, listen.port)
 
     def load(self) -> ListenerLoad:
-        """Return how full the listener is."""
+        """Return the listener's current load."""
         return self._table.load()
 
     def close(self) -> None:
-        """Also the transfers that are under way."""
+        """Stop listening and abort the transfers in progress."""
         if self._server is not None:
             self._server.close()
         for writer in self._writers:
@@ -88,7 +89,7 @@ class ShareServer:
             async with asyncio.timeout(SILENT_S):
                 await writer.wait_closed()
         except (OSError, BadRequest) as error:
-            _log.debug("a neighbour's request is dropped", extra={"reason": repr(error)})
+            _log.debug("neighbour's request dropped", extra={"reason": repr(error)})
         finally:
             self._writers.discard(writer)
             self._table.remove(writer)
@@ -96,10 +97,10 @@ class ShareServer:
 
     async def _answer(self, http: ServerSession, writer: asyncio.StreamWriter) -> None:
         request = http.request
-        if request.method == "GET" and (found := _PIECE.fullmatch(request.target)):
-            await self._send_piece(found[1], http, writer)
-        elif request.method == "POST" and (found := _CLAIM.fullmatch(request.target)):
-            writer.write(self._arbitrate(found[1], http))
+        if request.method == "GET" and (matched := _PIECE.fullmatch(request.target)):
+            await self._send_piece(matched[1], http, writer)
+        elif request.method == "POST" and (matched := _CLAIM.fullmatch(request.target)):
+            writer.write(self._arbitrate(matched[1], http))
         elif request.method == "POST" and request.target == "/notify":
             self._notified()
             writer.write(_head(http, HTTPStatus.ACCEPTED))
@@ -117,7 +118,7 @@ class ShareServer:
 
     async def _send_piece(self, sha256: str, http: ServerSession, writer: asyncio.StreamWriter) -> None:
         path = self._inbox.path_of(sha256)
-        # In this order: a piece that is finished between the two looks is found by the second.
+        # Check in this order, so that a piece that completes between the two checks is found by the second.
         if self._inbox.is_receiving(sha256) or (self._sending >= SENDING_MAX and path.exists()):
             writer.write(_head(http, SOON))
             return
@@ -141,7 +142,7 @@ async def _read_request(http: ServerSession, reader: asyncio.StreamReader) -> No
     size_bytes = 0
     while (event := http.next_event()) is not Event.END:
         if event is Event.CLOSED or (event is None and size_bytes >= REQUEST_BYTES_MAX):
-            raise ConnectionError("the request is cut short, or too long")
+            raise ConnectionError("the request is truncated or too long")
         if event is None:
             data = await reader.read(REQUEST_BYTES_MAX - size_bytes)
             size_bytes += len(data)

@@ -1,4 +1,4 @@
-"""The sticks that are plugged in: found, imported where that is allowed, and given the gateway's report."""
+"""Detect connected USB sticks, import them if that is allowed, and write the gateway's report to them."""
 
 from __future__ import annotations
 
@@ -22,64 +22,74 @@ LOOK_S: Final = 2.0
 
 
 class Sticks:
-    """A stick that was imported gets each new report for as long as it is there."""
+    """The connected USB sticks.
+
+    An imported stick receives each new report for as long as it stays connected.
+    """
 
     def __init__(
-        self, gateway: Gateway, take: Callable[[str], Awaitable[None]], report: Callable[[], Report]
+        self, gateway: Gateway, import_stick: Callable[[str], Awaitable[None]], report: Callable[[], Report]
     ) -> None:
-        """`take(folder)` imports, and raises `FleetError`. `report()`: the gateway's, as of now."""
+        """Create the monitor.
+
+        `import_stick(folder)` imports a stick, and raises `FleetError`. `report()` returns the gateway's
+        current report.
+        """
         self._gateway: Final = gateway
-        self._take: Final = take
+        self._take: Final = import_stick
         self._report: Final = report
         self._finding: Final = BlockingCall("sticks", self._find)
         self._mounts: list[tuple[str, int, int]] = []
         self._plugged: list[str] = []
         self._views: Final[dict[str, StickView]] = {}  # by folder
-        self._written: Final[dict[str, Report | None]] = {}  # the folders that get reports, with the last
+        # the folders that receive reports, with the last report written
+        self._written: Final[dict[str, Report | None]] = {}
         self._writing: Final = asyncio.Lock()
 
     @property
     def views(self) -> tuple[StickView, ...]:
-        """Of those that are plugged in."""
+        """The state of each connected stick."""
         return tuple(self._views.values())
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Watch for sticks until cancelled."""
         rule = self._gateway.settings.stick
         while rule != "never":
             plugged = await self._finding.result()
             for folder in self._views.keys() - plugged:
                 del self._views[folder]
                 self._written.pop(folder, None)
-            for folder in [one for one in plugged if one not in self._views]:
+            for folder in [path for path in plugged if path not in self._views]:
                 self._views[folder] = StickView(folder=folder)
-                _log.info("a stick with updates is plugged in", extra={"folder": folder})
+                _log.info("USB stick with updates detected", extra={"folder": folder})
                 if rule == "automatic":
-                    with contextlib.suppress(FleetError):  # it is in the log and in the view
+                    with contextlib.suppress(FleetError):  # the error is in the log and in the view
                         await self.import_folder(folder)
             await self._write_reports()
             await asyncio.sleep(LOOK_S)
 
     async def import_folder(self, folder: str) -> None:
-        """Any folder, also one that is on no stick. Raises `FleetError`."""
+        """Import updates from a folder, which need not be on a stick. Raises `FleetError`."""
         if self._gateway.settings.stick == "never":
-            raise FleetError("this gateway takes no sticks: its configuration says `fleet: {stick: never}`")
-        trouble = ""
+            raise FleetError(
+                "this gateway does not accept USB sticks: its configuration has `fleet: {stick: never}`"
+            )
+        failure = ""
         try:
             await self._take(folder)
         except FleetError as error:
-            trouble = str(error)
-            _log.warning("a stick is refused", extra={"folder": folder, "reason": trouble})
-        named = [one for one in self._views if Path(one).is_relative_to(folder)]
-        for one in named:
-            self._views[one] = StickView(folder=one, is_imported=not trouble, trouble=trouble)
-        # Also after a refusal: the next stick is made from the report.
+            failure = str(error)
+            _log.warning("USB stick rejected", extra={"folder": folder, "reason": failure})
+        named = [path for path in self._views if Path(path).is_relative_to(folder)]
+        for path in named:
+            self._views[path] = StickView(folder=path, is_imported=not failure, trouble=failure)
+        # Write the report even after a rejection, because the next stick is prepared from it.
         self._written.update(dict.fromkeys(named or [folder]))
         await self._write_reports()
         if not named:
             self._written.pop(folder, None)
-        if trouble:
-            raise FleetError(trouble)
+        if failure:
+            raise FleetError(failure)
 
     async def _write_reports(self) -> None:
         async with self._writing:
@@ -90,15 +100,18 @@ class Sticks:
                 self._written[folder] = report
                 state = await run_job(Job(self._gateway, WriteReport(folder, report)))
                 if state.trouble:
-                    _log.warning("a stick gets no report", extra={"reason": state.trouble})
+                    _log.warning("cannot write the report to the USB stick", extra={"reason": state.trouble})
                     self._written.pop(folder, None)
 
     def _find(self) -> list[str]:
-        """Searches the sticks only where one has come or gone. Blocks."""
+        """Return the folders with updates (blocking).
+
+        Sticks are searched only after one was added or removed.
+        """
         mounts = []
-        for one in children(self._gateway.locations.sticks):
-            with contextlib.suppress(OSError):  # it is being pulled out
-                mounts.append((one.name, one.stat().st_dev, one.stat().st_mtime_ns))
+        for mount in children(self._gateway.locations.sticks):
+            with contextlib.suppress(OSError):  # the stick is being removed
+                mounts.append((mount.name, mount.stat().st_dev, mount.stat().st_mtime_ns))
         if mounts != self._mounts:
             self._mounts = mounts
             self._plugged = [str(folder) for folder in find_sticks(self._gateway.locations)]

@@ -1,4 +1,4 @@
-"""Keeps the inbox as the plan needs it: verifies, fetches and cleans, one job at a time."""
+"""Keep the inbox in line with the plan: verify, download and clean up, one job at a time."""
 
 from __future__ import annotations
 
@@ -24,15 +24,19 @@ from gateway.fleet.trust.layout import TIMESTAMP_PATH
 
 _log = logging.getLogger("gateway.fleet")
 
-VERIFY_AGAIN_S: Final = 86_400  # also without news: a root may have changed, or files be lost
-RETRY_S: Final = 5.0  # after the first failure of a job; it doubles up to `ask`
-SHARED_S: Final = 7 * 86_400  # so long pieces stay for neighbours, from when they came
-MEASURED_BYTES_MIN: Final = 200_000  # less says nothing about the speed of a line
-_VERIFYING: Final = -1  # stands among the numbers of roll-outs for the job that verifies
+# verify even without a new publication: a root may have changed, or files may be lost
+VERIFY_AGAIN_S: Final = 86_400
+RETRY_S: Final = 5.0  # delay after a job's first failure; it doubles up to the `ask` interval
+SHARED_S: Final = 7 * 86_400  # how long pieces are kept for neighbours after their download
+MEASURED_BYTES_MIN: Final = 200_000  # smaller downloads do not give a useful speed measurement
+_VERIFYING: Final = -1  # pseudo roll-out number for the verification job
 
 
 class Supply:
-    """`steer` says what is wanted now. `changed()` is called where a job has come further."""
+    """Runs the jobs that fill the inbox.
+
+    `steer` sets what is needed, and `changed()` is called when a job progresses.
+    """
 
     def __init__(
         self,
@@ -49,37 +53,41 @@ class Supply:
         self._launch: Final = launch
         self._changed: Final = changed
         self._inbox: Final = Inbox(gateway.locations.inbox)
-        self._lock: Final = asyncio.Lock()  # of the inbox
+        self._lock: Final = asyncio.Lock()  # protects the inbox
         self._task: asyncio.Task[None] | None = None
-        self._fetched: tuple[int, bool] | None = None  # where it fetches: the roll-out, and `_is_sizing`
-        self._imports = 0  # under way, or waiting for the inbox
-        self._mark: str | None = None  # of a publication that is to be verified
+        # the running download: its roll-out number and `_is_sizing`
+        self._fetched: tuple[int, bool] | None = None
+        self._imports = 0  # imports that are running or waiting for the inbox
+        self._mark: str | None = None  # mark of a publication that has yet to be verified
         self._verified: Final = asyncio.Event()
         self._verified_s = self._now_s()
-        self._pauses: Final[dict[int, tuple[int, float]]] = {}  # after failures: how many, and until when
+        # backoff after failures: their count, and the time of the next attempt
+        self._pauses: Final[dict[int, tuple[int, float]]] = {}
         self._is_untidy = True
-        self.checked: Final[set[int]] = set()  # roll-outs whose stock holds for the store as it is now
-        self.trouble = ""  # why the newest publication is not taken
+        self.checked: Final[set[int]] = set()  # roll-outs whose download state is valid for the current store
+        self.trouble = ""  # why the newest publication could not be verified
         self.protocol = ""
         self.line_bytes = self.neighbour_bytes = 0
 
     @property
     def neighbours(self) -> tuple[str, ...]:
-        """Those of the configuration, else those that the fleet server has named."""
+        """The neighbours' URLs from the configuration, or else from the fleet server."""
         share = self._gateway.settings.share
         if share is None:
             return ()
-        named = [f"http://{one}" for one in share.neighbours] or self._memory.neighbours
+        named = [f"http://{address}" for address in share.neighbours] or self._memory.neighbours
         return usable_neighbours(named, self._gateway.shares_at)
 
     @property
     def is_changing_plan(self) -> bool:
-        """Whether the installer had better not read the inbox now."""
+        """Whether the inbox is being changed or is about to be, so the installer should not read it now."""
         is_working = self._task is not None and not self._task.done() and self._fetched is None
         return is_working or self._imports > 0 or self._is_verification_due()
 
     def announced(self, mark: str) -> None:
-        """The server has answered, and names its newest publication so."""
+        """Record the mark of the server's newest publication, and schedule a verification if
+        one is needed.
+        """
         verified = self._memory.verified
         if (
             mark != self._memory.mark
@@ -93,22 +101,27 @@ class Supply:
             self._mark = mark
 
     async def verification_ended(self) -> None:
-        """Returns once no publication waits to be verified."""
+        """Wait until no verification is due."""
         while self._is_verification_due():
             self._verified.clear()
             await self._verified.wait()
 
     def end_pauses(self) -> None:
-        """What has failed is tried again now."""
+        """Reset all backoff delays, so that failed jobs are retried now."""
         self._pauses.clear()
 
     def store_changed(self) -> None:
-        """Other patches may fit now, and pieces may no longer be needed."""
+        """Recheck the downloads after the store has changed: other deltas may apply, and pieces may be
+        obsolete.
+        """
         self.checked.clear()
         self._is_untidy = True
 
-    def steer(self, fetches: Mapping[int, Fetch], kept: Sequence[int], *, is_installing: bool) -> None:
-        """`fetches`: the most urgent first. `kept`: the roll-outs whose pieces must stay."""
+    def steer(self, fetches: Mapping[int, Fetch], retained: Sequence[int], *, is_installing: bool) -> None:
+        """Start or cancel jobs to match the plan.
+
+        `fetches` is ordered most urgent first. `retained` lists the roll-outs whose pieces must be kept.
+        """
         now_s = self._now_s()
         due = [
             (number, _is_sizing(task))
@@ -128,10 +141,10 @@ class Supply:
             number = due[0][0]
             self._start(partial(self._fetch, number, fetches[number]), due[0])
         elif self._is_untidy and not is_installing and self._memory.verified is not None:
-            self._start(partial(self._clean, kept))
+            self._start(partial(self._clean, retained))
 
     async def import_stick(self, folder: str) -> None:
-        """What it offers needs no permit of the server. Raises `FleetError`."""
+        """Import a USB stick. Its roll-outs need no permit from the server. Raises `FleetError`."""
         self._imports += 1
         self._changed()
         try:
@@ -154,11 +167,11 @@ class Supply:
     def _start(
         self, work: Callable[[], Coroutine[Any, Any, None]], fetched: tuple[int, bool] | None = None
     ) -> None:
-        async def alone() -> None:
+        async def locked() -> None:
             async with self._lock:
                 await work()
 
-        self._task, self._fetched = self._launch(alone()), fetched
+        self._task, self._fetched = self._launch(locked()), fetched
         self._task.add_done_callback(lambda _: self._changed())
 
     async def _verify(self) -> None:
@@ -169,7 +182,7 @@ class Supply:
         self.neighbour_bytes += state.neighbour_bytes
         if state.trouble:
             if state.trouble != self.trouble:
-                _log.warning("the repository is not taken", extra={"reason": state.trouble})
+                _log.warning("repository verification failed", extra={"reason": state.trouble})
             self.trouble = state.trouble
             self._pause(_VERIFYING, is_long=state.is_refused)
             return
@@ -180,13 +193,13 @@ class Supply:
 
     def _take_plan(self, state: JobState) -> None:
         memory, verified = self._memory, state.verified
-        assert verified is not None  # the job has not failed
+        assert verified is not None  # the job has succeeded
         memory.notes = {
             offer.rollout.number: _notes_for(offer.rollout, memory)
             for offer in (*verified.offers, *verified.fallbacks)
         }
         if memory.verified is None or verified.publication != memory.verified.publication:
-            _log.info("a publication is verified", extra={"publication": verified.publication})
+            _log.info("publication verified", extra={"publication": verified.publication})
         memory.verified, memory.has_new_keys = verified, state.has_new_keys
         self.trouble, self._verified_s = "", self._now_s()
         self.end_pauses()
@@ -201,7 +214,7 @@ class Supply:
             self.neighbour_bytes = neighbour_bytes + state.neighbour_bytes
             self.protocol = state.protocol or self.protocol
             stock = state.stock
-            if stock is None or stock.is_complete or state.trouble:  # the result will tell
+            if stock is None or stock.is_complete or state.trouble:  # handled with the job's result
                 return
             if not before.trouble or (stock.fetched_bytes > before.fetched_bytes and not before.is_refused):
                 notes.stock = stock
@@ -218,9 +231,9 @@ class Supply:
         else:
             self.checked.add(number)
 
-    async def _clean(self, kept: Sequence[int]) -> None:
+    async def _clean(self, retained: Sequence[int]) -> None:
         self._is_untidy = False
-        verified, stocks = self._memory.verified, [self._memory.notes[number].stock for number in kept]
+        verified, stocks = self._memory.verified, [self._memory.notes[number].stock for number in retained]
         assert verified is not None  # see `steer`
         clean = partial(
             self._inbox.clean,
@@ -232,10 +245,13 @@ class Supply:
         try:
             await BlockingCall("inbox", clean).result()
         except FleetError as error:
-            _log.warning("the inbox is not cleaned", extra={"reason": str(error)})
+            _log.warning("cannot clean up the inbox", extra={"reason": str(error)})
 
     def _pause(self, key: int, *, is_long: bool) -> None:
-        """What was refused would most likely come the same way again, and cost its bytes again."""
+        """Delay a failed job's next attempt.
+
+        Rejected content gets a long delay, because a retry would most likely download the same bytes again.
+        """
         failures, usual_s = self._pauses.get(key, (0, 0.0))[0], self._gateway.settings.ask_s
         first_s, limit_s = (usual_s, VERIFY_AGAIN_S) if is_long else (RETRY_S, usual_s)
         self._pauses[key] = (failures + 1, self._now_s() + backoff_delay(first_s, failures, limit=limit_s))
@@ -246,13 +262,13 @@ class Supply:
 
 def _notes_for(rollout: Rollout, memory: Memory) -> RolloutNotes:
     """Return the notes of a roll-out in a new plan. An extended configuration may need another piece."""
-    for known in () if memory.verified is None else memory.verified.offers:
-        if rollout.continues(known.rollout):
+    for previous in () if memory.verified is None else memory.verified.offers:
+        if rollout.continues(previous.rollout):
             notes = memory.notes[rollout.number]
-            return notes if rollout == known.rollout else replace(notes, stock=None)
+            return notes if rollout == previous.rollout else replace(notes, stock=None)
     return RolloutNotes()
 
 
 def _is_sizing(task: Fetch) -> bool:
-    """Whether it is of a roll-out that waits for a better hour."""
+    """Return whether a task only determines the size of a roll-out whose download is postponed."""
     return task.missing_bytes_max == SMALL_BYTES

@@ -1,8 +1,9 @@
-"""Gateways of a site fetch each piece once over the line, and the others get it from that one.
+"""Peer-to-peer downloads: one gateway of a site downloads each piece from the server, and the others get it
+from that gateway.
 
-Rendezvous hashing gives each piece an arbiter among the neighbours. Whoever needs the piece asks the arbiter,
-which names the first gateway that asked. So a gateway fetches over the line only what it needs itself, and
-gateways need not run the same version or ask at the same time.
+Rendezvous hashing assigns each piece an arbiter among the neighbours. A gateway that needs the piece queries
+the arbiter, which names the first gateway that did so. A gateway therefore downloads from the server only
+what it needs itself, and gateways need not run the same version or poll at the same time.
 """
 
 from __future__ import annotations
@@ -27,44 +28,59 @@ _log = logging.getLogger("gateway.fleet")
 
 CLAIMS_MAX: Final = 10_000
 CLAIM_BYTES_MAX: Final = 1000
-SOON: Final = HTTPStatus.SERVICE_UNAVAILABLE  # a neighbour is fetching the piece, or is busy
+SOON: Final = HTTPStatus.SERVICE_UNAVAILABLE  # a neighbour is still downloading the piece, or is busy
 _URL: Final = re.compile(r"http://([A-Za-z0-9_.-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}")
-_LOOKS_S: Final = (0.05, 2.0)  # first and longest pause between two requests for a piece that comes soon
+_LOOKS_S: Final = (0.05, 2.0)  # initial and maximum delay between requests for a piece that is not ready yet
 
 
 class Claim(msgspec.Struct, frozen=True, kw_only=True):
-    """The body of `POST /claims/HASH`. The answer is the URL of the gateway that has or fetches the piece."""
+    """The body of `POST /claims/HASH`.
+
+    The response is the URL of the gateway that has or is downloading the piece.
+    """
 
     by: Short
-    instead_of: Short = ""  # the gateway that was named before, and did not deliver
+    instead_of: Short = ""  # the previously named gateway, which failed to deliver
 
 
 class SwarmPatience(msgspec.Struct, frozen=True, kw_only=True):
-    """When a neighbour is given up."""
+    """The timeouts after which a neighbour is skipped."""
 
     transfer: StallLimits = StallLimits(silent_s=10.0, bytes_per_s_min=2000.0)
-    soon_s: float = 60.0  # for a piece that it is fetching, and on top the time that its line may take
+    soon_s: float = 60.0  # wait for a piece that it is downloading, plus the time that its download may take
     line_bytes_per_s_min: float = 1000.0
 
 
-def usable_neighbours(urls: Iterable[str], own: str) -> tuple[str, ...]:
-    """The others, each once. What other gateways have reported is taken only as a host and a port."""
-    return tuple(url for url in dict.fromkeys(urls) if url != own and _URL.fullmatch(url))
+def usable_neighbours(urls: Iterable[str], own_url: str) -> tuple[str, ...]:
+    """Return the distinct URLs of the other gateways.
+
+    A reported URL is accepted only if it is just a host and port.
+    """
+    return tuple(url for url in dict.fromkeys(urls) if url != own_url and _URL.fullmatch(url))
 
 
 def arbiter_of(sha256: str, gateways: Iterable[str]) -> str:
-    """The same on all gateways. Where one leaves, only its own pieces get another arbiter."""
+    """Return the arbiter of a piece, which is the same on all gateways.
+
+    If a gateway leaves, only its own pieces get a new arbiter.
+    """
     return max(gateways, key=lambda url: hashlib.sha256(f"{url} {sha256}".encode()).digest())
 
 
 class Claims:
-    """What an arbiter remembers: who fetches which piece. Beyond its limit it forgets the oldest."""
+    """An arbiter's record of which gateway downloads which piece.
+
+    Above the limit, the oldest claim is dropped.
+    """
 
     def __init__(self) -> None:
         self._holders: Final[dict[str, str]] = {}
 
     def holder(self, sha256: str, claim: Claim) -> str:
-        """Of several that miss the same holder, the first takes its place."""
+        """Process a claim and return the piece's holder.
+
+        The first gateway to report a failed holder replaces it.
+        """
         if self._holders.get(sha256, claim.instead_of) == claim.instead_of:
             self._holders[sha256] = claim.by
         if len(self._holders) > CLAIMS_MAX:
@@ -73,28 +89,32 @@ class Claims:
 
 
 class Swarm:
-    """One gateway's side while it fetches. A neighbour that fails is not asked again by it. Blocks."""
+    """The blocking client that gets pieces from neighbours. It does not contact a failed neighbour again."""
 
     def __init__(
         self,
-        own: str,
+        own_url: str,
         neighbours: Iterable[str],
-        patience: SwarmPatience = SwarmPatience(),  # noqa: B008 - it is frozen
+        patience: SwarmPatience = SwarmPatience(),  # noqa: B008 - immutable
     ) -> None:
-        """`own`, `neighbours`: URLs as `shares_at` has them."""
-        self._own: Final = own
+        """Create the client. `own_url` and `neighbours` are URLs in the form of `shares_at`."""
+        self._own: Final = own_url
         self._patience: Final = patience
-        self._clients: Final = {url: WebClient(url, patience=patience.transfer) for url in {own, *neighbours}}
+        self._clients: Final = {
+            url: WebClient(url, patience=patience.transfer) for url in {own_url, *neighbours}
+        }
         self.received_bytes = 0
 
     def fetch(self, piece: Piece) -> bytes | None:
-        """The bytes, checked. None: this gateway is to fetch it over the line."""
-        missed = ""
+        """Return a verified piece from a neighbour, or None if this gateway should download it from the
+        server.
+        """
+        failed_holder = ""
         for _ in range(2 * len(self._clients)):
             if self._clients.keys() <= {self._own}:
                 break
             arbiter = arbiter_of(piece.sha256, self._clients)
-            holder = self._claim(arbiter, piece, missed)
+            holder = self._claim(arbiter, piece, failed_holder)
             if holder == self._own:
                 break
             if holder is not None:
@@ -102,12 +122,12 @@ class Swarm:
                 if data is not None:
                     self.received_bytes += len(data)
                     return data
-                missed = holder
+                failed_holder = holder
         return None
 
-    def _claim(self, arbiter: str, piece: Piece, missed: str) -> str | None:
-        """None where the arbiter is of no use."""
-        claim = msgspec.json.encode(Claim(by=self._own, instead_of=missed))
+    def _claim(self, arbiter: str, piece: Piece, failed_holder: str) -> str | None:
+        """Send a claim to the arbiter and return the holder's URL, or None if the arbiter fails."""
+        claim = msgspec.json.encode(Claim(by=self._own, instead_of=failed_holder))
         client = self._clients[arbiter]
         try:
             reply = client.post(f"claims/{piece.sha256}", claim, bytes_max=CLAIM_BYTES_MAX)
@@ -116,14 +136,16 @@ class Swarm:
             return None
         client.close()
         holder = reply.body.decode(errors="replace")
-        if reply.status != HTTPStatus.OK or holder == missed:
-            self._give_up(arbiter, f"it names nobody who delivers (status {reply.status})")
+        if reply.status != HTTPStatus.OK or holder == failed_holder:
+            self._give_up(
+                arbiter, f"it did not name a gateway that can deliver the piece (status {reply.status})"
+            )
             return None
         return holder
 
     def _take(self, holder: str, piece: Piece) -> bytes | None:
-        patience = self._patience
-        give_up_s = time.monotonic() + patience.soon_s + piece.size_bytes / patience.line_bytes_per_s_min
+        timeouts = self._patience
+        deadline_s = time.monotonic() + timeouts.soon_s + piece.size_bytes / timeouts.line_bytes_per_s_min
         data, client = bytearray(), self._clients[holder]
         backoff = PlainBackoff(first_s=_LOOKS_S[0], limit_s=_LOOKS_S[1])
         while True:
@@ -135,16 +157,18 @@ class Swarm:
                 self._give_up(holder, str(error))
                 return None
             client.close()
-            if reply.status != SOON or time.monotonic() > give_up_s:
+            if reply.status != SOON or time.monotonic() > deadline_s:
                 break
             time.sleep(backoff.wait_s())
         if reply.status == HTTPStatus.OK and Piece.of(bytes(data)) == piece:
             return bytes(data)
         if reply.status != HTTPStatus.NOT_FOUND:
-            why = "it sends altered bytes" if data else f"it does not deliver (status {reply.status})"
-            self._give_up(holder, why)
+            reason = (
+                "it sent corrupt data" if data else f"it did not deliver the piece (status {reply.status})"
+            )
+            self._give_up(holder, reason)
         return None
 
-    def _give_up(self, url: str, why: str) -> None:
-        _log.warning("a neighbour is passed over", extra={"neighbour": url, "reason": why})
+    def _give_up(self, url: str, reason: str) -> None:
+        _log.warning("skipping a neighbour", extra={"neighbour": url, "reason": reason})
         self._clients.pop(url).close()

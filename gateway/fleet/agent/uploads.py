@@ -27,25 +27,31 @@ from gateway.fleet.errors import FleetError
 
 _log = logging.getLogger("gateway.fleet")
 
-ATTEMPTS_MAX: Final = 3  # for one request
-REQUESTS_MAX: Final = 2  # of one response: the log and the support file
+ATTEMPTS_MAX: Final = 3  # per request
+REQUESTS_MAX: Final = 2  # per response: the log and the support file
 CHUNK_PAUSE_S: Final = 0.1  # stays below the server's limit on requests per second
 
 
 class Uploads:
-    """Handles one request at a time, on a connection of its own, so check-ins continue meanwhile."""
+    """The uploader.
+
+    It handles one request at a time on a separate connection, so check-ins continue meanwhile.
+    """
 
     def __init__(self, gateway: Gateway, clock: Clock, main_file: Callable[[], str]) -> None:
-        """`main_file()` returns the path of the gateway's configuration, or an empty string if unknown."""
+        """Create the uploader.
+
+        `main_file()` returns the path of the gateway's configuration, or an empty string.
+        """
         self._gateway: Final = gateway
         self._clock: Final = clock
         self._main_file: Final = main_file
         self._requests: tuple[FileRequest, ...] = ()
-        self._attempts: dict[str, int] = {}  # by id; `ATTEMPTS_MAX` once it is uploaded
+        self._attempts: dict[str, int] = {}  # by request ID; set to `ATTEMPTS_MAX` once the file is uploaded
         self._wake: Final = asyncio.Event()
 
     def set_requests(self, requests: tuple[FileRequest, ...]) -> None:
-        """Take the open requests from the response to a check-in."""
+        """Set the open requests from the response to a check-in."""
         self._requests = requests[:REQUESTS_MAX]
         self._attempts = {request.id: self._attempts.get(request.id, 0) for request in self._requests}
         self._wake.set()
@@ -62,7 +68,7 @@ class Uploads:
                 try:
                     await self._upload(await self._chunks(request))
                 except FleetError as error:
-                    _log.warning("an upload has failed", extra={"file": request.kind, "reason": str(error)})
+                    _log.warning("upload failed", extra={"file": request.kind, "reason": str(error)})
                     self._attempts[request.id] = attempts + 1
                 else:
                     self._attempts[request.id] = ATTEMPTS_MAX
@@ -72,7 +78,7 @@ class Uploads:
         try:
             data = await self._collect(request.kind)
         except FleetError as error:
-            _log.warning("the fleet server's request is refused", extra=facts | {"reason": str(error)})
+            _log.warning("file request from the fleet server rejected", extra=facts | {"reason": str(error)})
             return [Chunk(id=request.id, error=str(error)[:ERROR_CHARACTERS_MAX])]
         _log.info("uploading a file to the fleet server", extra=facts | {"bytes": len(data)})
         digest = hashlib.sha256(data).hexdigest()
@@ -90,7 +96,8 @@ class Uploads:
     async def _collect(self, kind: str) -> bytes:
         if not self._gateway.settings.remote_support:
             raise FleetError(TURNED_OFF)
-        from gateway.fleet.agent.collecting import collect_log, collect_support  # rarely needed
+        # imported lazily: rarely needed
+        from gateway.fleet.agent.collecting import collect_log, collect_support
 
         locations = self._gateway.locations
         main_file = str(locations.configuration) if locations.is_installed else self._main_file()
@@ -102,8 +109,8 @@ class Uploads:
             raise FleetError(f"found a request for {kind!r:.40}, expected log or support")
         if len(data) > FILE_BYTES_MAX:
             raise FleetError(
-                f"the file has {size(len(data))}, expected at most {size(FILE_BYTES_MAX)}: "
-                "run `gateway support` at the gateway"
+                f"the file is {size(len(data))}, expected at most {size(FILE_BYTES_MAX)}: run `gateway "
+                "support` on the gateway"
             )
         return data
 

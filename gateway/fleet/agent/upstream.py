@@ -1,4 +1,4 @@
-"""The server that a gateway gets its updates from: its fleet server, or a plain web server. Blocks."""
+"""A blocking client for the gateway's update server: its fleet server, or a plain web server."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ _SUCCESS: Final = frozenset({HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT})
 
 
 class Upstream:
-    """Implements `Source`. Every method raises `SourceUnavailable`, and `FleetError` for unusable keys."""
+    """The update server as a `Source`.
+
+    Every method raises `SourceUnavailable`, or `FleetError` for unusable keys.
+    """
 
     def __init__(
         self, locations: Locations, identity: Identity, settings: FleetSettings, clock: Clock
@@ -48,38 +51,44 @@ class Upstream:
         self._web: WebClient | None = None
         self._curl: Downloader | None = None
         self._ignores_dates = False
-        self._earlier_bytes = 0  # of connections that are closed
+        self._earlier_bytes = 0  # bytes received on connections that are now closed
         self.protocol = ""
 
     @property
     def received_bytes(self) -> int:
-        """Of all answers, with their headers."""
-        return self._earlier_bytes + sum(one.received_bytes for one in (self._web, self._curl) if one)
+        """The total size of all responses, including their headers."""
+        return self._earlier_bytes + sum(
+            client.received_bytes for client in (self._web, self._curl) if client
+        )
 
     def prefer_newer_protocols(self) -> None:
-        """Use HTTP/2 and HTTP/3 where libcurl is installed and the server has them.
+        """Use HTTP/2 and HTTP/3 if libcurl is installed and the server supports them.
 
-        The fleet server has only HTTP/1.1. A set speed needs it too: there TCP holds the sender back.
+        The fleet server supports only HTTP/1.1. A speed limit also needs HTTP/1.1, where TCP flow control
+        slows the sender.
         """
-        is_of_use = self._identity.url.startswith("https:") and not self._identity.is_paired
-        if is_of_use and not self._settings.bytes_per_s and importlib.util.find_spec("pycurl"):
+        is_applicable = self._identity.url.startswith("https:") and not self._identity.is_paired
+        if is_applicable and not self._settings.bytes_per_s and importlib.util.find_spec("pycurl"):
             from gateway.fleet.agent.curl import CurlClient
 
             authority = self._locations.authority if self._locations.authority.exists() else None
             self._curl = CurlClient(self._identity.url, authority=authority, proxy=self._proxy)
 
     def read(self, path: str, bytes_max: int) -> bytes:
-        """As `Source.read`."""
+        """Return the whole file at a path in the repository. See `Source.read`."""
         data = bytearray()
 
-        def take(offset: int, chunk: bytes) -> None:
+        def sink(offset: int, chunk: bytes) -> None:
             data[offset:] = chunk
 
-        self.download(path, take, offset=0, bytes_max=bytes_max)
+        self.download(path, sink, offset=0, bytes_max=bytes_max)
         return bytes(data)
 
     def download(self, path: str, sink: Sink, *, offset: int, bytes_max: int) -> None:
-        """As `Downloader.download`. Raises `NotPublished` too."""
+        """Download a file from `offset` into `sink`, like `Downloader.download`.
+
+        Also raises `NotPublished`.
+        """
         client = self._curl or self._client()
         try:
             reply = client.download(path, sink, offset=offset, bytes_max=bytes_max)
@@ -89,7 +98,7 @@ class Upstream:
             self.download(path, sink, offset=offset, bytes_max=bytes_max)
             return
         self.protocol = client.protocol
-        # Stores of objects answer 403 for what they do not have.
+        # Object stores return 403 for missing files.
         is_forbidden = reply.status == HTTPStatus.FORBIDDEN and not self._identity.is_paired
         if reply.status == HTTPStatus.NOT_FOUND or is_forbidden:
             raise NotPublished(f"{client.url} has no file {path} (status {reply.status})")
@@ -97,7 +106,10 @@ class Upstream:
             raise SourceUnavailable(f"{client.url}/{path}: {_refusal(reply)}")
 
     def check_in(self, report: Report) -> Orders:
-        """Renews the gateway's certificate where the fleet server says that it is time."""
+        """Send a report and return the server's orders.
+
+        Renew the gateway's certificate if the server requests that.
+        """
         body = msgspec.json.encode(report)
         reply = self._client().post(CHECK_IN_PATH, body, bytes_max=ORDERS_BYTES_MAX)
         if reply.status == HTTPStatus.UNAUTHORIZED and self._renew():
@@ -105,16 +117,15 @@ class Upstream:
         elif "renew-certificate" in reply.fields:
             try:
                 self._renew()
-            except FleetError as error:  # the orders hold all the same, and the server will say it again
-                _log.warning("the certificate is not renewed", extra={"reason": str(error)})
+            # the orders are still valid, and the server will request the renewal again
+            except FleetError as error:
+                _log.warning("certificate renewal failed", extra={"reason": str(error)})
         if reply.status != HTTPStatus.OK:
             raise SourceUnavailable(f"{self._identity.url}: {_refusal(reply)}")
         try:
             return msgspec.json.decode(reply.body, type=Orders)
         except DECODE_ERRORS as error:
-            raise SourceUnavailable(
-                f"{self._identity.url}: found no orders in its answer: {error}"
-            ) from error
+            raise SourceUnavailable(f"{self._identity.url}: invalid check-in response: {error}") from error
 
     def upload(self, chunk: Chunk) -> None:
         """Send a part of a file that the fleet server has requested."""
@@ -124,7 +135,7 @@ class Upstream:
             raise SourceUnavailable(f"{self._identity.url}: {_refusal(reply)}")
 
     def close(self) -> None:
-        """The next request connects again, with the certificates as they are then."""
+        """Close the connections. The next request reconnects with the certificates that are current then."""
         self._earlier_bytes = self.received_bytes
         for client in (self._web, self._curl):
             if client is not None:
@@ -132,11 +143,14 @@ class Upstream:
         self._web = self._curl = None
 
     def _renew(self) -> bool:
-        """Whether there is a new certificate. The server's clock decides that."""
+        """Request a new certificate and return whether one was issued.
+
+        The server's clock decides whether it is due.
+        """
         if not renew_certificate(self._locations):
             return False
         self.close()
-        _log.info("the gateway's certificate is renewed")
+        _log.info("gateway certificate renewed")
         return True
 
     def _client(self) -> WebClient:
@@ -150,37 +164,41 @@ class Upstream:
         return self._web
 
     def _change_way(self, error: SourceUnavailable) -> bool:
-        """Whether there is another way to try after this error.
+        """Switch to a fallback after this error, and return whether there is one.
 
-        A clock that follows no reference cannot judge the dates of a certificate. Its authority and its
-        name still count, and what comes is verified by its own signatures.
+        An unsynchronised clock cannot validate a certificate's dates, so they are then ignored. Its issuer
+        and name are still checked, and downloads are verified by their own signatures.
         """
         cause = error.__cause__
-        is_of_dates = isinstance(cause, ssl.SSLCertVerificationError) and cause.verify_code in _WRONG_DATES
-        if is_of_dates and not self._ignores_dates and not self._clock.is_synchronised():
+        is_date_error = isinstance(cause, ssl.SSLCertVerificationError) and cause.verify_code in _WRONG_DATES
+        if is_date_error and not self._ignores_dates and not self._clock.is_synchronised():
             self._ignores_dates = True
-        elif self._curl is None or self._curl.protocol:  # libcurl is given up only where it never got through
+        # fall back from libcurl only if it has never succeeded
+        elif self._curl is None or self._curl.protocol:
             return False
         self.close()
         return True
 
 
 def certificate_end_ms(locations: Locations) -> int:
-    """0 where the gateway has no readable certificate. A library for X.509 would take a fifth more memory."""
+    """Return when the gateway's certificate expires, or 0 if it has no readable certificate.
+
+    This avoids an X.509 library, which would need a fifth more memory.
+    """
     try:
-        found = _VALIDITY.search(ssl.PEM_cert_to_DER_cert(locations.certificate.read_text()))
-        digits = "" if found is None else found[1].decode()
+        matched = _VALIDITY.search(ssl.PEM_cert_to_DER_cert(locations.certificate.read_text()))
+        digits = "" if matched is None else matched[1].decode()
         year = "%Y" if len(digits) == len("YYYYMMDDHHMMSS") else "%y"
         return int(datetime.strptime(f"{digits}Z", f"{year}%m%d%H%M%S%z").timestamp()) * 1000
-    except (OSError, ValueError):  # connecting tells what is wrong with it
+    except (OSError, ValueError):  # connecting reports what is wrong with the certificate
         return 0
 
 
 def _refusal(reply: Reply) -> str:
-    """With the server's own words where they are plain text."""
+    """Describe an error response, using the server's own message if it is plain text."""
     if "location" in reply.fields:
         return f"it has moved to {reply.fields['location']:.200}: join again with the new address"
     is_text = reply.fields.get("content-type", "").startswith("text/plain")
-    words = " ".join(reply.body.decode(errors="replace").split()) if is_text else ""
+    message = " ".join(reply.body.decode(errors="replace").split()) if is_text else ""
     phrase = next((status.phrase for status in HTTPStatus if status == reply.status), "refused")
-    return f"{words or phrase:.500} (status {reply.status})"
+    return f"{message or phrase:.500} (status {reply.status})"

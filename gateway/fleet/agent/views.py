@@ -1,4 +1,4 @@
-"""What the agent tells of itself: to the gateway, the console and the command line."""
+"""The agent's status, as shown to the gateway, the console and the command line."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from gateway.fleet.identity import Identity, StickRule
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import FAILURES, Report
 
-UNREACHED_S_MIN: Final = 6 * 3600  # or four times `ask`, if that is longer
+UNREACHED_S_MIN: Final = 6 * 3600  # warn after this long, or after four times `ask` if that is longer
 EXPIRY_WARNING_S: Final = 14 * 86_400
 
 
@@ -26,67 +26,69 @@ class OfferView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def title(self) -> str:
-        """As `Rollout.title`."""
+        """A human-readable title, such as `maps meters 1.4`."""
         return f"{self.kind} {self.name} {self.version}"
 
 
 class StickView(msgspec.Struct, frozen=True, kw_only=True):
-    """A stick with updates that is plugged in."""
+    """A connected USB stick with updates."""
 
     folder: str  # the argument of `import`
     is_imported: bool = False
-    trouble: str = ""  # why it was refused
+    trouble: str = ""  # why the stick was rejected
 
 
 class AgentView(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer to `status`. Times are milliseconds since 1970 by the gateway's clock; 0 is never."""
+    """The agent's status. Times are Unix time in milliseconds by the gateway's clock; 0 means never."""
 
-    is_running: bool = True  # False: read from its files
-    identity: Identity | None = None  # None: the gateway has joined no fleet
+    is_running: bool = True  # False: the status was read from the agent's files
+    identity: Identity | None = None  # None: the gateway has not joined a fleet
     report: Report | None = None
-    offers: tuple[OfferView, ...] = ()  # what the numbers in `report.updates` stand for
-    publication: int = 0  # of the repository, as verified last
-    contact_ms: int = 0  # when the server last answered
-    contact_trouble: str = ""  # why the last attempt failed; empty where it did not
-    unreached_s: float = 0.0  # for how long attempts have failed
-    ask_s: float = 0.0  # the usual time between two questions
-    next_question_s: float | None = None  # None: there is no server to ask
-    protocol: str = ""  # of the last transfer: HTTP/2
+    offers: tuple[OfferView, ...] = ()  # describes the roll-out numbers in `report.updates`
+    publication: int = 0  # the repository's last verified publication
+    contact_ms: int = 0  # when the server last responded
+    contact_trouble: str = ""  # why the last poll failed; empty if it succeeded
+    unreached_s: float = 0.0  # how long polls have been failing
+    ask_s: float = 0.0  # the normal polling interval
+    next_question_s: float | None = None  # time until the next poll; None if there is no server
+    protocol: str = ""  # protocol of the last transfer, such as HTTP/2
     repository_expires_ms: int = 0
     certificate_expires_ms: int = 0
-    line_bytes_total: int = 0  # fetched from the server since the agent started
-    neighbour_bytes_total: int = 0  # fetched from neighbours
+    line_bytes_total: int = 0  # downloaded from the server since the agent started
+    neighbour_bytes_total: int = 0  # downloaded from neighbours
     shared_bytes_total: int = 0  # sent to neighbours
     neighbours: tuple[str, ...] = ()
     stick_rule: StickRule = "ask"
     sticks: tuple[StickView, ...] = ()
 
     def title_of(self, rollout: int) -> str:
-        """For people: `maps meters 1.4`."""
-        return next((one.title for one in self.offers if one.rollout == rollout), f"roll-out {rollout}")
+        """Return a roll-out's human-readable title, such as `maps meters 1.4`."""
+        return next((offer.title for offer in self.offers if offer.rollout == rollout), f"roll-out {rollout}")
 
     def warnings(self, now_ms: int) -> list[str]:
-        """What a person should see to, a line each."""
+        """Return one line for each problem that needs an operator's attention."""
         if self.report is None:
             return []
-        found = [
-            f"{self.title_of(one.rollout)} {'has failed' if one.phase == 'failed' else 'is refused'}: "
-            f"{one.reason}"
-            for one in self.report.updates
-            if one.phase in FAILURES
+        warnings = [
+            f"{self.title_of(update.rollout)} {'has failed' if update.phase == 'failed' else 'is refused'}: "
+            f"{update.reason}"
+            for update in self.report.updates
+            if update.phase in FAILURES
         ]
         if self.report.trouble:
-            found.append(self.report.trouble)
+            warnings.append(self.report.trouble)
         if self.unreached_s >= max(UNREACHED_S_MIN, 4 * self.ask_s):
-            found.append(
-                f"the server is not reached for {duration(self.unreached_s)}: {self.contact_trouble}"
+            warnings.append(
+                f"the server has been unreachable for {duration(self.unreached_s)}: {self.contact_trouble}"
             )
-        for what, expires_ms, advice in (
+        for subject, expires_ms, advice in (
             ("the repository", self.repository_expires_ms, "run `gateway fleet renew` on it"),
-            ("its certificate", self.certificate_expires_ms, "the fleet server has not renewed it"),
+            ("the gateway's certificate", self.certificate_expires_ms, "the fleet server has not renewed it"),
         ):
             left_s = (expires_ms - now_ms) / 1000
             if expires_ms and left_s < EXPIRY_WARNING_S:
-                when = f"expires in {duration(left_s)}" if left_s > 0 else f"expired {duration(-left_s)} ago"
-                found.append(f"{what} {when}: {advice}")
-        return found
+                expiry = (
+                    f"expires in {duration(left_s)}" if left_s > 0 else f"expired {duration(-left_s)} ago"
+                )
+                warnings.append(f"{subject} {expiry}: {advice}")
+        return warnings

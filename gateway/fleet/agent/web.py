@@ -1,4 +1,6 @@
-"""HTTP/1.1 to one server or neighbour, bounded in size, in speed and against trickling. Blocks."""
+"""A blocking HTTP/1.1 client for one server or neighbour, with size limits, a rate limit and
+stall detection.
+"""
 
 from __future__ import annotations
 
@@ -25,56 +27,60 @@ CHUNK_BYTES: Final = 16_384
 # Limit (Fleet): Header of the response to a download.
 # Beyond: The attempt fails.
 HEADER_BYTES_MAX: Final = 32_768
-EXPLANATION_BYTES_MAX: Final = 2000  # of the body of an answer that is no success
+EXPLANATION_BYTES_MAX: Final = 2000  # maximum bytes read from the body of an error response
 _RECEIVE_BUFFER_BYTES_MIN: Final = 8192
 
 Sink: TypeAlias = Callable[[int, bytes], None]
-"""(offset in the file, bytes). A server that knows no ranges begins at 0, whatever was asked for."""
+"""A callback that receives (offset in the file, bytes). A server without range support always starts at 0."""
 
 
 class StallLimits(msgspec.Struct, frozen=True, kw_only=True):
-    """When a sender counts as gone."""
+    """The limits beyond which a transfer counts as stalled."""
 
     # Limit (Fleet): Time by which a download may fall behind 50 bytes per second.
     # Beyond: The attempt fails. The next one resumes the download.
     silent_s: float = 60.0
-    bytes_per_s_min: float = 50.0  # it may fall behind this speed by `silent_s`
+    bytes_per_s_min: float = 50.0  # the transfer may fall behind this speed by `silent_s`
 
 
 class Reply(NamedTuple):
-    """What a server said."""
+    """An HTTP response."""
 
     status: int
-    body: bytes = b""  # empty where it went to a `Sink`
-    fields: Mapping[str, str] = {}  # names in lower case
+    body: bytes = b""  # empty if the body went to a `Sink`
+    fields: Mapping[str, str] = {}  # header fields, with lower-case names
 
 
 class Downloader(Protocol):
     """A connection to a repository."""
 
     url: str
-    protocol: str  # of the last answer: HTTP/1.1
+    protocol: str  # protocol of the last response, such as HTTP/1.1
     received_bytes: int
 
     def download(self, path: str, sink: Sink, *, offset: int, bytes_max: int) -> Reply:
-        """A file from `offset` on. Raises `SourceUnavailable`, and `UpdateRefused` beyond `bytes_max`."""
+        """Download a file from `offset` into `sink`.
+
+        Raises `SourceUnavailable`, or `UpdateRefused` if the file is longer than `bytes_max`.
+        """
         ...
 
     def close(self) -> None:
-        """The next request connects again."""
+        """Close the connection. The next request reconnects."""
         ...
 
 
 class Throttle:
-    """Keeps the mean speed of a stream of bytes. Time is an argument."""
+    """Limits the average speed of a byte stream. Time is passed as an argument."""
 
     def __init__(self, bytes_per_s: float) -> None:
-        """0: no limit."""
+        """Create the throttle. A rate of 0 means no limit."""
         self.bytes_per_s: Final = bytes_per_s
-        self._bucket: Final = TokenBucket(per_s=bytes_per_s, capacity=0)  # a pause earns no burst
+        # idle time does not allow a later burst
+        self._bucket: Final = TokenBucket(per_s=bytes_per_s, capacity=0)
 
     def wait_s(self, size_bytes: int, now_s: float) -> float:
-        """Count these bytes. Returns how long to wait before the next ones."""
+        """Count `size_bytes`, and return how many seconds to wait before the next transfer."""
         if not self.bytes_per_s:
             return 0.0
         self._bucket.refill(round(now_s * NS_PER_S))
@@ -83,22 +89,27 @@ class Throttle:
 
 
 def too_long(url: str, bytes_max: int) -> UpdateRefused:
-    """For a file that does not end where it should."""
-    return UpdateRefused(f"{url}: found more than {bytes_max:,} bytes, expected no more")
+    """Return the error for a file that is longer than expected."""
+    return UpdateRefused(f"{url}: found more than {bytes_max:,} bytes, expected at most that size")
 
 
 def first_byte(reply: Reply, url: str, offset: int) -> int:
-    """Where the body of a success begins in the file (RFC 9110 §14.4). Raises `SourceUnavailable`."""
+    """Return the file offset at which a successful response's body starts (RFC 9110 §14.4).
+
+    Raises `SourceUnavailable`.
+    """
     if reply.status == HTTPStatus.OK:
         return 0
-    found = reply.fields.get("content-range", "")
-    if not found.lower().startswith(f"bytes {offset}-"):
-        raise SourceUnavailable(f"{url}: found the range {found!r:.60}, expected one from byte {offset}")
+    content_range = reply.fields.get("content-range", "")
+    if not content_range.lower().startswith(f"bytes {offset}-"):
+        raise SourceUnavailable(
+            f"{url}: found the range {content_range!r:.60}, expected one from byte {offset}"
+        )
     return offset
 
 
 class WebClient:
-    """Keeps its connection between requests. Implements `Downloader`."""
+    """A `Downloader` for HTTP/1.1 that keeps its connection open between requests."""
 
     def __init__(
         self,
@@ -107,9 +118,9 @@ class WebClient:
         context: ssl.SSLContext | None = None,
         proxy: ProxySettings | None = None,
         bytes_per_s: int = 0,
-        patience: StallLimits = StallLimits(),  # noqa: B008 - it is frozen
+        patience: StallLimits = StallLimits(),  # noqa: B008 - immutable
     ) -> None:
-        """`url`: paths are relative to it. `context`: for https."""
+        """Create the client. Request paths are relative to `url`, and `context` is needed for HTTPS."""
         self.url = url.rstrip("/")
         self.protocol = "HTTP/1.1"
         self.received_bytes = 0
@@ -118,29 +129,30 @@ class WebClient:
         self._throttle: Final = Throttle(bytes_per_s)
         self._patience: Final = patience
         self._connection: BoundedHttp | None = None
-        self._session: ssl.SSLSession | None = None  # resuming it spares the certificates, 2 kB each time
+        # resuming the session saves 2 kB of certificates per connection
+        self._session: ssl.SSLSession | None = None
 
     def download(self, path: str, sink: Sink, *, offset: int, bytes_max: int) -> Reply:
-        """As `Downloader.download`."""
+        """Download a file from `offset` into `sink`. See `Downloader.download`."""
         fields = {"Range": f"bytes={offset}-"} if offset else {}
         return self._exchange("GET", path, None, fields, sink=sink, offset=offset, bytes_max=bytes_max)
 
     def post(self, path: str, body: bytes, *, bytes_max: int) -> Reply:
-        """Only for what may arrive twice. Raises as `download`."""
-        answer = bytearray()
+        """Send a POST request, which must be idempotent because it may be retried. Raises like `download`."""
+        received = bytearray()
         reply = self._exchange(
             "POST",
             path,
             body,
             {"Content-Type": "application/json"},
-            sink=lambda _offset, data: answer.extend(data),
+            sink=lambda _offset, data: received.extend(data),
             offset=0,
             bytes_max=bytes_max,
         )
-        return reply._replace(body=reply.body or bytes(answer))
+        return reply._replace(body=reply.body or bytes(received))
 
     def close(self) -> None:
-        """As `Downloader.close`."""
+        """Close the connection. The next request reconnects."""
         if self._connection is not None:
             self._connection.close()
             self._connection = None
@@ -170,48 +182,48 @@ class WebClient:
                 while data := response.read1(CHUNK_BYTES):
                     if position + len(data) > bytes_max:
                         raise too_long(url, bytes_max)
-                    with connection.exchange.paused():  # a slow disk is not the fault of the server
+                    with connection.exchange.paused():  # a slow disk must not count as a stalled server
                         sink(position, data)
                     position += len(data)
                 if response.length:
-                    raise SourceUnavailable(f"{url}: the connection ended after {size(position)}")
+                    raise SourceUnavailable(f"{url}: connection closed after {size(position)}")
                 return reply
         except BaseException as error:
             self.close()
             if isinstance(error, (*REQUEST_ERRORS, ValueError)):
-                way = "" if self._proxy is None else f" through the proxy {self._proxy.address}"
-                raise SourceUnavailable(f"{self.url}{way}: {self._in_words(error)}") from error
+                via = "" if self._proxy is None else f" through the proxy {self._proxy.address}"
+                raise SourceUnavailable(f"{self.url}{via}: {self._in_words(error)}") from error
             raise
 
     def _in_words(self, error: Exception) -> str:
         if isinstance(error, TimeoutError):
-            return f"nothing, or next to nothing, came for {self._patience.silent_s:g} s"
+            return f"timed out: little or no data received for {self._patience.silent_s:g} s"
         if isinstance(error, ResponseTooLarge):
-            return "found an answer without end"
+            return "the response is too large"
         if is_not_http(error):
-            return "found an answer that is no HTTP"
+            return "the response is not valid HTTP"
         return reason_of(error)[:300]
 
     def _send(
         self, method: str, path: str, body: bytes | None, fields: Mapping[str, str], bytes_max: int
     ) -> tuple[BoundedHttp, StreamedResponse]:
-        """Send a request, and retry it on a new connection if the server has closed the kept one."""
+        """Send a request, and retry it on a new connection if the server has closed the reused one."""
         server = urlsplit(self.url)
         target = f"{server.path}/{quote(path)}"
         if self._proxy is not None and server.scheme == "http":
             target, fields = f"http://{server.netloc}{target}", {**fields, **proxy_login(self._proxy)}
-            if path == TIMESTAMP_PATH:  # the one file that changes under its name
+            if path == TIMESTAMP_PATH:  # the only file whose content changes under the same name
                 fields["Cache-Control"] = "no-cache"
         while True:
-            is_kept = self._connection is not None and self._connection.sock is not None
-            connection = self._connection if is_kept and self._connection else self._connect(server)
-            connection.exchange.bytes_max = 2 * bytes_max  # chunks have headers of their own
+            is_reused = self._connection is not None and self._connection.sock is not None
+            connection = self._connection if is_reused and self._connection else self._connect(server)
+            connection.exchange.bytes_max = 2 * bytes_max  # allows for the overhead of chunked encoding
             try:
                 connection.request(method, target, body, dict(fields))
                 sock, response = connection.sock, connection.getresponse()
             except (ConnectionError, ssl.SSLEOFError):
                 self.close()
-                if not is_kept:
+                if not is_reused:
                     raise
             else:
                 self._session = sock.session if isinstance(sock, ssl.SSLSocket) else None
@@ -224,7 +236,7 @@ class WebClient:
         assert self._context is not None or not is_secure
         rate = int(
             self._throttle.bytes_per_s
-        )  # without a small buffer the kernel takes megabytes at full speed
+        )  # without a small buffer, the kernel receives megabytes at full speed
         session, self._session = self._session, None
         connection = self._connection = BoundedHttp(
             *first,

@@ -1,4 +1,4 @@
-"""The process that does one job of the agent: see `gateway.fleet.agent.jobs`."""
+"""The worker process that runs one job for the agent. See `gateway.fleet.agent.jobs`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from gateway.fleet.trust.verify import begin_trust, trusted_root, verify
 
 
 def do_job(job: Job, state: JobState) -> None:
-    """Each kind loads only what it needs. Raises `FleetError`."""
+    """Run a job, importing only the modules that its task needs. Raises `FleetError`."""
     gateway = job.gateway
     upstream = Upstream(gateway.locations, gateway.identity, gateway.settings, SystemClock())
     swarm = Swarm(gateway.shares_at, job.neighbours)
@@ -49,7 +49,8 @@ def do_job(job: Job, state: JobState) -> None:
                 from gateway.fleet.stick.importing import import_stick
 
                 import_stick(Path(folder), gateway.locations)
-                # So the agent's own trust learns of it, and a server that is behind cannot undo it.
+                # Update the agent's own trusted metadata too, so that an outdated server cannot undo the
+                # import.
                 _verify(gateway, FolderSource(gateway.locations.inbox), state)
             case WriteReport(folder, report):
                 from gateway.fleet.stick.folder import update_folder
@@ -80,13 +81,13 @@ def _verify(gateway: Gateway, source: Source, state: JobState) -> None:
 
 
 def _own_part(offer: Offer, identity: Identity) -> Offer:
-    """Without what is for other gateways: the agent keeps it in memory."""
+    """Return an offer without the parts for other gateways, because the agent keeps it in memory."""
     manifest, gateway = offer.manifest, identity.gateway
     if manifest is not None:
         if reason := why_not_included(manifest, gateway, identity.encryption_key):
             return Offer(offer.rollout, None, f"{reason}: {EXTEND_ADVICE}")
-        own = {name: piece for name, piece in manifest.configurations.items() if name == gateway}
-        manifest = replace(manifest, configurations=own, recipients={})
+        configurations = {name: piece for name, piece in manifest.configurations.items() if name == gateway}
+        manifest = replace(manifest, configurations=configurations, recipients={})
     return replace(offer, manifest=manifest, manifests=())
 
 
@@ -96,9 +97,9 @@ def _tell(state: JobState) -> None:
 
 
 def main() -> None:
-    """One job from standard input."""
+    """Run one job that is read from standard input."""
     set_up_logs()
-    logging.getLogger("tuf").setLevel(logging.WARNING)  # it tells of each key that has not signed
+    logging.getLogger("tuf").setLevel(logging.WARNING)  # TUF logs every key that has not signed
     state = JobState()
     try:
         do_job(decode_job(sys.stdin.buffer.read()), state)

@@ -1,4 +1,4 @@
-"""What one other site has of this site's records, and what it lacks."""
+"""Track which of this site's records another site has, and which it lacks."""
 
 from __future__ import annotations
 
@@ -18,58 +18,66 @@ from gateway.cluster.storage.sites.changes.table import STREAMS, Entry, stream_o
 from gateway.core.clock import Clock
 
 AHEAD_MAX: Final = 1000
-RECENT_MAX: Final = 10_000  # acknowledgements that are remembered after their key has changed again
+RECENT_MAX: Final = 10_000  # acknowledgements that are retained after their key has changed again
 
 
 class Stream(msgspec.Struct):
-    """Where one is. `missing`: keys from before `place` that the other site turned out to lack."""
+    """The state of one stream to a site. `missing` holds keys before position `place` that the site lacks."""
 
     place: int = 0
-    confirmed: int | None = None  # as the other site has it
+    confirmed: int | None = None  # the position that the other site has stored
     told_s: float = 0.0
-    is_unsure: bool = False  # more may be missing from before it
-    must_compare: bool = False  # the place that the other site has does not tell what it lacks
-    is_held: bool = False  # something there is not due yet
-    missing: dict[bytes, bool] = {}  # whether it has another version of the key
+    is_unsure: bool = False  # more keys before `place` may be missing
+    must_compare: bool = False  # the other site's stored position does not reveal what it lacks
+    is_held: bool = False  # a change in this stream is not due yet
+    missing: dict[bytes, bool] = {}  # key -> whether the site has a different version of it
 
 
 class Ledger:
-    """The state of a `SiteSender`."""
+    """The replication state of one other site. The base class of `SiteSender`."""
 
     def __init__(
-        self, site: str, keeper: RecordKeeper, rules: KeyRules, *, clock: Clock, streams: Mapping[int, int]
+        self,
+        site: str,
+        record_keeper: RecordKeeper,
+        rules: KeyRules,
+        *,
+        clock: Clock,
+        streams: Mapping[int, int],
     ) -> None:
         self.site: Final = site
-        self._table: Final = keeper.table
+        self._table: Final = record_keeper.table
         self.peer = Peer(site, rules)
         self.stuck: Final = StuckKeys(site, clock=clock)
-        self._gaps: Final = GapMarker(keeper.store, site)
-        self._recent: Final[dict[bytes, int]] = {}  # the place of each key that the site stored last
-        self._superseded: dict[bytes, int] = {}  # places of records whose content the site has not kept
+        self._gaps: Final = GapMarker(record_keeper.store, site)
+        # by key: the position of the record that the site stored last
+        self._recent: Final[dict[bytes, int]] = {}
+        # positions of records whose content lost the merge at the site
+        self._superseded: dict[bytes, int] = {}
         self._streams: Final = {
             number: Stream(streams.get(number, 0), must_compare=self._gaps.is_set) for number in STREAMS
         }
-        self._ahead: Final[dict[bytes, int]] = {}  # sent before their turn, with their places
-        self._wanted: Final[set[bytes]] = set()  # of what was only offered
+        self._ahead: Final[dict[bytes, int]] = {}  # keys sent ahead of their stream, with their positions
+        self._wanted: Final[set[bytes]] = set()  # offered keys whose content the site has requested
         self._origin = ""
-        self.is_compared = False  # whether `lacks` is sure: not before the sites have greeted each other
+        self.is_compared = False  # whether `lacks` is reliable; false until the handshake is complete
 
     @property
     def origin(self) -> str:
-        """The name under which the site numbered its changes at its last greeting."""
+        """The name under which the site numbered its changes at its last handshake."""
         return self._origin
 
     def place(self, stream: int) -> int:
-        """Up to which the site has all of a stream."""
-        found = self._streams[stream]
-        return 0 if found.is_unsure else found.place
+        """Return the position up to which the site has all changes of a stream."""
+        state = self._streams[stream]
+        return 0 if state.is_unsure else state.place
 
     def rule_for(self, key: bytes) -> KeyRule | None:
-        """The rule of a key that may go there."""
+        """Return the rule of a key, or None if the key may not be sent to the site."""
         return self.peer.rule_for(key)
 
     def lacks(self, key: bytes, entry: Entry) -> bool:
-        """Whether the site does not have what this one knows of a key."""
+        """Return whether the site lacks this site's current record of a key."""
         record = entry.record
         stream = self._streams[stream_of(record)]
         if self._origin and record.source == self._origin and key not in stream.missing:
@@ -81,9 +89,11 @@ class Ledger:
         return rule is not None and not rule.stays(entry.content)
 
     def lacking(self) -> Iterable[tuple[bytes, Entry]]:
-        """All of that, to be used before the next `await`."""
-        known = dict.fromkeys(chain(self.stuck, *[stream.missing for stream in self._streams.values()]))
-        for key, entry in self._entries(known):
+        """Yield all entries that the site lacks. Consume them before the next `await`."""
+        known_missing = dict.fromkeys(
+            chain(self.stuck, *[stream.missing for stream in self._streams.values()])
+        )
+        for key, entry in self._entries(known_missing):
             if entry.record.place <= self._streams[stream_of(entry.record)].place and self.lacks(key, entry):
                 yield key, entry
         for number, stream in self._streams.items():
@@ -92,7 +102,7 @@ class Ledger:
                     yield key, entry
 
     def holds(self, key: bytes, entry: Entry) -> bool:
-        """Whether the site has stored this content of a key."""
+        """Return whether the site has stored this content of a key."""
         rule = self.rule_for(key)
         return (
             self.is_compared
@@ -102,17 +112,17 @@ class Ledger:
             and self._superseded.get(key) != entry.record.place
         )
 
-    def has_stored(self, key: bytes, place: int) -> bool:
-        """Whether the site has lately stored a record of a key from this place or a later one."""
-        return self.is_compared and self._recent.get(key, -1) >= place and self.peer.stores(key)
+    def has_stored(self, key: bytes, position: int) -> bool:
+        """Return whether the site has recently stored a record of the key at this position or a later one."""
+        return self.is_compared and self._recent.get(key, -1) >= position and self.peer.stores(key)
 
     async def tidy(self) -> None:
-        """Forget keys that are no longer stuck or superseded. Raises as `AgentStore.change`."""
+        """Drop the keys that are no longer stuck or superseded. Raises like `AgentStore.change`."""
         self._forget_settled()
         self._superseded = {
-            key: place
-            for key, place in self._superseded.items()
-            if (entry := self._table.get(key)) is not None and entry.record.place == place
+            key: position
+            for key, position in self._superseded.items()
+            if (entry := self._table.get(key)) is not None and entry.record.place == position
         }
         await self._gaps.update(self._has_gaps)
 
@@ -138,13 +148,13 @@ class Ledger:
         self.stuck.add(key, reason, place=entry.record.place, size=entry.content.size)
         self._streams[stream_of(entry.record)].missing.pop(key, None)
 
-    def _note(self, sent: Mapping[bytes, Entry], answer: Received) -> Mapping[bytes, Entry]:
-        """Note what became of each key. Returns those that have arrived."""
-        if answer.taken is Taken.PARTLY:
-            for key in answer.rejected.keys() & sent.keys():
-                self._set_aside(key, sent[key], answer.rejected[key])
-            self._superseded |= {key: sent[key].record.place for key in answer.superseded if key in sent}
-            sent = {key: entry for key, entry in sent.items() if key not in answer.rejected}
+    def _note(self, sent: Mapping[bytes, Entry], response: Received) -> Mapping[bytes, Entry]:
+        """Record the outcome of each sent key, and return those that the site accepted."""
+        if response.taken is Taken.PARTLY:
+            for key in response.rejected.keys() & sent.keys():
+                self._set_aside(key, sent[key], response.rejected[key])
+            self._superseded |= {key: sent[key].record.place for key in response.superseded if key in sent}
+            sent = {key: entry for key, entry in sent.items() if key not in response.rejected}
         if len(self._recent) > RECENT_MAX:
             self._recent.clear()
         for key, entry in sent.items():
@@ -158,7 +168,7 @@ class Ledger:
                 self._ahead[key] = entry.record.place
         if len(self._ahead) > AHEAD_MAX:
             oldest = min(stream.place for stream in self._streams.values())
-            for key in [key for key, place in self._ahead.items() if place <= oldest]:
+            for key in [key for key, position in self._ahead.items() if position <= oldest]:
                 del self._ahead[key]
         self._table.note_progress()
         return sent
@@ -170,7 +180,10 @@ class Ledger:
                 yield key, entry
 
     def _joins_stuck(self, unit: Mapping[bytes, Entry]) -> bool:
-        """Whether a unit has a stuck key. Then all its keys are retried apart from the stream."""
+        """Return whether a unit contains a stuck key.
+
+        If so, all its keys are retried separately from the stream.
+        """
         stuck = next((key for key in unit if key in self.stuck), None)
         if stuck is None:
             return False

@@ -1,4 +1,7 @@
-"""Decides what each received key becomes at this site, or why it cannot be applied. It writes nothing."""
+"""Compute the result of merging each received key at this site, or why it cannot be applied.
+
+Writes nothing.
+"""
 
 from __future__ import annotations
 
@@ -29,53 +32,65 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-CLOCKS_S: Final = 5.0  # by which clocks may differ
-BESIDE_BYTES_MAX: Final = 1000  # of a value that another site keeps
+CLOCKS_S: Final = 5.0  # maximum clock difference at which `newest` still applies
+BESIDE_BYTES_MAX: Final = 1000  # bytes retained of another site's conflicting value
 
 
 class Merger:
-    """Hold the keeper's lock from a call until its result is committed."""
+    """Merges received keys with the local ones.
 
-    def __init__(self, lines: SiteLines, keeper: RecordKeeper, rules: KeyRules, *, clock: Clock) -> None:
+    Hold the keeper's lock from a call until its result is committed.
+    """
+
+    def __init__(
+        self, lines: SiteLines, record_keeper: RecordKeeper, rules: KeyRules, *, clock: Clock
+    ) -> None:
         self._lines: Final = lines
-        self._keeper: Final = keeper
+        self._keeper: Final = record_keeper
         self._rules: Final = rules
         self._clock: Final = clock
         self.timeless: Final[
             dict[str, str]
-        ] = {}  # by site: why clocks cannot tell which change is the newest
+        ] = {}  # by site: why the clocks cannot determine the newest change
 
     def wanted(self, units: Iterable[Unit]) -> tuple[bytes, ...]:
-        """The keys that were only offered, and whose content is needed."""
+        """Return the keys that were offered without content and whose content is needed."""
         offers = [sent for unit in units for sent in unit if sent.content is None]
         return tuple([sent.key for sent in offers if self._is_news(sent) and not self._hold(sent.key)])
 
     def _is_news(self, sent: SentKey) -> bool:
         record = self._keeper.record(sent.key)
-        here = Version() if record is None else record.version
+        local_version = Version() if record is None else record.version
         is_settled = (
-            here.seen == sent.version.seen and here.paths != sent.version.paths
-        )  # at one of the sites
-        return is_settled or sent.version.epoch > here.epoch or not versions.covers(here, sent.version)
+            local_version.seen == sent.version.seen and local_version.paths != sent.version.paths
+        )  # a conflict was resolved at one of the sites
+        return (
+            is_settled
+            or sent.version.epoch > local_version.epoch
+            or not versions.covers(local_version, sent.version)
+        )
 
     def _hold(self, key: bytes) -> str:
         rule = self._rules.shared(key)
         return "" if rule is None else self._keeper.arbiters[rule.kind].hold(key)
 
     def merge(self, site: str, origin: str, unit: Unit) -> tuple[Sequence[Pending], dict[bytes, str]]:
-        """What the keys of a unit become. If one cannot be applied, none is: then each has a reason."""
-        found, rejected = self._merge_all(site, origin, unit, is_kept=False)
-        if len(unit) > 1 and any(key.record.version.is_open and not key.is_new for key in found):
-            found, rejected = self._merge_all(site, origin, unit, is_kept=True)
+        """Merge the keys of a unit, and return the pending changes and the rejected keys with their reasons.
+
+        If one key cannot be applied, the whole unit is rejected.
+        """
+        changes, rejected = self._merge_all(site, origin, unit, is_kept=False)
+        if len(unit) > 1 and any(key.record.version.is_open and not key.is_new for key in changes):
+            changes, rejected = self._merge_all(site, origin, unit, is_kept=True)
         if not rejected:
-            return found, rejected
+            return changes, rejected
         reason = together_with(next(iter(rejected)))
         return (), {sent.key: rejected.get(sent.key, reason) for sent in unit}
 
     def superseded(
         self, units: Sequence[Unit], pending: Sequence[Sequence[Pending]], rejected: Collection[bytes]
     ) -> tuple[bytes, ...]:
-        """The keys whose received content is not what this site holds after the merge, nor a part of it."""
+        """Return the keys whose received content lost the merge, so that this site holds no part of it."""
         contents = {key.key: key.content for unit in pending for key in unit}
         return tuple(
             sent.key
@@ -94,56 +109,61 @@ class Merger:
     def _merge_all(
         self, site: str, origin: str, unit: Unit, *, is_kept: bool
     ) -> tuple[list[Pending], dict[bytes, str]]:
-        found, rejected = list[Pending](), dict[bytes, str]()
+        changes, rejected = list[Pending](), dict[bytes, str]()
         for sent in unit:
             try:
                 if (pending := self._merged(site, origin, sent, is_kept=is_kept)) is not None:
-                    found.append(pending)
+                    changes.append(pending)
             except GatewayError as error:
                 rejected[sent.key] = str(error)
-        return found, rejected
+        return changes, rejected
 
     def _merged(self, site: str, origin: str, sent: SentKey, *, is_kept: bool) -> Pending | None:
-        """What a key becomes; None if nothing changes. Raises `GatewayError` if it cannot be applied.
+        """Return the merge result for a key, or None if nothing changes.
 
-        `is_kept`: another key of its unit has a conflict, so this site keeps its own value of this one too.
+        Raises `GatewayError` if it cannot be applied.
+
+        `is_kept` means that another key of the unit has a conflict, so this site keeps its own value of this
+        key too.
         """
-        keeper, key, own = self._keeper, sent.key, self._lines.own
+        record_keeper, key, own_site = self._keeper, sent.key, self._lines.own
         rule = self._rules.shared(key)
         if rule is None or site not in rule.at:
-            raise Postponed(f"no rule at {own} shares it with {site}")
-        arbiter = keeper.arbiters[rule.kind]
+            raise Postponed(f"no rule at {own_site} shares it with {site}")
+        arbiter = record_keeper.arbiters[rule.kind]
         reason = arbiter.hold(key)
         if not reason and rule.labels and self._is_private(key, rule):
-            reason = f"its value at {own} has a label by which it stays there; replace or delete that value"
+            reason = f"its value at {own_site} has a label that keeps it there; replace or delete that value"
         if reason and self._is_news(sent):
             raise Postponed(reason)
         if reason or sent.content is None:
             return None
-        mine, record, revision = keeper.side(key, rule)
+        local, record, revision = record_keeper.side(key, rule)
         has_time = rule.both_changed == versions.NEWEST and self._has_time(site, sent.version)
-        theirs = Side(sent.version, sent.content)
+        remote = Side(sent.version, sent.content)
         arrival = Arrival(
-            key=key, rule=rule, site=site, mine=mine, theirs=theirs, revision=revision, has_time=has_time
+            key=key, rule=rule, site=site, mine=local, theirs=remote, revision=revision, has_time=has_time
         )
         merged = arbiter.merge(arrival)
-        if is_kept and merged.side.content != mine.content:
-            place = keeper.take_place()
-            kept = versions.write(mine, mine.content, rule.both_changed, origin=keeper.origin, now_ms=place)
-            merged = arbiter.merge(msgspec.structs.replace(arrival, mine=Side(kept, mine.content)))
-        content, is_new = merged.side.content, merged.side.content != mine.content
+        if is_kept and merged.side.content != local.content:
+            position = record_keeper.take_place()
+            rewritten = versions.write(
+                local, local.content, rule.both_changed, origin=record_keeper.origin, now_ms=position
+            )
+            merged = arbiter.merge(msgspec.structs.replace(arrival, mine=Side(rewritten, local.content)))
+        content, is_new = merged.side.content, merged.side.content != local.content
         is_same = record is not None and merged.side.version == record.version
         if is_same and not (is_new or merged.also or merged.send_back):
             return None
         new = self._record(sent, rule, merged, record, origin)
-        if is_new and rule.keep_ms and are_twins(mine.content, content):
+        if is_new and rule.keep_ms and are_twins(local.content, content):
             merged = self._past_keep(key, merged)
         if is_new:
-            self._check_locks(key, mine.content, content, merged)
+            self._check_locks(key, local.content, content, merged)
         return Pending(key, new, content, revision, is_new, merged.also, merged.checks, bool(rule.keep_ms))
 
     def _is_private(self, key: bytes, rule: KeyRule) -> bool:
-        """Whether a key holds a value that was written here and must stay here."""
+        """Return whether a key holds a value that was written at this site and must not leave it."""
         content = self._keeper.content(key)[0]
         if not rule.stays(content):
             return False
@@ -151,19 +171,19 @@ class Merger:
         return record is None or not record.source or record.digest != digest_of(content)
 
     def _past_keep(self, key: bytes, merged: Merged) -> Merged:
-        """Add the check that lets a write pass the lock of `keep`. The lock itself stays."""
+        """Add the check that lets a write bypass the `keep` lock. The lock itself stays."""
         guard = self._keeper.store.copy.get(guard_of(key))
         if guard is None or not guard.value.startswith(KEPT):
             return merged
         check = Check(guard_of(key), revision=guard.changed)
         return msgspec.structs.replace(merged, checks=(*merged.checks, check))
 
-    def _check_locks(self, key: bytes, mine: Content, new: Content, merged: Merged) -> None:
-        """Raises `Postponed` if the value at this site must not be replaced."""
+    def _check_locks(self, key: bytes, local: Content, new: Content, merged: Merged) -> None:
+        """Raise `Postponed` if the value at this site must not be replaced."""
         guard = self._keeper.store.copy.get(guard_of(key))
         if guard is not None and not any(check.key == guard_of(key) for check in merged.checks):
             raise Postponed(f"it is locked at {self._lines.own}: {guard.value.decode(errors='replace')}")
-        if new.value != mine.value and locked_until_ms(mine) > self._now_ms():
+        if new.value != local.value and locked_until_ms(local) > self._now_ms():
             raise Postponed(f"the object is locked at {self._lines.own}")
 
     def _record(
@@ -172,15 +192,15 @@ class Merger:
         assert sent.content is not None
         version, content = merged.side.version, merged.side.content
         rivals = {change.site for change in version.changes} if len(version.changes) > 1 else set()
-        beside = (
+        other_values = (
             {} if before is None else {name: text for name, text in before.beside.items() if name in rivals}
         )
         if rivals and sent.content != content:
-            beside[sent.version.shown or sent.version.last.site] = (sent.content.value or b"")[
+            other_values[sent.version.shown or sent.version.last.site] = (sent.content.value or b"")[
                 :BESIDE_BYTES_MAX
             ]
         sets = sent.sets
-        if version.is_open:  # a decision covers all that belongs to the key at any site
+        if version.is_open:  # resolving a conflict covers the keys that belong with this one at any site
             stored = self._keeper.record(sent.key)
             sets = tuple(sorted({*sets, *(stored.sets if stored else ())}))[-SETS_MAX:]
         item = self._keeper.store.copy.get(sent.key)
@@ -191,7 +211,7 @@ class Merger:
             urgency=min(sent.urgency, rule.urgency),
             source=origin if version.is_same(sent.version) and not merged.send_back else "",
             sets=sets,
-            beside=beside,
+            beside=other_values,
             is_leased=item is not None and bool(item.lease) and item.value == content.value,
         )
 
@@ -199,7 +219,7 @@ class Merger:
         return self._clock.wall_ns() // 1_000_000
 
     def _has_time(self, site: str, version: Version) -> bool:
-        """Whether the clocks of both sites can tell which change is the newest."""
+        """Return whether the clocks of both sites are accurate enough to determine the newest change."""
         figures = self._lines.figures(site)
         ahead_s = 0.0 if figures is None else figures.clock_ahead_s
         had_time = site not in self.timeless
@@ -208,10 +228,10 @@ class Merger:
         elif abs(ahead_s) > CLOCKS_S:
             self.timeless[site] = f"its clock is {abs(ahead_s):.0f} s {'ahead' if ahead_s > 0 else 'behind'}"
         elif version.last.number > self._now_ms() + 1000 * CLOCKS_S:
-            self.timeless[site] = "it has a change from the future"
+            self.timeless[site] = "it sent a change with a timestamp in the future"
         else:
             self.timeless.pop(site, None)
         if had_time and site in self.timeless:
             facts = {"site": site, "reason": self.timeless[site]}
-            _log.warning("clocks cannot tell which change is the newest", extra=facts)
+            _log.warning("clocks are too inaccurate to determine the newest change", extra=facts)
         return site not in self.timeless

@@ -1,4 +1,4 @@
-"""What sites tell each other of changes."""
+"""The messages of the change stream between sites."""
 
 from __future__ import annotations
 
@@ -16,14 +16,17 @@ from gateway.cluster.storage.sites.ports import REQUEST_BYTES_MAX, SiteRequest
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 
-BATCH_BYTES: Final = 1 << 20  # of keys and values in one message: the last set may go above
-UNIT_BYTES: Final = 2 << 20  # of keys that are sent as one unit
-KEY_BYTES: Final = 60  # that a message has for each key beside its name and value, about
+BATCH_BYTES: Final = 1 << 20  # size of the keys and values in one message; the last unit may exceed it
+UNIT_BYTES: Final = 2 << 20  # maximum size of the keys that are sent as one unit
+KEY_BYTES: Final = 60  # approximate overhead per key in a message, besides its name and value
 UNPACKED_BYTES_MAX: Final = 2 * REQUEST_BYTES_MAX
 
 
 class SentKey(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
-    """A key as the sender has it. Without content it is only an offer: who lacks it says so."""
+    """A key with the sender's version.
+
+    Without content it is an offer, and a receiver that lacks it requests it.
+    """
 
     key: bytes
     version: Version
@@ -33,23 +36,23 @@ class SentKey(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
 
 
 Unit: TypeAlias = tuple[SentKey, ...]
-"""What shows up together."""
+"""Keys that must be applied together."""
 
 
 class Greeting(msgspec.Struct, frozen=True, array_like=True):
-    """Where streams go on, and what tells a site that its store is from a backup."""
+    """The handshake response: where the streams resume, and data that lets the requester detect a restore."""
 
-    origin: str  # of who answers
-    streams: dict[int, int]  # up to which place each has come; without those that must begin anew
-    runs: dict[str, int]  # the last place heard of each agent of the site that asks
-    rules: bytes = b""  # digest of the rules of who answers
-    given_up: tuple[bytes, ...] = ()  # prefixes of those whose keys it does not want
-    level: int = 0  # of the protocol: see `LEVEL`
+    origin: str  # the responder's origin name
+    streams: dict[int, int]  # the position of each stream; omits those that must start over
+    runs: dict[str, int]  # the last position received from each run of the requesting site
+    rules: bytes = b""  # digest of the responder's rules
+    given_up: tuple[bytes, ...] = ()  # prefixes of the rules whose copy the responder has evicted
+    level: int = 0  # protocol level; see `LEVEL`
     shared: tuple[RuleSummary, ...] = ()  # all its rules, in order
 
 
 class Greet(SiteRequest, frozen=True, array_like=True):
-    """The first question of an agent to another site."""
+    """The handshake: an agent's first request to another site."""
 
     answer: ClassVar = Greeting
     origin: str
@@ -59,38 +62,38 @@ class Greet(SiteRequest, frozen=True, array_like=True):
 
 
 class Taken(enum.Enum):
-    """What became of changes."""
+    """The outcome of a `Changed` request."""
 
-    YES = "yes"  # they are in the store
-    ELSEWHERE = "elsewhere"  # the stream stands at another place: nothing was done
-    WANTED = "wanted"  # some that were offered are new here: nothing was done
-    STRANGER = "stranger"  # somebody must greet first
-    PARTLY = "partly"  # all but the `rejected` keys are applied; the stream stands where it was
+    YES = "yes"  # the changes are stored
+    ELSEWHERE = "elsewhere"  # the stream is at a different position; nothing was applied
+    WANTED = "wanted"  # the content of some offered keys is needed; nothing was applied
+    STRANGER = "stranger"  # a new handshake is required
+    PARTLY = "partly"  # all but the `rejected` keys are applied; the stream position is unchanged
 
 
 class Received(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
-    """`place`: up to which the stream has come now."""
+    """The response to `Changed`. `place` is the stream's current position at the receiver."""
 
     taken: Taken
     place: int | None = None
-    wanted: tuple[bytes, ...] = ()  # keys
-    rejected: dict[bytes, str] = {}  # keys that cannot be applied now, and why
-    superseded: tuple[bytes, ...] = ()  # keys that were merged, and hold other content there
+    wanted: tuple[bytes, ...] = ()  # keys whose content is requested
+    rejected: dict[bytes, str] = {}  # keys that cannot be applied now, with the reason
+    superseded: tuple[bytes, ...] = ()  # keys that were merged but have different content at the receiver
 
 
 class Changed(SiteRequest, frozen=True, array_like=True):
-    """The next changes of a stream: those after a place, up to another one."""
+    """The next changes of a stream: those after the position `after`, up to `upto`."""
 
     answer: ClassVar = Received
     origin: str
     run: str
-    to: str  # origin of the site that gets it
+    to: str  # the receiver's origin name
     stream: int
-    after: int | None  # None: whatever came before
-    upto: int | None  # None: these are made up for, and the stream stands where it is
+    after: int | None  # None: accept regardless of the current position
+    upto: int | None  # None: the keys are sent out of order, and the position is unchanged
     units: bytes = b""
     is_compressed: bool = False
-    rules: bytes = b""  # of the site that gets it, as its greeting had them
+    rules: bytes = b""  # digest of the receiver's rules, from its handshake response
     level: int = 0  # a sender of level 0 does not know `Taken.PARTLY`
 
 
@@ -98,14 +101,20 @@ _units: Final = msgspec.msgpack.Decoder(tuple[Unit, ...]).decode
 
 
 def line_bytes(key: bytes, entry: Entry) -> int:
-    """About how many bytes a key adds to a message. The version of a value in parts repeats the value."""
+    """Return the approximate bytes that a key adds to a message.
+
+    The version of a value in parts repeats the value.
+    """
     version = entry.record.version
     parts = len(msgspec.msgpack.encode(version)) if len(version.paths) > 1 else 0
     return KEY_BYTES + len(key) + entry.content.size + parts
 
 
 def cut(unit: dict[bytes, Entry]) -> dict[bytes, Entry]:
-    """The first keys of a unit that fit one message. No store could apply more at one revision either."""
+    """Return the first keys of a unit that fit in one message.
+
+    No store could apply more in one transaction.
+    """
     if len(unit) == 1:
         return unit
     fitting, size = dict[bytes, Entry](), 0
@@ -118,13 +127,13 @@ def cut(unit: dict[bytes, Entry]) -> dict[bytes, Entry]:
 
 
 def encode_units(units: Sequence[Unit], *, is_compressed: bool) -> bytes:
-    """For `Changed`."""
+    """Encode units for `Changed.units`."""
     data = msgspec.msgpack.encode(units)
     return zlib.compress(data, 1) if is_compressed else data
 
 
 def decode_units(changed: Changed) -> tuple[Unit, ...]:
-    """The other way. Raises `GatewayError`."""
+    """Decode the units of a `Changed` message. Raises `GatewayError`."""
     data = changed.units
     try:
         if changed.is_compressed:
@@ -134,4 +143,4 @@ def decode_units(changed: Changed) -> tuple[Unit, ...]:
                 raise GatewayError(f"found changes of more than {UNPACKED_BYTES_MAX} bytes")
         return _units(data) if data else ()
     except (zlib.error, *DECODE_ERRORS) as error:
-        raise GatewayError(f"found changes that cannot be read: {error}") from error
+        raise GatewayError(f"cannot decode the changes: {error}") from error

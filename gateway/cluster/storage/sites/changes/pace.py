@@ -1,4 +1,4 @@
-"""When changes go to another site: what it lacks by rule, and what the policies say of it."""
+"""Decide when changes are sent to another site, based on its backlog per rule and on the policies."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from gateway.cluster.storage.sites.ports import Backlog, Sending, SendPolicy, Ur
 from gateway.cluster.storage.sites.sizes import content_size
 from gateway.core.clock import Clock
 
-LOOK_MS: Final = 1000  # between two looks at all that a site lacks …
-LOOK_SHARE: Final = 20  # … which takes at most this part of the time
-RELAY_MS: Final = 15_000  # that a third site has to tell its changes itself
-QUIET_MS: Final = 1000  # that a set must not have changed before it goes …
-QUIET_MS_MAX: Final = 10_000  # … unless it waits so long
-KEY_BYTES: Final = 60  # about, that a message has for each key beside its name and value
+LOOK_MS: Final = 1000  # minimum interval between scans of a site's backlog
+LOOK_SHARE: Final = 20  # scanning takes at most 1/20 of the time
+RELAY_MS: Final = 15_000  # time that a third site gets to deliver its own changes before they are relayed
+QUIET_MS: Final = 1000  # a `together` group is sent once it has been unchanged this long
+QUIET_MS_MAX: Final = 10_000  # or once its oldest change has waited this long
+KEY_BYTES: Final = 60  # approximate overhead per key in a message, besides its name and value
 
 
 def size_of(key: bytes, entry: Entry) -> int:
@@ -25,20 +25,20 @@ def size_of(key: bytes, entry: Entry) -> int:
 
 
 class Pace:
-    """For one other site."""
+    """The send scheduler for one other site."""
 
     def __init__(
         self,
         site: str,
-        lacking: Callable[[], Iterable[tuple[bytes, Entry]]],
+        missing_entries: Callable[[], Iterable[tuple[bytes, Entry]]],
         rule_for: Callable[[bytes], KeyRule | None],
         *,
         clock: Clock,
         send_policy: SendPolicy | None,
     ) -> None:
-        """`lacking`: what the site lacks."""
+        """Create the scheduler. `missing_entries` returns the entries that the site lacks."""
         self._site: Final = site
-        self._lacking: Final = lacking
+        self._lacking: Final = missing_entries
         self._rule_for: Final = rule_for
         self._clock: Final = clock
         self._send_policy: Final = send_policy
@@ -46,10 +46,10 @@ class Pace:
         self._took_ms = 0
         self._backlogs: dict[str, Backlog] = {}
         self._sendings: dict[str, Sending | None] = {}
-        self._counted: dict[bytes, int] = {}  # objects and files in `_backlogs`, with their places
+        self._counted: dict[bytes, int] = {}  # objects and files counted in `_backlogs`, with their positions
 
     def backlogs(self) -> Collection[Backlog]:
-        """What the site lacks, by rule; at most some seconds old."""
+        """Return the site's backlog for each rule. The result may be a few seconds old."""
         now_ms = self._clock.monotonic_ns() // 1_000_000
         if now_ms - self._looked_ms >= max(LOOK_MS, LOOK_SHARE * self._took_ms):
             self._refresh()
@@ -62,19 +62,21 @@ class Pace:
         self._took_ms = self._clock.monotonic_ns() // 1_000_000 - self._looked_ms
 
     def _count_content(self, unit: Mapping[bytes, Entry]) -> None:
-        """Refresh the backlogs if they lack an object or file: a single one can exceed a budget."""
+        """Refresh the backlogs if they do not include an object or file yet, since a single one can exceed a
+        budget.
+        """
         for key, entry in unit.items():
-            content, place = entry.content, entry.record.place
-            if content_size(content.value, content.details) and self._counted.get(key) != place:
+            content, position = entry.content, entry.record.place
+            if content_size(content.value, content.details) and self._counted.get(key) != position:
                 self._refresh()
-                self._counted[key] = place
+                self._counted[key] = position
 
     def _look(self) -> dict[str, Backlog]:
-        now_ms, found = self._clock.wall_ns() // 1_000_000, dict[str, list[int]]()
+        now_ms, totals = self._clock.wall_ns() // 1_000_000, dict[str, list[int]]()
         for key, entry in self._lacking():
             rule = self._rule_for(key)
             if rule is not None:
-                figures = found.setdefault(rule.match, [0, 0, now_ms])
+                figures = totals.setdefault(rule.match, [0, 0, now_ms])
                 figures[0] += 1
                 figures[1] += size_of(key, entry)
                 if size := content_size(entry.content.value, entry.content.details):
@@ -85,11 +87,13 @@ class Pace:
             match: Backlog(
                 site=self._site, match=match, keys=keys, size=size, oldest_s=(now_ms - oldest_ms) / 1000
             )
-            for match, (keys, size, oldest_ms) in found.items()
+            for match, (keys, size, oldest_ms) in totals.items()
         }
 
     def sending(self, rule: KeyRule) -> Sending | None:
-        """What the policies say now; None where its keys do not go there."""
+        """Return the policies' current send parameters for a rule, or None if its keys do not
+        go to the site.
+        """
         if self._send_policy is None:
             return Sending(urgency=rule.urgency)
         self.backlogs()
@@ -102,8 +106,8 @@ class Pace:
         return self._backlogs.get(match, nothing)
 
     def is_due(self, unit: Mapping[bytes, Entry], now_ms: int, *, is_relayed: bool) -> bool:
-        """Whether what shows up together goes now."""
-        # Where the clock was set back, places are far ahead of it: they are not young.
+        """Return whether a unit of keys should be sent now."""
+        # If the clock was set back, positions are far in the future; such changes must not count as recent.
         ages_ms = [abs(now_ms - entry.record.place) for entry in unit.values()]
         is_awaited = any(
             rule.is_awaited(entry.content) for key, entry in unit.items() if (rule := self._rule_for(key))
@@ -125,14 +129,16 @@ class Pace:
         return True
 
     def batch(self, keys: Iterable[bytes]) -> tuple[int, Urgency, bool]:
-        """How many changes go in one message with these, how urgent it is, and whether it is compressed."""
-        found = [said for key in keys if (rule := self._rule_for(key)) and (said := self.sending(rule))]
-        if not found:
+        """Return the batch size, the urgency and whether to compress, for a message with these keys."""
+        sendings = [
+            params for key in keys if (rule := self._rule_for(key)) and (params := self.sending(rule))
+        ]
+        if not sendings:
             return Sending().batch, Urgency.NORMAL, True
         return (
-            min(one.batch for one in found),
-            min(one.urgency for one in found),
-            all(one.is_compressed for one in found),
+            min(params.batch for params in sendings),
+            min(params.urgency for params in sendings),
+            all(params.is_compressed for params in sendings),
         )
 
     def sent_chunk(self, key: bytes, size: int) -> None:
@@ -142,18 +148,18 @@ class Pace:
             self._send_policy.sent(self._backlog(rule.match), keys=0, size=size, delay_s=0.0)
 
     def sent(self, entries: Mapping[bytes, Entry]) -> None:
-        """These have arrived."""
+        """Report delivered entries to the policies."""
         if self._send_policy is None:
             return
         now_ms = self._clock.wall_ns() // 1_000_000
-        found: dict[str, list[int]] = {}
+        totals: dict[str, list[int]] = {}
         for key, entry in entries.items():
             rule = self._rule_for(key)
             if rule is not None:
-                sums = found.setdefault(rule.match, [0, 0, 0])
+                sums = totals.setdefault(rule.match, [0, 0, 0])
                 sums[0] += 1
                 sums[1] += size_of(key, entry)
                 sums[2] += now_ms - entry.record.place
-        for match, (keys, size, late_ms) in found.items():
+        for match, (keys, size, late_ms) in totals.items():
             delay_s = late_ms / 1000 / keys
             self._send_policy.sent(self._backlog(match), keys=keys, size=size, delay_s=delay_s)

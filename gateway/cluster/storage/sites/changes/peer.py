@@ -1,4 +1,4 @@
-"""Which keys another site takes, according to its greeting."""
+"""Determine which keys another site accepts, from the rules in its handshake."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ _WORDS: Final = {PLAIN: "neither `lead` nor `all_or_none`", LEAD: "`lead`", ALL_
 
 
 class Peer:
-    """The rules of another site. Before the first greeting they are assumed to equal ours."""
+    """The rules of another site. Before the first handshake they are assumed to equal this site's."""
 
-    def __init__(self, site: str, rules: KeyRules, greeting: Greeting | None = None) -> None:
+    def __init__(self, site: str, rules: KeyRules, handshake: Greeting | None = None) -> None:
         self._site: Final = site
         self._rules: Final = rules
-        self._theirs: Final = () if greeting is None else greeting.shared
+        self._theirs: Final = () if handshake is None else handshake.shared
         self._finder: Final = RuleFinder([rule.match for rule in self._theirs])
-        self._is_alike: Final = greeting is None or self._theirs == rules.summaries()
-        self._given_up: Final = () if greeting is None else greeting.given_up
-        self.level: Final = None if greeting is None else greeting.level
+        self._is_alike: Final = handshake is None or self._theirs == rules.summaries()
+        self._given_up: Final = () if handshake is None else handshake.given_up
+        self.level: Final = None if handshake is None else handshake.level
         self.unshared: Final[set[str]] = set()  # rules that a site of level 0 has denied having
         self.paused: Final[dict[str, str]] = {}  # by match: why keys of that rule are not sent
         for rule in rules.all:
@@ -30,7 +30,7 @@ class Peer:
                 self.rule_for(sample)
 
     def rule_for(self, key: bytes) -> KeyRule | None:
-        """Our rule of a key, if the key goes to this site."""
+        """Return this site's rule for a key, or None if the key is not sent to the peer."""
         rule = self._rules.shared(key)
         if rule is None or self._site not in rule.at or rule.prefix in self._given_up:
             return None
@@ -48,16 +48,17 @@ class Peer:
         if self.level == 0:
             return "" if rule.kind == PLAIN else f"it runs an older release; upgrade {site}"
         at = self._finder.find(key)
-        theirs = None if at is None else self._theirs[at]
-        if theirs is None or not theirs.kind or self._rules.own not in theirs.at:
+        remote_rule = None if at is None else self._theirs[at]
+        if remote_rule is None or not remote_rule.kind or self._rules.own not in remote_rule.at:
             return f"no rule there shares these keys with {self._rules.own}"
-        if theirs.kind != rule.kind:
+        if remote_rule.kind != rule.kind:
             return (
-                f"the rule there has {_WORDS.get(theirs.kind, theirs.kind)}, this one has {_WORDS[rule.kind]}"
+                f"the rule there has {_WORDS.get(remote_rule.kind, remote_rule.kind)}, this one "
+                f"has {_WORDS[rule.kind]}"
             )
         return ""
 
     def stores(self, key: bytes) -> bool:
-        """Whether its acknowledgement of a key means that it has stored the key."""
+        """Return whether the peer's acknowledgement of a key means that it has stored the key."""
         rule = self.rule_for(key)
         return rule is not None and rule.match not in self.unshared

@@ -1,4 +1,7 @@
-"""Takes what other sites tell: all of a change at once, and never an older version for a newer one."""
+"""Apply the changes that other sites send.
+
+Each change is atomic, and an older version never replaces a newer one.
+"""
 
 from __future__ import annotations
 
@@ -34,119 +37,128 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-TRIES_MAX: Final = 50  # while somebody writes the same keys here
-ODD_S: Final = 600.0  # for which people are warned of a stream that cannot be
+TRIES_MAX: Final = 50  # attempts while local writes to the same keys interfere
+ODD_S: Final = 600.0  # how long a warning about an inconsistent stream is shown
 
 _encode: Final = msgspec.msgpack.Encoder().encode
 _heard: Final = msgspec.msgpack.Decoder(Heard).decode
 
 
 class Receiver:
-    """Its methods answer questions of other sites."""
+    """The receiving end of the change streams. Its methods handle requests from other sites."""
 
     def __init__(
         self,
         store: AgentStore,
         lines: SiteLines,
-        keeper: RecordKeeper,
+        record_keeper: RecordKeeper,
         rules: KeyRules,
         *,
         clock: Clock,
         met: Callable[[str], None],
     ) -> None:
-        """`met`: is told of each site that has another agent than before, or other rules."""
+        """Create the receiver. `met` is called with each site whose agent or rules have changed."""
         self._met: Final = met
         self._store: Final = store
-        self.merger: Final = Merger(lines, keeper, rules, clock=clock)
-        self._keeper: Final = keeper
+        self.merger: Final = Merger(lines, record_keeper, rules, clock=clock)
+        self._keeper: Final = record_keeper
         self._rules: Final = rules
         self._clock: Final = clock
-        self.ready: Final = asyncio.Event()  # records are loaded
+        self.ready: Final = asyncio.Event()  # set once the records are loaded
         self._runs: Final[
             dict[str, tuple[str, bytes]]
-        ] = {}  # of the agents that have greeted, and their rules
+        ] = {}  # by site: the run and rules digest from its last handshake
         self._sums: Final[dict[str, Sums]] = {}
         self.unapplied: Final[dict[str, StuckKeys]] = {}  # by site
-        self.refused: Final[dict[str, bytes]] = {}  # by site, a key that may not lie here
-        self._odd: Final[dict[str, float]] = {}  # what cannot be, and when it was seen last
+        self.refused: Final[dict[str, bytes]] = {}  # by site: a key that it sent but that is not allowed here
+        # protocol anomalies, with the time at which each was last seen
+        self._odd: Final[dict[str, float]] = {}
 
     def oddities(self) -> list[str]:
-        """What other sites sent lately that cannot be. It has changed nothing."""
+        """Return warnings about recent protocol anomalies from other sites.
+
+        The affected changes were not applied.
+        """
         now_s = asyncio.get_running_loop().time()
         return [text for text, seen_s in self._odd.items() if now_s - seen_s < ODD_S]
 
     def _note(self, text: str) -> None:
         if text not in self.oddities():
-            _log.warning("changes of another site are not taken", extra={"reason": text})
+            _log.warning("changes from another site rejected", extra={"reason": text})
         self._odd[text] = asyncio.get_running_loop().time()
 
     def _check_origin(self, site: str, origin: str) -> None:
-        """Raises `GatewayError`."""
+        """Raise `GatewayError` if `origin` does not belong to the sending site."""
         if site_of(origin) != site:
             self._note(f"{site} sends changes in the name of another site")
-            raise GatewayError(f"found changes of {origin:.100}, expected those of {site}")
+            raise GatewayError(f"found changes from {origin:.100}, expected changes from {site}")
 
     def heard(self, site: str) -> Heard:
-        """What has come from another site."""
+        """Return the stored stream positions and runs of another site."""
         item = self._store.copy.get(HEARD + site.encode())
         return Heard() if item is None else _heard(item.value)
 
     def run_of(self, site: str) -> str:
-        """The agent of a site that has greeted this one; empty for none."""
+        """Return the run ID from a site's last handshake, or an empty string if there was none."""
         return self._runs.get(site, ("", b""))[0]
 
     async def greet(self, site: str, greet: Greet) -> Greeting:
-        """A new agent of another site, or one that was cut off."""
+        """Handle the handshake of another site's agent that is new or has reconnected."""
         self._check_origin(site, greet.origin)
         await self.ready.wait()
         async with self._keeper.lock:
-            heard = self.heard(site)
+            progress = self.heard(site)
             rules = self._rules.digest + greet.rules
-            known = heard.origin == greet.origin and heard.rules == rules
-            streams = heard.streams if known else {}
-            runs = {name: place for name, place in heard.runs.items() if name != greet.run}
-            latest = {**runs, greet.run: heard.runs.get(greet.run, 0)}
+            is_unchanged = progress.origin == greet.origin and progress.rules == rules
+            streams = progress.streams if is_unchanged else {}
+            runs = {name: position for name, position in progress.runs.items() if name != greet.run}
+            latest = {**runs, greet.run: progress.runs.get(greet.run, 0)}
             while len(latest) > RUNS_MAX:
                 del latest[next(iter(latest))]
             new = Heard(greet.origin, streams, latest, rules)
-            if new != heard:
+            if new != progress:
                 await self._store.change([Put(HEARD + site.encode(), _encode(new))])
             if (greet.run, greet.rules) != self._runs.get(site):
                 self._runs[site] = greet.run, greet.rules
                 self._met(site)
                 self.refused.pop(site, None)
-                self.unapplied.pop(site, None)  # its next comparison brings them again
+                self.unapplied.pop(site, None)  # the site's next comparison sends them again
             given_up = tuple(sorted(self._rules.given_up))
             digest, shared = self._rules.digest, self._rules.summaries()
-            return Greeting(self._keeper.origin, streams, heard.runs, digest, given_up, LEVEL, shared)
+            return Greeting(self._keeper.origin, streams, progress.runs, digest, given_up, LEVEL, shared)
 
     async def take(self, site: str, changed: Changed) -> Received:
-        """The next changes. They are in the store once this returns."""
+        """Handle a `Changed` request. Accepted changes are in the store when this returns."""
         self._check_origin(site, changed.origin)
         await self.ready.wait()
         units = decode_units(changed)
         for _ in range(TRIES_MAX):
             async with self._keeper.lock:
-                heard = self.heard(site)
-                is_known = changed.to == self._keeper.origin and heard.origin == changed.origin
-                is_greeted = changed.run == next(reversed(heard.runs), None)
+                progress = self.heard(site)
+                is_known = changed.to == self._keeper.origin and progress.origin == changed.origin
+                is_greeted = changed.run == next(reversed(progress.runs), None)
                 if not (is_known and is_greeted and changed.rules == self._rules.digest):
                     return Received(Taken.STRANGER)
-                place = heard.streams.get(changed.stream)
-                if changed.after is not None and changed.after != place:
-                    if place is not None and changed.after > place:
-                        self._note(f"{site} sends changes behind a gap: it is asked for what is missing")
-                    elif place is not None and (changed.upto or 0) < place:  # else an answer was lost
-                        self._note(f"{site} sends old changes again")
-                    return Received(Taken.ELSEWHERE, place)
-                if wanted := self.merger.wanted(units):
-                    return Received(Taken.WANTED, place, wanted)
-                if (received := await self._apply(site, changed, heard, units)) is not None:
+                position = progress.streams.get(changed.stream)
+                if changed.after is not None and changed.after != position:
+                    if position is not None and changed.after > position:
+                        self._note(
+                            f"{site} sent changes after a gap: the missing changes are being requested"
+                        )
+                    # otherwise a response was lost
+                    elif position is not None and (changed.upto or 0) < position:
+                        self._note(f"{site} is resending old changes")
+                    return Received(Taken.ELSEWHERE, position)
+                if needed := self.merger.wanted(units):
+                    return Received(Taken.WANTED, position, needed)
+                if (received := await self._apply(site, changed, progress, units)) is not None:
                     return received
-        raise GatewayError("the same keys are written here all the time")
+        raise GatewayError(
+            "cannot apply the changes: the same keys are constantly being written at this site"
+        )
 
     async def compare(self, site: str, compare: Compare) -> Found:
-        """What another site finds different here. All of one comparison is about one moment."""
+        """Handle a `Compare` request. All requests of one comparison use the same snapshot."""
         await self.ready.wait()
         sums = self._sums.get(site)
         if sums is None or compare.is_first:
@@ -162,21 +174,23 @@ class Receiver:
         return sums.answer(compare)
 
     async def _apply(
-        self, site: str, changed: Changed, heard: Heard, units: Sequence[Unit]
+        self, site: str, changed: Changed, progress: Heard, units: Sequence[Unit]
     ) -> Received | None:
-        """None if a key was written here meanwhile; some of the units may be applied then."""
+        """Apply units and return the response, or None if a local write interfered; some units may then be
+        applied.
+        """
         if not changed.level:
             units = [self._known_part(site, unit) for unit in units]
         pending, rejected = list[Sequence[Pending]](), dict[bytes, str]()
         for unit in units:
-            found, reasons = self.merger.merge(site, changed.origin, unit)
-            pending.append(found)
+            changes, reasons = self.merger.merge(site, changed.origin, unit)
+            pending.append(changes)
             rejected |= reasons
         superseded = self.merger.superseded(units, pending, rejected) if changed.level else ()
         parts = list(packed(pending)) or [[]]
         for part in parts:
             is_whole = not (rejected or superseded)
-            also = self._noting(site, changed, heard, is_whole=is_whole) if part is parts[-1] else []
+            also = self._noting(site, changed, progress, is_whole=is_whole) if part is parts[-1] else []
             try:
                 if (part or also) and not await self._keeper.commit(part, also):
                     return None
@@ -190,20 +204,20 @@ class Receiver:
                     return None
                 if also:
                     await self._store.change(
-                        self._noting(site, changed, heard, is_whole=is_whole and not rejected)
+                        self._noting(site, changed, progress, is_whole=is_whole and not rejected)
                     )
         self._note_unapplied(site, units, rejected)
-        place = heard.streams.get(changed.stream)
+        position = progress.streams.get(changed.stream)
         if rejected and not changed.level:
             raise GatewayError(next(iter(rejected.values())))
         if rejected or superseded:
-            return Received(Taken.PARTLY, place, rejected=rejected, superseded=superseded)
-        return Received(Taken.YES, place if changed.upto is None else changed.upto)
+            return Received(Taken.PARTLY, position, rejected=rejected, superseded=superseded)
+        return Received(Taken.YES, position if changed.upto is None else changed.upto)
 
     async def _apply_singly(
         self, part: Sequence[Pending], units: Iterable[Unit], rejected: dict[bytes, str]
     ) -> bool:
-        """Find the units for which the store has refused a transaction, and apply the others."""
+        """Apply the units of a rejected transaction one by one, adding those that fail to `rejected`."""
         by_key = {pending.key: pending for pending in part}
         for unit in units:
             pending = [by_key[sent.key] for sent in unit if sent.key in by_key]
@@ -214,28 +228,33 @@ class Receiver:
             except (NoAnswer, NotAgent):
                 raise
             except GatewayError as error:
-                rejected |= dict.fromkeys([sent.key for sent in unit], f"the store refuses it: {error}")
+                rejected |= dict.fromkeys([sent.key for sent in unit], f"the store rejected it: {error}")
         return True
 
     def _known_part(self, site: str, unit: Unit) -> Unit:
-        """Drop the keys that a sender of level 0 may not send. A change of rules brings them again."""
-        known = []
+        """Drop the keys that a sender of level 0 may not send.
+
+        They are sent again after a change of rules.
+        """
+        allowed = []
         for sent in unit:
             rule = self._rules.shared(sent.key)
             if rule is not None and site in rule.at and rule.kind == PLAIN:
-                known.append(sent)
+                allowed.append(sent)
             else:
                 self.refused[site] = sent.key
-        return tuple(known)
+        return tuple(allowed)
 
-    def _noting(self, site: str, changed: Changed, heard: Heard, *, is_whole: bool) -> list[Put]:
-        """Stores how far a run has come and, if all keys are acknowledged, the place of the stream."""
+    def _noting(self, site: str, changed: Changed, progress: Heard, *, is_whole: bool) -> list[Put]:
+        """Return the operation that stores the run's position and, if all keys are acknowledged, the
+        stream's.
+        """
         if changed.upto is None:
             return []
-        streams = {**heard.streams, changed.stream: changed.upto} if is_whole else heard.streams
-        runs = {**heard.runs, changed.run: max(changed.upto, heard.runs[changed.run])}
+        streams = {**progress.streams, changed.stream: changed.upto} if is_whole else progress.streams
+        runs = {**progress.runs, changed.run: max(changed.upto, progress.runs[changed.run])}
         return [
-            Put(HEARD + site.encode(), _encode(msgspec.structs.replace(heard, streams=streams, runs=runs)))
+            Put(HEARD + site.encode(), _encode(msgspec.structs.replace(progress, streams=streams, runs=runs)))
         ]
 
     def _note_unapplied(self, site: str, units: Iterable[Unit], rejected: dict[bytes, str]) -> None:

@@ -1,4 +1,4 @@
-"""Which rule a key has: the first one that matches."""
+"""Look up the rule of a key for the change stream. The first matching rule applies."""
 
 from __future__ import annotations
 
@@ -16,14 +16,15 @@ from gateway.cluster.storage.sites.ports import Urgency
 from gateway.cluster.storage.sites.send_choice import send_of
 
 URGENCIES: Final = {"urgent": Urgency.URGENT, "normal": Urgency.NORMAL, "bulk": Urgency.BULK}
-LEVEL: Final = 1  # of the protocol. 0 streams only plain rules, and neither rejects keys nor transfers files
+# protocol level; level 0 streams only plain rules, and neither rejects keys nor transfers files
+LEVEL: Final = 1
 PLAIN: Final = "plain"
 LEAD: Final = "lead"
 ALL_OR_NONE: Final = "all_or_none"
 
 
 class RuleSummary(msgspec.Struct, frozen=True, array_like=True):
-    """A rule as other sites learn it. `kind` is empty if the site does not share these keys."""
+    """A rule as it is sent to other sites. `kind` is empty if the site does not share these keys."""
 
     match: str
     at: tuple[str, ...]
@@ -31,7 +32,7 @@ class RuleSummary(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Rule(Protocol):
-    """As the configuration has it: `SiteRule`."""
+    """The part of the configuration's `SiteRule` that the change stream needs."""
 
     @property
     def match(self) -> str: ...
@@ -60,7 +61,7 @@ class Rule(Protocol):
 
 
 class KeyRule:
-    """A rule, made ready to be asked for each key."""
+    """A rule that is preprocessed for fast lookups per key."""
 
     def __init__(self, rule: Rule) -> None:
         self.match: Final = rule.match
@@ -80,48 +81,54 @@ class KeyRule:
         self._together: Final = KeySet(rule.together) if rule.together else None
 
     def stays(self, content: Content) -> bool:
-        """Whether a key that holds this never leaves its site. What becomes of it later is another matter."""
+        """Return whether this content has a label that keeps it at its site.
+
+        A later value of the key may be sent.
+        """
         return (
             bool(self.labels) and content.value is not None and send_of(self._rule, content.details) == NEVER
         )
 
     def is_awaited(self, content: Content) -> bool:
-        """Whether its writer waits until another site has it."""
+        """Return whether the writer of this content waits until another site has it."""
         return send_of(self._rule, content.details) == WAIT
 
     def set_of(self, key: bytes) -> bytes:
-        """What a key belongs to, of which all shows up together; empty for none."""
+        """Return the name of the key's `together` group, or empty bytes if it has none."""
         return self._together.find(key) if self._together else b""
 
 
 class KeyRules:
-    """All rules, as one site has them."""
+    """All rules, from the point of view of one site."""
 
-    def __init__(self, rules: Sequence[Rule], own: str) -> None:
-        self.own: Final = own
+    def __init__(self, rules: Sequence[Rule], own_site: str) -> None:
+        self.own: Final = own_site
         self.all: Final = tuple(map(KeyRule, rules))
         self._finder: Final = RuleFinder([rule.match for rule in rules])
         self._kinds: Final = {PLAIN}
         self.use(Copies())
 
     def enable(self, kind: str) -> None:
-        """Share the keys of another kind of rule."""
+        """Enable replication for a kind of rule."""
         self._kinds.add(kind)
         self.use(self._copies)
 
     def summaries(self) -> tuple[RuleSummary, ...]:
-        """For the greeting."""
+        """Return the summaries of all rules, for the handshake."""
         return tuple(
             RuleSummary(rule.match, tuple(sorted(rule.at)), rule.kind if self.is_shared(rule) else "")
             for rule in self.all
         )
 
     def named(self, match: str) -> KeyRule | None:
-        """The first rule with this `match`."""
+        """Return the first rule with this `match`, or None."""
         return next((rule for rule in self.all if rule.match == match), None)
 
     def use(self, copies: Copies) -> None:
-        """Keys that are given up are shared with nobody. With each change all sites are compared anew."""
+        """Set the evicted copies, whose keys are not shared.
+
+        Each change triggers a comparison with all sites.
+        """
         self._copies = copies
         self.given_up = frozenset(copies.given_up)
         merging = [(rule.both_changed, *rule.labels) for rule in self.all]
@@ -129,26 +136,26 @@ class KeyRules:
         self.digest = hashlib.blake2b(described, digest_size=8).digest()
 
     def of(self, key: bytes) -> KeyRule | None:
-        """Of a key; None where it has none, and stays at its site."""
+        """Return the rule for a key, or None if no rule matches and the key stays at its site."""
         at = self._finder.find(key)
         return None if at is None else self.all[at]
 
     def shared(self, key: bytes) -> KeyRule | None:
-        """The rule of a key that goes from here to others, or comes from them."""
+        """Return the rule for a key if this site currently replicates it, otherwise None."""
         rule = self.of(key)
         return (
             rule if rule is not None and self.is_shared(rule) and rule.prefix not in self.given_up else None
         )
 
     def is_shared(self, rule: KeyRule) -> bool:
-        """Whether the configuration has its keys go from here to others, and come from them."""
+        """Return whether the configuration replicates the rule's keys to and from this site."""
         return rule.is_sent and self.own in rule.at and rule.kind in self._kinds
 
     def may_give_up(self, rule: KeyRule) -> bool:
-        """Whether this site needs no copy of its keys."""
+        """Return whether this site may evict its copy of the rule's keys."""
         return self.is_shared(rule) and self.own not in rule.always_at
 
     def partners(self) -> set[str]:
-        """Other sites that share keys with this one."""
+        """Return the other sites that share keys with this one."""
         shared = [rule.at for rule in self.all if self.is_shared(rule)]
         return {site for at in shared for site in at} - {self.own}

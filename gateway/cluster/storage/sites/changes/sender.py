@@ -1,4 +1,7 @@
-"""Sends changes to one other site: in order within a class, each class from where that site has it."""
+"""Send changes to one other site.
+
+Each priority class is sent in order, from the position that the site has.
+"""
 
 from __future__ import annotations
 
@@ -49,24 +52,24 @@ from gateway.core.errors import GatewayError
 _log = logging.getLogger("gateway.sites")
 
 WITHIN_S: Final = 30.0
-AGAIN_S: Final = 2.0  # until a site that did not answer is asked again
-MET_S: Final = 0.1  # until a site is greeted that has just greeted this one
-_RETRIES: Final = len(STREAMS)  # in place of the number of a stream
-WORD_S: Final = 60.0  # until the other site is told that there was nothing for it
+AGAIN_S: Final = 2.0  # delay before retrying a site that did not respond
+MET_S: Final = 0.1  # delay before the handshake with a site that has just sent its own
+_RETRIES: Final = len(STREAMS)  # a pseudo stream number for retries of stuck keys
+WORD_S: Final = 60.0  # an idle stream reports its new position at most this often
 
 
 class Stranger(GatewayError):
-    """One of the sites has another agent, or another store: they greet anew."""
+    """One of the sites has a new agent or a different store, so the handshake must be repeated."""
 
 
 class SiteSender(Ledger):
-    """`run` it."""
+    """The sending end of the change streams to one site. Start it with `run`."""
 
     def __init__(
         self,
         site: str,
         lines: SiteLines,
-        keeper: RecordKeeper,
+        record_keeper: RecordKeeper,
         rules: KeyRules,
         *,
         clock: Clock,
@@ -74,10 +77,10 @@ class SiteSender(Ledger):
         chunks: ChunkExchange | None,
         streams: Mapping[int, int],
     ) -> None:
-        """`streams`: up to which place the site had each when that was last noted."""
-        super().__init__(site, keeper, rules, clock=clock, streams=streams)
+        """Create the sender. `streams` has the last persisted position of each stream at the site."""
+        super().__init__(site, record_keeper, rules, clock=clock, streams=streams)
         self._lines: Final = lines
-        self._keeper: Final = keeper
+        self._keeper: Final = record_keeper
         self._rules: Final = rules
         self._clock: Final = clock
         self._chunks: Final = chunks
@@ -87,19 +90,20 @@ class SiteSender(Ledger):
         self.trouble = ""
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Send changes until cancelled, repeating the handshake after each failure."""
         while True:
             try:
-                # Python 3.11 forgets time limits in a task whose group was cut off: each gets its own.
+                # Python 3.11 loses timeouts in a task whose task group was aborted, so each session gets its
+                # own task.
                 await asyncio.create_task(self._speak(), name=f"changes for {self.site}")
             except* (SiteSilent, Stranger, NoAnswer):
                 pass
-            except* SiteRefused as refused:
-                self.trouble = str(refused.exceptions[0])
+            except* SiteRefused as rejections:
+                self.trouble = str(rejections.exceptions[0])
             await asyncio.sleep(MET_S if self._met.is_set() else AGAIN_S)
 
     async def _speak(self) -> None:
-        """Until the line fails, or one of the sites has another agent."""
+        """Run one session, until the connection fails or either site has a new agent."""
         await self._greet()
         self.trouble = ""
         async with asyncio.TaskGroup() as tasks:
@@ -109,43 +113,44 @@ class SiteSender(Ledger):
                 tasks.create_task(self._send(stream))
 
     def meet(self) -> None:
-        """The other site has another agent, and maybe an older store: ask where the streams are there."""
+        """Repeat the handshake, because the other site has a new agent and possibly an older store."""
         self.is_compared = False
         self._met.set()
 
     def compare_again(self) -> None:
-        """Compare all streams, whatever places the other site has."""
+        """Force a comparison of all streams, regardless of the other site's stored positions."""
         for stream in self._streams.values():
             stream.must_compare = True
         self.meet()
 
     async def _wait_for_stranger(self) -> None:
         await self._met.wait()
-        raise Stranger(f"{self.site} has another agent")
+        raise Stranger(f"{self.site} has a new agent")
 
     async def _greet(self) -> None:
         self._met.clear()
         self.is_compared = False
         greet = Greet(self._keeper.origin, self._keeper.run, self._rules.digest, LEVEL)
-        greeting: Greeting = await self._lines.ask(self.site, greet, within_s=WITHIN_S)
-        fork = identity.fork_of(self._keeper.identity, greeting.runs)
+        handshake: Greeting = await self._lines.ask(self.site, greet, within_s=WITHIN_S)
+        fork = identity.fork_of(self._keeper.identity, handshake.runs)
         if fork is not None:
             await self._keeper.take_new_name(fork)
             raise Stranger("this site was restored from a backup")
-        peer = Peer(self.site, self._rules, greeting)
-        if not greeting.level:
+        peer = Peer(self.site, self._rules, handshake)
+        if not handshake.level:
             await self._probe(peer)
-        # A change gets its place before it is in the table. The lock waits until it can be compared.
+        # A change gets its position before it is in the table. Taking the lock waits until it can be
+        # compared.
         async with self._keeper.lock:
             newest = self._table.place
-        self._origin, self._greeting, self.peer = greeting.origin, greeting, peer
+        self._origin, self._greeting, self.peer = handshake.origin, handshake, peer
         self._ahead.clear()
         self._wanted.clear()
         self._recent.clear()
         self.stuck.hurry(self.stuck)
         for number, stream in self._streams.items():
             stream.missing.clear()
-            stream.confirmed = None if stream.must_compare else greeting.streams.get(number)
+            stream.confirmed = None if stream.must_compare else handshake.streams.get(number)
             stream.is_unsure = stream.confirmed is None
             stream.place = newest if stream.confirmed is None else stream.confirmed
         if any(stream.is_unsure for stream in self._streams.values()):
@@ -154,7 +159,9 @@ class SiteSender(Ledger):
         self._table.note_progress()
 
     async def _probe(self, peer: Peer) -> None:
-        """Ask a site of level 0 which rules it shares: it acknowledges the keys that it discards."""
+        """Query which rules a site of level 0 shares, because it also acknowledges the keys
+        that it discards.
+        """
         for rule in self._rules.all:
             if rule.kind == PLAIN and self._rules.is_shared(rule) and self.site in rule.at:
                 try:
@@ -163,7 +170,7 @@ class SiteSender(Ledger):
                     peer.unshared.add(rule.match)
 
     async def _compare(self) -> None:
-        """Find the keys, chunks and files that are missing in streams that begin anew."""
+        """Find the keys, chunks and files that are missing in streams that start over."""
         shared = {
             key: entry
             for key, entry in self._table.items()
@@ -173,8 +180,10 @@ class SiteSender(Ledger):
         differing = await differences(self._lines, self.site, versions)
         if self._chunks is not None:
             same = {key: entry.content for key, entry in shared.items() if key not in differing}
-            lacking = await self._chunks.without_content(self.site, same, has_files=bool(self.peer.level))
-            differing |= dict.fromkeys(lacking, True)
+            without_content = await self._chunks.without_content(
+                self.site, same, has_files=bool(self.peer.level)
+            )
+            differing |= dict.fromkeys(without_content, True)
         for key, is_there in differing.items():
             entry = self._table.get(key)
             if entry is not None and (stream := self._streams[stream_of(entry.record)]).is_unsure:
@@ -190,38 +199,38 @@ class SiteSender(Ledger):
                 await self._exchange(changed, sent)
 
     async def _retry(self) -> None:
-        """Send stuck keys again. A retry may be slow, so no stream waits for it."""
+        """Resend stuck keys. A retry may be slow, so no stream waits for it."""
         while True:
             await self.stuck.wait()
             self._forget_settled()
-            units, taken, _, _ = self._units(self._entries(self.stuck.due()), _RETRIES, 0)
-            if taken:
-                await self._exchange(self._changed(0, None, None, units), taken)
+            units, selected, _, _ = self._units(self._entries(self.stuck.due()), _RETRIES, 0)
+            if selected:
+                await self._exchange(self._changed(0, None, None, units), selected)
             else:
                 await asyncio.sleep(AGAIN_S)  # a policy holds them back
 
     async def _exchange(self, changed: Changed, sent: Mapping[bytes, Entry]) -> None:
-        """Send one message, after the content that it needs, and note the answer."""
+        """Send one message, preceded by the content that it needs, and process the response."""
         stream, (_, urgency, _) = self._streams[changed.stream], self.pace.batch(sent)
         try:
             if await self._bring_chunks(sent, urgency):
                 return
             if self.stuck and changed.upto is not None:
                 await self._gaps.update(self._has_gaps)
-            answer: Received = await self._lines.ask(self.site, changed, urgency=urgency, within_s=WITHIN_S)
+            response: Received = await self._lines.ask(self.site, changed, urgency=urgency, within_s=WITHIN_S)
         except (NotAgent, SiteRefused):
             raise
         except GatewayError as error:
-            _log.debug("changes are sent later", extra={"site": self.site, "reason": str(error)})
+            _log.debug("cannot send changes, will retry", extra={"site": self.site, "reason": str(error)})
             await asyncio.sleep(AGAIN_S)
             return
         if changed.upto is not None:
             stream.told_s = asyncio.get_running_loop().time()
-        if self._is_taken(stream, changed, answer):
-            self.pace.sent(self._note(sent, answer))
+        if self._is_taken(stream, changed, response):
+            self.pace.sent(self._note(sent, response))
 
     async def bring(self, key: bytes) -> None:
-        """Send a key, and what must show up with it, whatever the policies say. Raises `GatewayError`."""
+        """Send a key and the keys that belong with it now, bypassing the policies. Raises `GatewayError`."""
         entry = self._table.get(key)
         if entry is None or not self.lacks(key, entry):
             return
@@ -231,17 +240,20 @@ class SiteSender(Ledger):
             raise GatewayError(reason)
         self._wanted.update(sent)
         number = stream_of(entry.record)
-        unit = tuple([self._sent(*one, number) for one in sent.items()])
+        unit = tuple([self._sent(*pair, number) for pair in sent.items()])
         changed = self._changed(number, None, None, [unit])
-        answer: Received = await self._lines.ask(self.site, changed, urgency=urgency, within_s=WITHIN_S)
-        if answer.taken not in {Taken.YES, Taken.PARTLY}:
-            raise GatewayError(f"{self.site} has another agent by now: it hears of the change later")
-        self._note(sent, answer)
-        if key in answer.rejected:
-            raise GatewayError(f"{self.site} cannot apply it: {answer.rejected[key]}")
+        response: Received = await self._lines.ask(self.site, changed, urgency=urgency, within_s=WITHIN_S)
+        if response.taken not in {Taken.YES, Taken.PARTLY}:
+            raise GatewayError(f"{self.site} has a new agent: it will receive the change later")
+        self._note(sent, response)
+        if key in response.rejected:
+            raise GatewayError(f"{self.site} cannot apply the change: {response.rejected[key]}")
 
     async def _bring_chunks(self, sent: Mapping[bytes, Entry], urgency: Urgency) -> str:
-        """Transfer the content of objects and files before their keys. Returns why one of them is stuck."""
+        """Transfer the content of objects and files ahead of their keys.
+
+        Return why one is stuck, or an empty string.
+        """
         for key, entry in sent.items():
             if self._chunks is None or not has_content(entry.content):
                 continue
@@ -260,35 +272,41 @@ class SiteSender(Ledger):
                 return reason
         return ""
 
-    def _is_taken(self, stream: Stream, changed: Changed, answer: Received) -> bool:
-        """Whether the site has them. Raises `Stranger`."""
-        if answer.taken is Taken.STRANGER:
-            raise Stranger(f"{self.site} has another agent")
-        if answer.taken is Taken.WANTED:
-            self._wanted.update(answer.wanted)
+    def _is_taken(self, stream: Stream, changed: Changed, response: Received) -> bool:
+        """Update the stream from a response, and return whether the site accepted the changes.
+
+        Raises `Stranger`.
+        """
+        if response.taken is Taken.STRANGER:
+            raise Stranger(f"{self.site} has a new agent")
+        if response.taken is Taken.WANTED:
+            self._wanted.update(response.wanted)
             return False
-        if answer.taken is Taken.PARTLY:
+        if response.taken is Taken.PARTLY:
             return True
         if changed.upto is not None:
-            if answer.place is None:
-                raise Stranger(f"{self.site} has forgotten where the stream was")
-            stream.place = stream.confirmed = answer.place
+            if response.place is None:
+                raise Stranger(f"{self.site} has lost the stream position")
+            stream.place = stream.confirmed = response.place
             stream.is_unsure = False
             stream.must_compare &= self._met.is_set()
-        if answer.taken is Taken.ELSEWHERE:
+        if response.taken is Taken.ELSEWHERE:
             self._ahead.clear()  # its store may be from a backup
-        return answer.taken is Taken.YES
+        return response.taken is Taken.YES
 
     def _next(self, number: int) -> tuple[Changed | None, dict[bytes, Entry]]:
-        """The next changes of a stream, and the keys that are in it; None where nothing is to be told."""
+        """Return the next message of a stream and the entries in it.
+
+        The message is None if there is nothing to send.
+        """
         stream = self._streams[number]
         if stream.missing:
-            newer = self._table.after(number, stream.place)  # what is missing may have to wait
-            units, taken, _, stream.is_held = self._units(
+            newer = self._table.after(number, stream.place)  # missing keys may not be due yet
+            units, selected, _, stream.is_held = self._units(
                 chain(self._entries(stream.missing), newer), number, stream.place
             )
-            if taken:
-                return self._changed(number, None, None, units), taken
+            if selected:
+                return self._changed(number, None, None, units), selected
             if any(
                 key not in self.stuck and self.lacks(key, entry)
                 for key, entry in self._entries(stream.missing)
@@ -296,16 +314,16 @@ class SiteSender(Ledger):
                 return None, {}  # they are not due
             stream.missing.clear()
         entries = self._table.after(number, stream.place)
-        units, taken, upto, stream.is_held = self._units(entries, number, stream.place)
-        if not taken and stream.confirmed is not None:
+        units, selected, upto, stream.is_held = self._units(entries, number, stream.place)
+        if not selected and stream.confirmed is not None:
             stream.place = upto
-            is_word_due = asyncio.get_running_loop().time() - stream.told_s > WORD_S
-            if upto == stream.confirmed or not is_word_due:
+            is_update_due = asyncio.get_running_loop().time() - stream.told_s > WORD_S
+            if upto == stream.confirmed or not is_update_due:
                 return None, {}
-        return self._changed(number, stream.confirmed, upto, units), taken
+        return self._changed(number, stream.confirmed, upto, units), selected
 
     def _changed(self, number: int, after: int | None, upto: int | None, units: list[Unit]) -> Changed:
-        _, _, is_compressed = self.pace.batch([one.key for unit in units for one in unit])
+        _, _, is_compressed = self.pace.batch([sent_key.key for unit in units for sent_key in unit])
         data = encode_units(units, is_compressed=is_compressed) if units else b""
         return Changed(
             self._keeper.origin,
@@ -323,22 +341,26 @@ class SiteSender(Ledger):
     def _units(
         self, entries: Iterable[tuple[bytes, Entry]], number: int, upto: int
     ) -> tuple[list[Unit], dict[bytes, Entry], int, bool]:
-        """What goes next; its keys; the place up to which nothing is left; whether a key is not due."""
+        """Select the next units to send.
+
+        Return the units, their entries, the position up to which nothing remains, and whether a key is not
+        due yet.
+        """
         now_ms = self._clock.wall_ns() // 1_000_000
-        units, taken, size = list[Unit](), dict[bytes, Entry](), 0
+        units, selected, size = list[Unit](), dict[bytes, Entry](), 0
         count_max = Sending().batch
         is_all = True
         for key, entry in entries:
-            if key not in taken and self.lacks(key, entry):
+            if key not in selected and self.lacks(key, entry):
                 unit = self._table.together_with(key, entry, self.lacks)
-                if size >= BATCH_BYTES or len(taken) >= count_max:
+                if size >= BATCH_BYTES or len(selected) >= count_max:
                     break
                 if self.stuck and number != _RETRIES and self._joins_stuck(unit):
                     pass
                 elif self.pace.is_due(unit, now_ms, is_relayed=number % 2 == 1):
-                    unit = cut({key: entry for key, entry in unit.items() if key not in taken})
+                    unit = cut({key: entry for key, entry in unit.items() if key not in selected})
                     units.append(tuple([self._sent(*pair, number) for pair in unit.items()]))
-                    taken |= unit
+                    selected |= unit
                     size += sum(line_bytes(*pair) for pair in unit.items())
                     limit = self.pace.batch(unit)[0]
                     count_max = limit if len(units) == 1 else min(count_max, limit)
@@ -346,7 +368,7 @@ class SiteSender(Ledger):
                     is_all = False
             if is_all:
                 upto = max(upto, entry.record.place)
-        return units, taken, upto, not is_all
+        return units, selected, upto, not is_all
 
     def _sent(self, key: bytes, entry: Entry, number: int) -> SentKey:
         record = entry.record

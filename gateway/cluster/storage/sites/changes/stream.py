@@ -1,4 +1,4 @@
-"""What the stream of changes offers to the other parts of a site's agent."""
+"""The change stream's interface for the other components of the site agent."""
 
 from __future__ import annotations
 
@@ -25,11 +25,14 @@ from gateway.core.errors import GatewayError
 
 
 class ChangeStream:
-    """Methods that write raise as `AgentStore.change`, and wait until the records are loaded."""
+    """The facade of the change stream.
+
+    Methods that write wait until the records are loaded, and raise like `AgentStore.change`.
+    """
 
     def __init__(
         self,
-        keeper: RecordKeeper,
+        record_keeper: RecordKeeper,
         receiver: Receiver,
         rules: KeyRules,
         senders: Mapping[str, SiteSender],
@@ -37,15 +40,18 @@ class ChangeStream:
         chunks: ChunkExchange | None,
     ) -> None:
         self._chunks: Final = chunks
-        self._keeper: Final = keeper
-        self._table: Final = keeper.table
+        self._keeper: Final = record_keeper
+        self._table: Final = record_keeper.table
         self._receiver: Final = receiver
         self._rules: Final = rules
         self._senders: Final = senders
         self._ready: Final[asyncio.Event] = receiver.ready
 
     def register(self, kind: str, arbiter: Arbiter) -> None:
-        """Stream the rules of a kind. Call it before the agent runs."""
+        """Register the arbiter for a kind of rule and enable its replication.
+
+        Call this before the agent runs.
+        """
         self._keeper.arbiters[kind] = arbiter
         self._rules.enable(kind)
 
@@ -58,21 +64,21 @@ class ChangeStream:
 
     @property
     def place(self) -> int:
-        """Of the newest record."""
+        """The stream position of the newest record."""
         return self._table.place
 
     async def catch_up(self) -> int:
-        """Record all local writes that the store's copy has, and return the place after them."""
+        """Record all local writes that the store copy has, and return the resulting stream position."""
         await self._ready.wait()
         await self._keeper.catch_up()
         return self._table.place
 
     def entry(self, key: bytes) -> Entry | None:
-        """The record of a key, with the content that it describes."""
+        """Return a key's record with the content that it describes, or None."""
         return self._table.get(key)
 
     def entries(self, match: str) -> list[tuple[bytes, Entry]]:
-        """All recorded keys of a rule, deleted ones included."""
+        """Return all recorded keys of a rule, including deleted ones."""
         return [(key, entry) for key, entry in self._table.items() if self._is_of(key, match)]
 
     def _is_of(self, key: bytes, match: str) -> bool:
@@ -80,7 +86,10 @@ class ChangeStream:
         return rule is not None and rule.match == match
 
     async def has_content(self, contents: Collection[Content]) -> bool:
-        """Whether this site has the chunks and files that these stand for. Raises `GatewayError`."""
+        """Return whether this site has the chunks and files that `contents` refer to.
+
+        Raises `GatewayError`.
+        """
         return self._chunks is None or await self._chunks.is_here(contents)
 
     async def changed(self, timeout_s: float) -> None:
@@ -88,111 +97,130 @@ class ChangeStream:
         await self._table.wait_for_progress(timeout_s)
 
     async def rewrite(self, key: bytes, decide: Callable[[Side], Merged | None]) -> bool:
-        """Replace a key and its version by what `decide` makes of them. False if it returns None."""
+        """Replace a key and its version with the result of `decide`. Return False if that is None."""
         await self._ready.wait()
-        keeper = self._keeper
+        record_keeper = self._keeper
         for _ in range(TRIES_MAX):
-            async with keeper.lock:
+            async with record_keeper.lock:
                 rule = self._rules.shared(key)
                 if rule is None:
                     return False
-                mine, _, revision = keeper.side(key, rule)
-                merged = decide(mine)
+                local, _, revision = record_keeper.side(key, rule)
+                merged = decide(local)
                 if merged is None:
                     return False
                 content = merged.side.content
-                record = Record(keeper.take_place(), merged.side.version, digest_of(content), rule.urgency)
-                is_new = content != mine.content
+                record = Record(
+                    record_keeper.take_place(), merged.side.version, digest_of(content), rule.urgency
+                )
+                is_new = content != local.content
                 pending = Pending(key, record, content, revision, is_new, merged.also, merged.checks)
-                if await keeper.commit([pending]):
-                    keeper.enter([pending])
+                if await record_keeper.commit([pending]):
+                    record_keeper.enter([pending])
                     return True
-        raise GatewayError(f"{key.decode(errors='backslashreplace')} is written here all the time")
+        raise GatewayError(
+            f"cannot update {key.decode(errors='backslashreplace')}: it is constantly being written at "
+            "this site"
+        )
 
     def versions_for(self, changes: Sequence[Put | Delete]) -> dict[bytes, Version]:
-        """The versions that the shared keys among these changes get at all sites. See `commit`."""
+        """Return the versions that all sites will record for the shared keys among these changes.
+
+        See `commit`.
+        """
         return agreed.versions_for(self._keeper, self._rules, changes)
 
     async def commit(
-        self, then: Sequence[Put | Delete], versions: Mapping[bytes, Version], *, checks: Sequence[Check] = ()
+        self,
+        operations: Sequence[Put | Delete],
+        versions: Mapping[bytes, Version],
+        *,
+        checks: Sequence[Check] = (),
     ) -> Outcome | None:
-        """As `AgentStore.change`, and record these versions of the keys that `then` writes."""
+        """Apply operations like `AgentStore.change`, and record the given versions of the written keys."""
         await self._ready.wait()
-        return await agreed.commit(self._keeper, self._rules, then, versions, checks)
+        return await agreed.commit(self._keeper, self._rules, operations, versions, checks)
 
     # Other sites
 
     def level(self, site: str) -> int | None:
-        """The protocol level of a site: 0 for a release without levels, None before its greeting."""
+        """Return a site's protocol level: 0 for a release without levels, None before the handshake."""
         sender = self._senders.get(site)
         return None if sender is None else sender.peer.level
 
     def origin_of(self, site: str) -> str:
-        """The name under which a site numbers its changes, as last heard."""
+        """Return the last known origin name under which a site numbers its changes."""
         return self._receiver.heard(site).origin or site
 
     def is_compared(self, site: str) -> bool:
-        """Whether this agent knows what the current agent of a site lacks."""
+        """Return whether this agent knows which keys a site's current agent lacks."""
         return site in self._senders and self._senders[site].is_compared
 
     def accepts(self, site: str, key: bytes) -> bool | None:
-        """Whether the rules of a site take a key from this one; None before its greeting."""
+        """Return whether a site's rules accept a key from this site, or None before the handshake."""
         return None if self.level(site) is None else self._senders[site].peer.stores(key)
 
-    def holds(self, site: str, key: bytes, place: int | None = None) -> bool:
-        """Whether a site has stored what the key holds here now, with its chunks.
+    def holds(self, site: str, key: bytes, position: int | None = None) -> bool:
+        """Return whether a site has stored the key's current local content, including its chunks.
 
-        With a `place`, any record of the key from that place or a later one will do.
+        If `position` is given, any record of the key at that position or a later one suffices.
         """
         entry, sender = self._table.get(key), self._senders.get(site)
         if entry is None or sender is None:
             return False
-        if place is not None:
-            return sender.has_stored(key, place) or (entry.record.place >= place and sender.holds(key, entry))
+        if position is not None:
+            return sender.has_stored(key, position) or (
+                entry.record.place >= position and sender.holds(key, entry)
+            )
         return sender.holds(key, entry) and entry.record.digest == digest_of(self._keeper.content(key)[0])
 
     def is_elsewhere(self, key: bytes) -> bool:
-        """Whether any other site `holds` a key."""
+        """Return whether any other site `holds` a key."""
         return any(self.holds(site, key) for site in self._senders)
 
-    def has_all(self, site: str, match: str, place: int) -> bool:
-        """Whether a site has every key of a rule whose current record is at this place or before it."""
-        return self._count_lacking(site, match, place) == 0
+    def has_all(self, site: str, match: str, position: int) -> bool:
+        """Return whether a site has every key of a rule whose current record is at or before
+        this position.
+        """
+        return self._count_lacking(site, match, position) == 0
 
     def lacking(self, site: str, match: str) -> list[tuple[bytes, Entry]]:
-        """The recorded keys of a rule that a site lacks. Complete only if it is compared and not paused."""
+        """Return the recorded keys of a rule that a site lacks.
+
+        Complete only if the site is compared and not paused.
+        """
         sender = self._senders.get(site)
         return [] if sender is None else [pair for pair in sender.lacking() if self._is_of(pair[0], match)]
 
     def why_paused(self, site: str, match: str) -> str:
-        """Why the keys of a rule are not sent to a site: its release or its rules. Usually empty."""
+        """Return why a rule's keys are not sent to a site (its release or its rules), or an empty string."""
         return self._senders[site].peer.paused.get(match, "") if site in self._senders else ""
 
-    def _count_lacking(self, site: str, match: str, place: int) -> int | None:
+    def _count_lacking(self, site: str, match: str, position: int) -> int | None:
         sender, rule = self._senders.get(site), self._rules.named(match)
         if sender is None or rule is None or not sender.is_compared or match in sender.peer.paused:
             return None
         if site not in rule.at or not self._rules.is_shared(rule):
             return None
-        lacking = [key for key, entry in sender.lacking() if entry.record.place <= place]
-        return sum(self._is_of(key, match) for key in (*lacking, *self._keeper.unrecorded))
+        missing = [key for key, entry in sender.lacking() if entry.record.place <= position]
+        return sum(self._is_of(key, match) for key in (*missing, *self._keeper.unrecorded))
 
     def backlogs(self) -> Sequence[Backlog]:
-        """What each other site lacks, by rule."""
+        """Return the changes that each other site lacks, by rule."""
         return [backlog for sender in self._senders.values() for backlog in sender.pace.backlogs()]
 
     async def send_now(self, site: str, key: bytes) -> None:
-        """Send a key if the site lacks it, whatever the policies say. Raises `GatewayError`."""
+        """Send a key now if the site lacks it, bypassing the policies. Raises `GatewayError`."""
         if site in self._senders:
             await self._senders[site].bring(key)
 
     async def bring_content(self, site: str, contents: Collection[Content]) -> None:
-        """Transfer the chunks and files that these stand for. Raises `GatewayError`."""
+        """Send a site the chunks and files that `contents` refer to. Raises `GatewayError`."""
         if self._chunks is not None:
             await self._chunks.bring(site, contents, Urgency.NORMAL, has_files=self.level(site) != 0)
 
     def compare_again(self, site: str) -> None:
-        """Find out anew which keys and chunks a site lacks, and send them."""
+        """Compare with a site again, and send the keys and chunks that it lacks."""
         if site in self._senders:
             self._senders[site].compare_again()
 
@@ -201,20 +229,20 @@ class ChangeStream:
         if site in self._senders:
             self._senders[site].resend(keys)
 
-    # What needs a person
+    # Problems that need an operator
 
     def stuck(self) -> list[StuckKey]:
-        """All keys that cannot be recorded, sent or applied, by key."""
+        """Return all keys that cannot be recorded, sent or applied, sorted by key."""
         lists = [self._keeper.unrecorded, *[sender.stuck for sender in self._senders.values()]]
-        found = [key for keys in (*lists, *self._receiver.unapplied.values()) for key in keys.listed()]
-        return sorted(found, key=lambda stuck: (stuck.key, stuck.site, stuck.is_incoming))
+        stuck_keys = [key for keys in (*lists, *self._receiver.unapplied.values()) for key in keys.listed()]
+        return sorted(stuck_keys, key=lambda stuck: (stuck.key, stuck.site, stuck.is_incoming))
 
     def lost_fields(self) -> list[LostField]:
-        """All fields in which one of several independent changes has won."""
+        """Return all fields in which one of several concurrent changes has won."""
         return [lost for key in sorted(self._table.lost_fields) for lost in self._table.lost_fields[key]]
 
     async def choose_fields(self, key: bytes, site: str) -> None:
-        """Let the values of a site win in the `lost_fields` of a key. Raises `GatewayError`."""
+        """Resolve the `lost_fields` of a key in favour of a site's values. Raises `GatewayError`."""
         lost, rule = self._table.lost_fields.get(key), self._rules.shared(key)
         if lost is None or rule is None:
             name = key.decode(errors="backslashreplace")
@@ -223,10 +251,10 @@ class ChangeStream:
         if site not in sites:
             raise GatewayError(f"found the site {site}, expected one that changed it: {', '.join(sites)}")
 
-        def decide(mine: Side) -> Merged | None:
-            if rule.stays(mine.content):
-                raise GatewayError("the value of this key has a label by which it stays at this site")
+        def decide(local: Side) -> Merged | None:
+            if rule.stays(local.content):
+                raise GatewayError("the value of this key has a label that keeps it at this site")
             now_ms = self._keeper.next_place()
-            return Merged(fields.choose(mine, rule.both_changed, site, origin=self.origin, now_ms=now_ms))
+            return Merged(fields.choose(local, rule.both_changed, site, origin=self.origin, now_ms=now_ms))
 
         await self.rewrite(key, decide)

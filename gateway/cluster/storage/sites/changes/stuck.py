@@ -1,4 +1,7 @@
-"""Keys that cannot be recorded, sent or applied now. They wait here, so that all others go on."""
+"""Keys that cannot be recorded, sent or applied for now.
+
+They are retried separately, so other keys can proceed.
+"""
 
 from __future__ import annotations
 
@@ -14,17 +17,17 @@ from gateway.core.clock import Clock
 
 _log = logging.getLogger("gateway.sites")
 
-RETRY_S: Final = 1.0  # the first pause; each further one is twice as long
-RETRY_S_MAX: Final = 60.0  # plus as much again for each `RETRY_BYTES` that a retry sends
+RETRY_S: Final = 1.0  # initial retry delay; doubles each time
+RETRY_S_MAX: Final = 60.0  # maximum delay; the same again is added for each `RETRY_BYTES` that a retry sends
 RETRY_BYTES: Final = 64 << 10
-GATHER_S: Final = 0.05  # for which keys that become due wait for others
+GATHER_S: Final = 0.05  # how long due keys wait for others, to be retried together
 OVERDUE_S: Final = 30.0
-REPORT_S: Final = 3.0  # shorter waits are normal, for example behind an open promise
-NAMED_MAX: Final = 3  # keys that get a warning of their own
+REPORT_S: Final = 3.0  # shorter waits are normal, for example during an undecided promise
+NAMED_MAX: Final = 3  # number of keys that get an individual warning
 
 
 class StuckKey(msgspec.Struct, frozen=True):
-    """A key whose change does not reach `site`, or with `is_incoming` cannot be taken from it."""
+    """A key whose change cannot be delivered to `site` or, with `is_incoming`, cannot be applied from it."""
 
     key: bytes
     site: str  # empty: the change cannot be recorded at this site
@@ -34,24 +37,24 @@ class StuckKey(msgspec.Struct, frozen=True):
 
     @property
     def text(self) -> str:
-        """For a warning."""
+        """The warning text for this key."""
         name = self.key.decode(errors="backslashreplace")
         if self.is_incoming:
             return f"{name} from {self.site} cannot be applied here: {self.reason}"
-        return f"{name} does not reach {self.site or 'other sites'}: {self.reason}"
+        return f"{name} cannot be delivered to {self.site or 'other sites'}: {self.reason}"
 
 
 class _Waiting(msgspec.Struct):
     shown: StuckKey
     since_s: float
-    place: int = 0  # of the record that failed
+    place: int = 0  # position of the record that failed
     pause_s: float = 0.0
     retry_s: float = 0.0
     is_logged: bool = False
 
 
 class StuckKeys:
-    """The stuck keys of one direction of one line, each with the time of its next retry."""
+    """The stuck keys for one site in one direction, each with the time of its next retry."""
 
     def __init__(self, site: str, *, clock: Clock, is_incoming: bool = False) -> None:
         self._site: Final = site
@@ -70,7 +73,10 @@ class StuckKeys:
         return iter(self._keys)
 
     def add(self, key: bytes, reason: str, *, place: int = 0, size: int = 0) -> None:
-        """Note a failed attempt. `size`: bytes that a retry costs."""
+        """Record a failed attempt and schedule the retry.
+
+        `size` is the number of bytes that a retry sends.
+        """
         now_s, now_ms = asyncio.get_running_loop().time(), self._clock.wall_ns() // 1_000_000
         new = _Waiting(StuckKey(key, self._site, reason, now_ms, self._is_incoming), now_s)
         waiting = self._keys.setdefault(key, new)
@@ -84,34 +90,37 @@ class StuckKeys:
                 _log.warning("a shared key is stuck", extra={"reason": waiting.shown.text})
 
     def add_beside(self, key: bytes, stuck: bytes, *, place: int) -> None:
-        """Note a key that must arrive together with a stuck one, and is retried with it."""
+        """Add a key that must arrive together with a stuck one, and is retried with it."""
         self.add(key, together_with(stuck), place=place)
         self._keys[key].retry_s = self._keys[stuck].retry_s
 
-    def is_of(self, key: bytes, place: int) -> bool:
-        """Whether the record at this place is stuck."""
-        return key in self._keys and self._keys[key].place == place
+    def is_of(self, key: bytes, position: int) -> bool:
+        """Return whether the key's record at this position is stuck."""
+        return key in self._keys and self._keys[key].place == position
 
     def discard(self, key: bytes, *, upto: int | None = None) -> None:
-        """A key is no longer stuck. `upto`: unless the record that failed is newer than this place."""
+        """Remove a key from the list.
+
+        With `upto`, keep it if the record that failed is newer than that position.
+        """
         waiting = self._keys.get(key)
         if waiting is not None and (upto is None or waiting.place <= upto):
             del self._keys[key]
 
     def hurry(self, keys: Iterable[bytes]) -> None:
-        """Retry these at once."""
+        """Make these keys due for an immediate retry."""
         for key in keys:
             if waiting := self._keys.get(key):
                 waiting.retry_s = 0.0
                 self._changed.set()
 
     def due(self) -> list[bytes]:
-        """The keys whose pause is over."""
+        """Return the keys whose retry delay has elapsed."""
         now_s = asyncio.get_running_loop().time()
         return [key for key, waiting in self._keys.items() if waiting.retry_s <= now_s]
 
     async def wait(self) -> None:
-        """Until a key is due."""
+        """Wait until a key is due for a retry."""
         while not self.due():
             self._changed.clear()
             first_s = min([waiting.retry_s for waiting in self._keys.values()], default=None)
@@ -121,14 +130,14 @@ class StuckKeys:
             await asyncio.sleep(GATHER_S)
 
     def _forget_overdue(self) -> None:
-        """At a receiver: forget the keys that their sender no longer retries."""
+        """At a receiver, drop the keys that their sender no longer retries."""
         now_s = asyncio.get_running_loop().time()
         for key, waiting in list(self._keys.items()):
             if now_s > waiting.retry_s + waiting.pause_s + OVERDUE_S:
                 del self._keys[key]
 
     def listed(self) -> list[StuckKey]:
-        """Those that have waited long enough to be reported."""
+        """Return the keys that have been stuck long enough to be reported."""
         if self._is_incoming:
             self._forget_overdue()
         now_s = asyncio.get_running_loop().time()
@@ -136,13 +145,13 @@ class StuckKeys:
 
 
 def together_with(stuck: bytes) -> str:
-    """The reason why a key waits for a stuck one."""
+    """Return the reason text for a key that waits for a stuck one."""
     return f"it must arrive together with {stuck.decode(errors='backslashreplace')}"
 
 
 def warnings_of(stuck: list[StuckKey]) -> list[str]:
-    """A warning for each of the first keys, and one for all others."""
-    found = [key.text for key in stuck[:NAMED_MAX]]
+    """Return a warning for each of the first few keys, and a summary if there are more."""
+    warnings = [key.text for key in stuck[:NAMED_MAX]]
     if len(stuck) > NAMED_MAX:
-        found.append(f"{len(stuck)} shared keys are stuck: see `gateway cluster conflicts`")
-    return found
+        warnings.append(f"{len(stuck)} shared keys are stuck: see `gateway cluster conflicts`")
+    return warnings

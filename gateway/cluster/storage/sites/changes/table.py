@@ -1,4 +1,6 @@
-"""The records of all keys that a site shares, in the order in which it learned of their changes."""
+"""The in-memory table of the records of all shared keys, in the order in which the site learned of the
+changes.
+"""
 
 from __future__ import annotations
 
@@ -16,16 +18,21 @@ from gateway.cluster.storage.sites.changes.rules import KeyRules
 from gateway.cluster.storage.sites.ports import Urgency
 
 STREAMS: Final = tuple(range(2 * len(Urgency)))
-"""To each other site there are two of each class: what was changed here, and what was heard from a third."""
+"""The stream numbers.
+
+Each priority class has two: one for local changes and one for changes from third sites.
+"""
 
 
 def stream_of(record: Record) -> int:
-    """In which of them it goes."""
+    """Return the number of the stream in which a record is sent."""
     return 2 * record.urgency + bool(record.source)
 
 
 class Entry(msgspec.Struct, frozen=True):
-    """A key as it was when its record was made: so what was changed at once can be sent as it was."""
+    """A record with the key's content at that time, so that keys which changed together can be sent
+    consistently.
+    """
 
     record: Record
     content: Content
@@ -35,7 +42,7 @@ Lacks: TypeAlias = Callable[[bytes, Entry], bool]
 
 
 class ChangeTable:
-    """Kept up by whoever writes the records."""
+    """The index of all records. The code that writes a record also updates this table."""
 
     def __init__(self, rules: KeyRules) -> None:
         self._rules: Final = rules
@@ -43,9 +50,9 @@ class ChangeTable:
         self._order: Final[dict[int, list[tuple[int, bytes]]]] = {stream: [] for stream in STREAMS}
         self._sets: Final[dict[int | bytes, dict[bytes, None]]] = {}
         self._changed = asyncio.Event()
-        self.place = 0  # of the last change
-        self.removed: Final[dict[bytes, None]] = {}  # keys that are not there any more, for good
-        self.conflicts: Final[dict[bytes, None]] = {}  # keys that wait for a decision
+        self.place = 0  # position of the last change
+        self.removed: Final[dict[bytes, None]] = {}  # deleted keys that have no conflict
+        self.conflicts: Final[dict[bytes, None]] = {}  # keys with an unresolved conflict
         self.lost_fields: Final[dict[bytes, list[LostField]]] = {}
         self._progress: asyncio.Event | None = None
 
@@ -53,15 +60,15 @@ class ChangeTable:
         return len(self._entries)
 
     def get(self, key: bytes) -> Entry | None:
-        """What is remembered of a key."""
+        """Return a key's entry, or None."""
         return self._entries.get(key)
 
     def items(self) -> Iterable[tuple[bytes, Entry]]:
-        """All of them, in no order."""
+        """Return all keys with their entries, in no particular order."""
         return self._entries.items()
 
     def put(self, key: bytes, entry: Entry) -> None:
-        """Its record is in the store."""
+        """Add or replace an entry whose record has been stored."""
         before = self._entries.get(key)
         if before is not None:
             self._leave_sets(key, before)
@@ -76,13 +83,13 @@ class ChangeTable:
             self.conflicts.pop(key, None)
         if len(entry.record.version.paths) > 1 or self.lost_fields:
             self._note_fields(key, entry)
-        for one in self._sets_of(key, entry):
-            self._sets.setdefault(one, {})[key] = None
+        for group in self._sets_of(key, entry):
+            self._sets.setdefault(group, {})[key] = None
         if before is None or before.record.place != entry.record.place:
             order = self._order[stream_of(entry.record)]
             insort(order, (entry.record.place, key))
             if len(order) > 1000 and len(order) > 4 * len(self._entries):
-                order[:] = [one for one in order if self._is_current(*one)]
+                order[:] = [item for item in order if self._is_current(*item)]
         self.place = max(self.place, entry.record.place)
         self.tell()
 
@@ -93,7 +100,7 @@ class ChangeTable:
             self.lost_fields[key] = lost
 
     def forget(self, key: bytes) -> None:
-        """Its record is gone."""
+        """Remove an entry whose record has been deleted from the store."""
         self.lost_fields.pop(key, None)
         self.conflicts.pop(key, None)
         self.removed.pop(key, None)
@@ -108,60 +115,62 @@ class ChangeTable:
             yield name
 
     def _leave_sets(self, key: bytes, entry: Entry) -> None:
-        for one in self._sets_of(key, entry):
-            keys = self._sets.get(one, {})
+        for group in self._sets_of(key, entry):
+            keys = self._sets.get(group, {})
             keys.pop(key, None)
             if not keys:
-                self._sets.pop(one, None)
+                self._sets.pop(group, None)
 
-    def _is_current(self, place: int, key: bytes) -> bool:
+    def _is_current(self, position: int, key: bytes) -> bool:
         entry = self._entries.get(key)
-        return entry is not None and entry.record.place == place
+        return entry is not None and entry.record.place == position
 
-    def after(self, stream: int, place: int) -> Iterator[tuple[bytes, Entry]]:
-        """What a stream has behind a place, in order; to be used before the next `await`."""
+    def after(self, stream: int, position: int) -> Iterator[tuple[bytes, Entry]]:
+        """Yield a stream's entries after a position, in order. Consume them before the next `await`."""
         order = self._order[stream]
-        for at in range(bisect_right(order, place, key=lambda one: one[0]), len(order)):
+        for at in range(bisect_right(order, position, key=lambda item: item[0]), len(order)):
             current, key = order[at]
             if self._is_current(current, key):
                 entry = self._entries[key]
                 if stream_of(entry.record) == stream:
                     yield key, entry
 
-    def together_with(self, key: bytes, entry: Entry, lacks: Lacks) -> dict[bytes, Entry]:
-        """The key, and all that must show up with it at a site that `lacks` them."""
-        found, waiting = {key: entry}, [(key, entry)]
+    def together_with(self, key: bytes, entry: Entry, is_missing: Lacks) -> dict[bytes, Entry]:
+        """Return the key and all keys that must arrive with it, limited to those that the site
+        `is_missing`.
+        """
+        unit, waiting = {key: entry}, [(key, entry)]
         while waiting:
-            for one in self._sets_of(*waiting.pop()):
-                for other in self._sets.get(one, {}):
-                    if other not in found and lacks(other, self._entries[other]):
-                        found[other] = self._entries[other]
-                        waiting.append((other, found[other]))
-        return found
+            for group in self._sets_of(*waiting.pop()):
+                for other in self._sets.get(group, {}):
+                    if other not in unit and is_missing(other, self._entries[other]):
+                        unit[other] = self._entries[other]
+                        waiting.append((other, unit[other]))
+        return unit
 
     def tell(self) -> None:
-        """Wake all who wait for changes."""
+        """Wake all tasks that wait for changes."""
         self._changed.set()
         self._changed = asyncio.Event()
         self.note_progress()
 
     def note_progress(self) -> None:
-        """Wake `wait_for_progress`."""
+        """Wake the tasks in `wait_for_progress`."""
         if self._progress is not None:
             self._progress.set()
             self._progress = None
 
-    async def wait(self, for_s: float) -> None:
-        """Until a record changes, at most for `for_s`."""
-        await _wait(self._changed, for_s)
+    async def wait(self, timeout_s: float) -> None:
+        """Wait until a record changes, for at most `timeout_s` seconds."""
+        await _wait(self._changed, timeout_s)
 
-    async def wait_for_progress(self, for_s: float) -> None:
-        """As `wait`, but also until another site acknowledges something."""
+    async def wait_for_progress(self, timeout_s: float) -> None:
+        """Like `wait`, but also return when another site acknowledges something."""
         self._progress = self._progress or asyncio.Event()
-        await _wait(self._progress, for_s)
+        await _wait(self._progress, timeout_s)
 
 
-async def _wait(event: asyncio.Event, for_s: float) -> None:
+async def _wait(event: asyncio.Event, timeout_s: float) -> None:
     with suppress(TimeoutError):
-        async with asyncio.timeout(for_s):
+        async with asyncio.timeout(timeout_s):
             await event.wait()

@@ -1,4 +1,4 @@
-"""The operations that store keys with their records, and how many of them fit one transaction."""
+"""Build the operations that store keys with their records, and pack them into transactions."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from gateway.cluster.wire.commands import (
 )
 from gateway.core.errors import GatewayError
 
-OPERATIONS_AT_ONCE: Final = OPERATIONS_MAX - 2  # leaves room for the place of the stream
+OPERATIONS_AT_ONCE: Final = OPERATIONS_MAX - 2  # leaves room for the stream position
 CHECKS_AT_ONCE: Final = OPERATIONS_MAX // 2  # leaves room for the checks that `AgentStore` adds
 BYTES_AT_ONCE: Final = VALUE_BYTES_MAX - (64 << 10)
 
@@ -30,24 +30,26 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 
 class Pending(msgspec.Struct, frozen=True):
-    """What a key is to become. A record without a version is removed."""
+    """A key's new content and record, ready to be stored. A record without a version is deleted."""
 
     key: bytes
     record: Record
     content: Content
-    before: int  # revision of the key that it replaces
+    before: int  # the revision of the key that it replaces
     is_new: bool  # the key changes too, not only its record
     also: tuple[Put | Delete, ...] = ()
     checks: tuple[Check, ...] = ()
-    is_kept: bool = False  # `AgentStore.change` adds the lock of `keep`
+    is_kept: bool = False  # `AgentStore.change` adds the `keep` lock
 
     def record_operation(self) -> Put | Delete:
-        """Stores the record."""
+        """Return the operation that stores or deletes the record."""
         name = RECORDS + self.key
         return Put(name, _encode(self.record)) if self.record.version.paths else Delete(name)
 
     def key_operations(self) -> list[Put | Delete]:
-        """Store the key with its details, and all else that must happen at the same revision."""
+        """Return the operations that store the key, its details, and whatever else belongs in the same
+        transaction.
+        """
         key, content, operations = self.key, self.content, [*self.also]
         if not self.is_new:
             return operations
@@ -60,19 +62,19 @@ class Pending(msgspec.Struct, frozen=True):
         return operations
 
     def all_checks(self) -> tuple[Check, ...]:
-        """The conditions under which it is stored."""
+        """Return the conditions under which the change is stored."""
         return (Check(self.key, revision=self.before), *self.checks) if self.is_new else self.checks
 
 
 def bytes_of(operations: Iterable[Put | Delete]) -> int:
-    """What counts against the store's limit for one transaction."""
+    """Return the number of bytes that count against the store's limit for one transaction."""
     return sum([len(operation.value) for operation in operations if isinstance(operation, Put)])
 
 
 async def store_together(store: AgentStore, pending: Sequence[Pending], also: Sequence[Put | Delete]) -> bool:
-    """Store keys, records and `also` at one revision; False if a check fails.
+    """Store keys, records and `also` in one transaction. Return False if a check fails.
 
-    A value that fills a transaction by itself is followed by its record. If that never comes, the value
+    If a value alone fills a transaction, its record is stored afterwards. If that never happens, the value
     counts as a local change with equal content.
     """
     keys = [operation for change in pending for operation in change.key_operations()]
@@ -81,7 +83,7 @@ async def store_together(store: AgentStore, pending: Sequence[Pending], also: Se
     if len(pending) > 1 or not keys or bytes_of([*keys, *records]) <= VALUE_BYTES_MAX:
         return await store.change([*records, *keys], checks=checks) is not None
     steps = [keys, records]
-    if bytes_of(keys) > VALUE_BYTES_MAX:  # what an arbiter sets aside must be there first
+    if bytes_of(keys) > VALUE_BYTES_MAX:  # content that an arbiter sets aside must be stored first
         first = len(pending[0].also)
         steps[:1] = [*[[operation] for operation in keys[:first]], keys[first:]]
     for step in steps:
@@ -94,7 +96,7 @@ async def store_together(store: AgentStore, pending: Sequence[Pending], also: Se
 
 
 class _Load(msgspec.Struct, frozen=True):
-    """How much of a transaction something takes."""
+    """The number of operations, checks and bytes that a change adds to a transaction."""
 
     operations: int = 0
     checks: int = 0
@@ -119,17 +121,17 @@ def _load_of(pending: Pending) -> _Load:
 
 
 def packed(units: Iterable[Sequence[Pending]]) -> Iterator[list[Pending]]:
-    """Whole units, as many as fit one transaction. One that is too large is cut."""
+    """Yield batches of whole units that fit in one transaction. A unit that is too large is split."""
     part, load = list[Pending](), _Load()
     for unit in units:
         loads = [_load_of(pending) for pending in unit]
-        whole = loads[0] if len(loads) == 1 else sum(loads, _Load())
-        pieces = [(unit, whole)] if whole.fits else zip([[pending] for pending in unit], loads, strict=True)
-        for piece, added in pieces:
+        total = loads[0] if len(loads) == 1 else sum(loads, _Load())
+        groups = [(unit, total)] if total.fits else zip([[pending] for pending in unit], loads, strict=True)
+        for group, added in groups:
             if part and not (load + added).fits:
                 yield part
                 part, load = [], _Load()
-            part += piece
+            part += group
             load += added
     if part:
         yield part

@@ -1,4 +1,7 @@
-"""Two writes of the same value. Under `keep` they are not a conflict, because neither replaces any data."""
+"""Concurrent writes of the same value.
+
+Under `keep` they are not a conflict, because neither replaces any data.
+"""
 
 from __future__ import annotations
 
@@ -10,21 +13,21 @@ from gateway.cluster.storage.sites.changes.versions import Side, covers, overrul
 from gateway.core.decoding import DECODE_ERRORS
 
 
-def merge_twins(mine: Side, theirs: Side) -> Side | None:
-    """The later of two independent writes of the same value; None for all other pairs."""
-    first, second = mine.version, theirs.version
+def merge_twins(local: Side, remote: Side) -> Side | None:
+    """Return the later of two concurrent writes of the same value, or None for any other pair."""
+    first, second = local.version, remote.version
     if first.is_open or second.is_open or covers(first, second) or covers(second, first):
         return None
-    if not are_twins(mine.content, theirs.content):
+    if not are_twins(local.content, remote.content):
         return None
     earlier, later = sorted(
-        (mine, theirs), key=lambda side: (side.version.last.number, side.version.last.site)
+        (local, remote), key=lambda side: (side.version.last.number, side.version.last.site)
     )
     return overrule(later, earlier)
 
 
 def are_twins(first: Content, second: Content) -> bool:
-    """Whether two contents differ at most in when and by which application they were written."""
+    """Return whether two contents differ at most in their write time and their writing application."""
     if first.value is None or first.value != second.value:
         return False
     try:

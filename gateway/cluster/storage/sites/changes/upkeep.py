@@ -1,4 +1,6 @@
-"""What is written down now and then: how far other sites are, and removals that all of them know."""
+"""Periodic maintenance: persist the other sites' stream positions, and purge deletion records that all sites
+have.
+"""
 
 from __future__ import annotations
 
@@ -23,24 +25,25 @@ from gateway.core.errors import GatewayError
 _log = logging.getLogger("gateway.sites")
 
 EVERY_S: Final = 15.0
-REMOVALS_KEPT: Final = 10_000  # that all sites know: one that is restored from a backup may not …
-REMOVALS_KEPT_MS: Final = 86_400_000  # … and no younger ones are forgotten
+# deletion records kept after all sites have them, for a site that is later restored
+REMOVALS_KEPT: Final = 10_000
+REMOVALS_KEPT_MS: Final = 86_400_000  # younger deletion records are never purged
 _streams: Final = msgspec.msgpack.Decoder(dict[int, int]).decode
 
 
 def told(store: AgentStore, site: str) -> dict[int, int]:
-    """Up to which place a site had each stream when that was last noted."""
+    """Return the last persisted position of each stream at a site."""
     item = store.copy.get(TOLD + site.encode())
     return {} if item is None else _streams(item.value)
 
 
 class Upkeep:
-    """`run` it."""
+    """The change stream's periodic maintenance task. Start it with `run`."""
 
     def __init__(
         self,
         store: AgentStore,
-        keeper: RecordKeeper,
+        record_keeper: RecordKeeper,
         rules: KeyRules,
         senders: Mapping[str, SiteSender],
         *,
@@ -48,14 +51,14 @@ class Upkeep:
         removals_kept: int = REMOVALS_KEPT,
     ) -> None:
         self._store: Final = store
-        self._keeper: Final = keeper
+        self._keeper: Final = record_keeper
         self._rules: Final = rules
         self._senders: Final = senders
         self._clock: Final = clock
         self._removals_kept: Final = removals_kept
 
     async def run(self) -> None:
-        """Until cancelled. Raises `NotAgent`."""
+        """Run the maintenance periodically until cancelled. Raises `NotAgent`."""
         while True:
             await asyncio.sleep(EVERY_S)
             try:
@@ -64,14 +67,14 @@ class Upkeep:
             except NotAgent:
                 raise
             except GatewayError as error:
-                _log.info("what other sites have is noted later", extra={"reason": str(error)})
+                _log.info("change stream maintenance failed, will retry", extra={"reason": str(error)})
 
     async def _note_places(self) -> None:
         for site, sender in self._senders.items():
             await sender.tidy()
-            places = {stream: sender.place(stream) for stream in STREAMS}
-            if places != told(self._store, site):
-                await self._store.change([Put(TOLD + site.encode(), msgspec.msgpack.encode(places))])
+            positions = {stream: sender.place(stream) for stream in STREAMS}
+            if positions != told(self._store, site):
+                await self._store.change([Put(TOLD + site.encode(), msgspec.msgpack.encode(positions))])
 
     async def _forget_removals(self) -> None:
         async with self._keeper.lock:
@@ -81,7 +84,7 @@ class Upkeep:
             if count <= 0:
                 return
             oldest_ms = self._clock.wall_ns() // 1_000_000 - REMOVALS_KEPT_MS
-            removed.sort(key=lambda one: one[1].record.place)
+            removed.sort(key=lambda item: item[1].record.place)
             keys = [
                 key
                 for key, entry in removed[:count]
@@ -93,12 +96,15 @@ class Upkeep:
                 table.forget(key)
 
     def _is_known(self, key: bytes, entry: Entry) -> bool:
-        """What a site confirmed may be lost there: it counts once that site was asked again."""
+        """Return whether all sites of the rule have an entry.
+
+        A site may have lost what it acknowledged, so this counts only after a handshake with it.
+        """
         rule = self._rules.shared(key)
-        stream, place = stream_of(entry.record), entry.record.place
+        stream, position = stream_of(entry.record), entry.record.place
         return rule is not None and all(
             sender.is_compared
-            and sender.place(stream) >= place
+            and sender.place(stream) >= position
             and key not in sender.stuck
             and rule.match not in sender.peer.paused
             for site, sender in self._senders.items()

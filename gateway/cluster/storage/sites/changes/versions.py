@@ -1,7 +1,7 @@
-"""What a key holds after this site, another one or both have changed it. Pure.
+"""Pure functions that compute a key's version and content after local, remote or concurrent changes.
 
-A version is the replica of one key: whoever knows it knows which changes it replaced, so it may arrive in
-any order, twice, or by way of a third site.
+A version is the replica state of one key and records which changes it replaced. Versions may therefore arrive
+in any order, twice, or through a third site.
 """
 
 from __future__ import annotations
@@ -27,19 +27,19 @@ from gateway.core.replica import Change, Changes, News, Replica, State
 
 ASK: Final = "ask"
 NEWEST: Final = "newest"
-WHOLE: Final = "~"  # path of the last change of any part: whose labels count
+WHOLE: Final = "~"  # path of the last change to any part; that change's labels apply
 UNITED: Final = "~united"  # an entry of `seen` that belongs to no site, see `_marked`
 
 
 class Side(msgspec.Struct, frozen=True):
-    """What a site has of a key."""
+    """One site's version and content of a key."""
 
     version: Version
     content: Content
 
 
 def write(side: Side, content: Content, rule: str, *, origin: str, now_ms: int) -> Version:
-    """The version of what was written at a site where the key was as `side` says."""
+    """Return the version for a local write of `content` to a key whose previous state is `side`."""
     if side.version.is_baseline:
         side = Side(Version(), Content())
     if rule in IN_PARTS:
@@ -48,17 +48,17 @@ def write(side: Side, content: Content, rule: str, *, origin: str, now_ms: int) 
 
 
 def baseline(content: Content) -> Version:
-    """The version of content whose author is unknown. Every other version replaces it."""
+    """Return a version for content whose author is unknown. Every other version replaces it."""
     return Version({}, {"": (Change("", 0, digest_of(content), is_removed=content.value is None),)})
 
 
 def covers(version: Version, other: Version) -> bool:
-    """Whether a version has seen every change that the other one has seen."""
+    """Return whether `version` has seen every change that `other` has seen."""
     return all(number <= version.seen.get(origin, 0) for origin, number in other.seen.items())
 
 
 def overrule(winner: Side, loser: Side) -> Side:
-    """The winner, with a version that has seen the loser too."""
+    """Return the winner with a version that has also seen the loser."""
     seen = dict(winner.version.seen)
     for origin, number in loser.version.seen.items():
         seen[origin] = max(number, seen.get(origin, 0))
@@ -66,39 +66,51 @@ def overrule(winner: Side, loser: Side) -> Side:
 
 
 def decide(version: Version, content: Content, *, origin: str, now_ms: int) -> Version:
-    """The version where somebody has decided for a content: it replaces all others."""
+    """Return the version for content that was chosen explicitly. It replaces all conflicting changes."""
     return _write_whole(version, content, origin, now_ms, decides=True)
 
 
 def _write_whole(version: Version, content: Content, origin: str, now_ms: int, *, decides: bool) -> Version:
-    """Of several values that wait for a decision, a write replaces the one that people see at their site."""
+    """Return the version for a write of the whole value.
+
+    In an unresolved conflict, a write replaces only the value that is visible at its site, unless it
+    `decides`.
+    """
     before = version.changes
     is_open = len(before) > 1 and not decides
-    kept = [one for one in before if one.site not in {version.shown, origin}] if is_open else []
-    number = max([now_ms, version.seen.get(origin, 0) + 1, *[one.number + 1 for one in before]])
+    remaining = (
+        [candidate for candidate in before if candidate.site not in {version.shown, origin}]
+        if is_open
+        else []
+    )
+    number = max([now_ms, version.seen.get(origin, 0) + 1, *[candidate.number + 1 for candidate in before]])
     change = Change(origin, number, digest_of(content), is_removed=content.value is None)
     seen = {**version.seen, origin: number}
-    return Version(seen, {"": _ordered([*kept, change])}, origin if kept else "")
+    return Version(seen, {"": _ordered([*remaining, change])}, origin if remaining else "")
 
 
-def merge(mine: Side, theirs: Side, rule: str, *, has_time: bool) -> Side:
-    """What a site has once it hears what another one has.
+def merge(local: Side, remote: Side, rule: str, *, has_time: bool) -> Side:
+    """Merge another site's version and content of a key with the local ones.
 
-    `has_time`: whether the clocks of the sites can say which change is the newest.
+    `has_time` says whether the sites' clocks can determine the newest change.
     """
-    if mine.version.is_baseline or theirs.version.is_baseline:
-        return max(mine, theirs, key=_rank_beside_baseline)
-    for expired, other in ((mine, theirs), (theirs, mine)):
+    if local.version.is_baseline or remote.version.is_baseline:
+        return max(local, remote, key=_rank_beside_baseline)
+    for expired, other in ((local, remote), (remote, local)):
         is_unseen = expired.version.is_expiry and not covers(expired.version, other.version)
         if is_unseen and other.content.value is not None:
             return overrule(other, expired)
-    merged = _merge(mine, theirs, rule, has_time=has_time)
-    if not (mine.version.epoch or theirs.version.epoch or mine.version.is_expiry or theirs.version.is_expiry):
+    merged = _merge(local, remote, rule, has_time=has_time)
+    if not (
+        local.version.epoch or remote.version.epoch or local.version.is_expiry or remote.version.is_expiry
+    ):
         return merged
-    kept = [side.version for side in (mine, theirs) if side.version.paths and side.content == merged.content]
-    epoch = max([version.epoch for version in kept or (mine.version, theirs.version)])
+    surviving = [
+        side.version for side in (local, remote) if side.version.paths and side.content == merged.content
+    ]
+    epoch = max([version.epoch for version in surviving or (local.version, remote.version)])
     is_expiry = not merged.version.is_open and any(
-        version.is_expiry and version.last == merged.version.last for version in kept
+        version.is_expiry and version.last == merged.version.last for version in surviving
     )
     return Side(msgspec.structs.replace(merged.version, epoch=epoch, is_expiry=is_expiry), merged.content)
 
@@ -107,40 +119,44 @@ def _rank_beside_baseline(side: Side) -> tuple[bool, bool, bytes]:
     return bool(side.version.seen), bool(side.version.paths), digest_of(side.content)
 
 
-def _merge(mine: Side, theirs: Side, rule: str, *, has_time: bool) -> Side:
-    if mine.version.is_same(theirs.version):
-        return mine
-    forms = {WHOLE in side.version.paths for side in (mine, theirs) if side.version.paths}
-    successors = [a for a, b in ((mine, theirs), (theirs, mine)) if covers(a.version, b.version)]
+def _merge(local: Side, remote: Side, rule: str, *, has_time: bool) -> Side:
+    if local.version.is_same(remote.version):
+        return local
+    forms = {WHOLE in side.version.paths for side in (local, remote) if side.version.paths}
+    successors = [a for a, b in ((local, remote), (remote, local)) if covers(a.version, b.version)]
     # Converting renumbers the parts of a value, so only concurrent versions are converted.
     if successors and forms == {False}:
         rule = ASK if rule in IN_PARTS else rule
     elif successors and (len(forms) > 1 or rule not in IN_PARTS):
         return max(successors, key=lambda side: (WHOLE in side.version.paths, digest_of(side.content)))
-    mine, theirs = in_form_of(rule, mine), in_form_of(rule, theirs)
-    replica = Replica(State(site="", seen=mine.version.seen, paths=mine.version.paths))
-    news = News(sender="", seen=theirs.version.seen, paths=theirs.version.paths, is_everything=True)
-    replica.merge(news)
+    local, remote = in_form_of(rule, local), in_form_of(rule, remote)
+    replica = Replica(State(site="", seen=local.version.seen, paths=local.version.paths))
+    update = News(sender="", seen=remote.version.seen, paths=remote.version.paths, is_everything=True)
+    replica.merge(update)
     merged = replica.state()
     if rule in IN_PARTS:
-        paths = {**merged.paths, **_unreplaced(mine.version, theirs.version)}
-        return _join(mine, theirs, msgspec.structs.replace(merged, paths=paths), rule)
+        paths = {**merged.paths, **_unreplaced(local.version, remote.version)}
+        return _join(local, remote, msgspec.structs.replace(merged, paths=paths), rule)
     changes = merged.paths.get("", ())
-    if not changes:  # each replaced the other's: sites had different rules
-        changes = _ordered([*mine.version.changes, *theirs.version.changes])[-1:]
-    # Where clocks were wrong before, the one that wins now may be known by its digest alone: then it waits.
+    if not changes:  # each replaced the other's change, because the sites had different rules
+        changes = _ordered([*local.version.changes, *remote.version.changes])[-1:]
+    # If the clocks were wrong earlier, only the digest of the winner may be known; then the key stays in
+    # conflict.
     for possible in (_settled(changes, rule, has_time=has_time), _settled(changes, ASK, has_time=False)):
-        for side in (mine, theirs):
+        for side in (local, remote):
             digest = digest_of(side.content)
-            shown = next((one for one in possible if one.value == digest), None)
-            if shown is not None:
-                version = Version(merged.seen, {"": possible}, shown.site if len(possible) > 1 else "")
+            visible = next((candidate for candidate in possible if candidate.value == digest), None)
+            if visible is not None:
+                version = Version(merged.seen, {"": possible}, visible.site if len(possible) > 1 else "")
                 return Side(version, side.content)
     raise GatewayError("found a version whose content neither site has")
 
 
 def in_form_of(rule: str, side: Side) -> Side:
-    """As a rule keeps it: in one piece, or in parts. Before, the key may have had another one."""
+    """Convert a version to the form that a rule uses: whole or in parts.
+
+    The key may have had another rule before.
+    """
     version = side.version
     if not version.seen or (WHOLE in version.paths) is (rule in IN_PARTS):
         return side
@@ -154,17 +170,19 @@ def in_form_of(rule: str, side: Side) -> Side:
 
 
 def _ordered(changes: Iterable[Change]) -> Changes:
-    return tuple(sorted(changes, key=lambda one: (one.number, one.site)))
+    return tuple(sorted(changes, key=lambda candidate: (candidate.number, candidate.site)))
 
 
 def _settled(changes: Changes, rule: str, *, has_time: bool) -> Changes:
-    """Without those that hold the same as a newer one, and those that lose by the rule."""
-    changes = _ordered({one.value: one for one in changes}.values())
+    """Return the changes without duplicates of a newer change's content, and without those that lose by the
+    rule.
+    """
+    changes = _ordered({candidate.value: candidate for candidate in changes}.values())
     if rule == ASK or (rule == NEWEST and not has_time):
         return changes
-    preferred = [one for one in changes if site_of(one.site) == rule]
+    preferred = [candidate for candidate in changes if site_of(candidate.site) == rule]
     winner = preferred[-1] if preferred else changes[-1]
-    return changes if winner.site.endswith(UNDATED) else (winner,)  # the others may be its successors
+    return changes if winner.site.endswith(UNDATED) else (winner,)  # the other changes may be its successors
 
 
 # Values in parts
@@ -179,10 +197,11 @@ def _write_parts(version: Version, content: Content, rule: str, origin: str, now
 
 
 def _marked(state: State, rule: str) -> dict[str, int]:
-    """The `seen` of a state, with `UNITED` raised if a site of the previous release reads another value.
+    """Return the `seen` of a state, with `UNITED` raised if a site on the previous release reads another
+    value.
 
-    Such a site adopts the content of a version that covers its own. The mark makes this version cover the
-    one that the site computes from the same changes. It depends only on them, so all sites agree on it.
+    Such a site adopts the content of a version that covers its own. The mark makes this version cover the one
+    that the site computes from the same changes. It depends only on those changes, so all sites agree on it.
     """
     if len({change.site for changes in state.paths.values() for change in changes}) <= 1:
         return state.seen
@@ -206,49 +225,52 @@ def _unreplaced(first: Version, second: Version) -> dict[str, Changes]:
         changes = version.paths.get(path) or version.changes
         return any(not change.is_in(other.seen) for change in changes)
 
-    kept = {}
+    unreplaced = {}
     for path in sorted({*first.paths, *second.paths} - {WHOLE}):
         if first.paths.get(path) == second.paths.get(path):
             continue
         pairs = ((first, second), (second, first))
-        found = [a.paths[path] for a, b in pairs if path in a.paths and not has_news(b, a, path)]
-        if found:
-            kept[path] = max(found, key=lambda changes: [(c.number, c.site, repr(c.value)) for c in changes])
-    return kept
+        candidates = [a.paths[path] for a, b in pairs if path in a.paths and not has_news(b, a, path)]
+        if candidates:
+            unreplaced[path] = max(
+                candidates, key=lambda changes: [(c.number, c.site, repr(c.value)) for c in changes]
+            )
+    return unreplaced
 
 
-def _join(mine: Side, theirs: Side, merged: State, rule: str) -> Side:
-    whole = merged.paths.get(WHOLE) or (*mine.version.paths[WHOLE], *theirs.version.paths[WHOLE])
-    last = _ordered(whole)[-1]
+def _join(local: Side, remote: Side, merged: State, rule: str) -> Side:
+    whole_changes = merged.paths.get(WHOLE) or (*local.version.paths[WHOLE], *remote.version.paths[WHOLE])
+    last = _ordered(whole_changes)[-1]
     version = Version(_marked(merged, rule), {**merged.paths, WHOLE: (last,)})
-    for side in (mine, theirs):
+    for side in (local, remote):
         if side.version.is_same(version):
             return Side(version, side.content)
-    found = both_changed.read(Replica(merged), "", cast("BothChanged", rule), unites=True)
-    if found is None:
+    result = both_changed.read(Replica(merged), "", cast("BothChanged", rule), unites=True)
+    if result is None:
         return Side(version, Content())
-    value = found.value if isinstance(found.value, bytes) else _worded(found.value)
-    sides = (mine, theirs) if last in mine.version.paths[WHOLE] else (theirs, mine)
-    # The details of an object describe its value, so neither goes with anything else.
+    value = result.value if isinstance(result.value, bytes) else _worded(result.value)
+    sides = (local, remote) if last in local.version.paths[WHOLE] else (remote, local)
+    # An object's details describe its value, so the two are never combined with another value or other
+    # details.
     for side in sides:
         if side.content.value == value or not (has_content(Content(value)) or has_content(side.content)):
             return Side(version, Content(value, side.content.details))
     if not has_content(Content(value)):
         return Side(version, Content(value))
-    # It had lost to a change that is replaced by now, and its content is gone.
+    # This value had lost to a change that has since been replaced, and its content is gone.
     root = tuple([change for change in merged.paths[""] if change.value != value])
-    return _join(mine, theirs, msgspec.structs.replace(merged, paths={**merged.paths, "": root}), rule)
+    return _join(local, remote, msgspec.structs.replace(merged, paths={**merged.paths, "": root}), rule)
 
 
 def sealed(replica: Replica, before: Content, rule: str, now_ms: int) -> Side:
-    """The content and version of a key whose parts were edited in a replica.
+    """Return the content and version of a key whose parts were edited in a replica.
 
     Raises `GatewayError` for an object or file that this site does not have.
     """
-    found = both_changed.read(replica, "", cast("BothChanged", rule), unites=True)
+    result = both_changed.read(replica, "", cast("BothChanged", rule), unites=True)
     content = Content()
-    if found is not None:
-        content = Content(found.value if isinstance(found.value, bytes) else _worded(found.value))
+    if result is not None:
+        content = Content(result.value if isinstance(result.value, bytes) else _worded(result.value))
         if content.value == before.value or not (has_content(content) or has_content(before)):
             content = Content(content.value, before.details)
         elif has_content(content):
@@ -259,15 +281,15 @@ def sealed(replica: Replica, before: Content, rule: str, now_ms: int) -> Side:
 
 
 def _parsed(value: bytes | None) -> Any:
-    """What is no JSON counts as a whole."""
+    """Parse a value as JSON. A value that is not JSON is returned unchanged, and is merged as a whole."""
     if value is None:
         return None
     try:
-        found = msgspec.json.decode(value)
-        msgspec.msgpack.encode(found)  # a number may be too large for it
+        parsed = msgspec.json.decode(value)
+        msgspec.msgpack.encode(parsed)  # a number may be too large for MessagePack
     except DECODE_ERRORS:
         return value
-    return value if found is None else found
+    return value if parsed is None else parsed
 
 
 def _worded(value: Any) -> bytes:

@@ -1,4 +1,4 @@
 """`gateway cluster verify`: compares the sites' stores, independently of the stream's records.
 
-Start with `verifier`; `inventory` answers its requests at each site.
+Start with `verifier`; `inventory` handles its requests at each site.
 """

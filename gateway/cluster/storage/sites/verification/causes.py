@@ -1,4 +1,4 @@
-"""Decides why the sites differ in one key, and whether copying it can repair that. Pure."""
+"""Pure functions that determine why the sites differ in a key, and whether copying it can repair that."""
 
 from __future__ import annotations
 
@@ -29,35 +29,35 @@ def explain(states: Mapping[str, KeyState]) -> Finding | None:
         if excluded:
             findings.append(_finding(Cause.OTHER_RULE, excluded, "another rule applies to it at {}"))
         if private:
-            findings.append(_finding(Cause.NEVER, private, "a `never` label keeps the value of {} there"))
+            findings.append(_finding(Cause.NEVER, private, "a `never` label keeps the value local to {}"))
     return min(filter(None, findings), key=lambda finding: finding.cause.is_expected, default=None)
 
 
 def _damage(states: Mapping[str, KeyState]) -> Finding | None:
-    held = {site: state.fingerprint for site, state in states.items() if state.fingerprint}
-    damaged = [site for site, fingerprint in held.items() if fingerprint.is_damaged]
+    fingerprints = {site: state.fingerprint for site, state in states.items() if state.fingerprint}
+    damaged = [site for site, fingerprint in fingerprints.items() if fingerprint.is_damaged]
     if not damaged:
         return None
-    values = {held[site].value for site in damaged}
-    sources = [site for site in held if site not in damaged and values == {held[site].value}]
+    values = {fingerprints[site].value for site in damaged}
+    sources = [site for site in fingerprints if site not in damaged and values == {fingerprints[site].value}]
     return _finding(Cause.NO_CONTENT, damaged, "its content is missing or damaged at {}", *sources[:1])
 
 
 def _compare(states: Mapping[str, KeyState]) -> Finding | None:
-    held = {site: state.fingerprint for site, state in states.items() if state.fingerprint}
-    variants = {(fingerprint.value, fingerprint.labels) for fingerprint in held.values()}
-    absent = [site for site in states if site not in held]
+    fingerprints = {site: state.fingerprint for site, state in states.items() if state.fingerprint}
+    variants = {(fingerprint.value, fingerprint.labels) for fingerprint in fingerprints.values()}
+    absent = [site for site in states if site not in fingerprints]
     if len(variants) + bool(absent) <= 1:
         return None
     if (finding := _known_to_stream(states)) is not None:
         return finding
     if len({value for value, _ in variants}) > 1:
-        return _finding(Cause.VALUE, held, "{} have different values: write the correct one again")
+        return _finding(Cause.VALUE, fingerprints, "{} have different values: write the correct one again")
     if len(variants) > 1:
-        return _finding(Cause.LABELS, held, "{} have different labels: write the key again")
+        return _finding(Cause.LABELS, fingerprints, "{} have different labels: write the key again")
     if deleted := [site for site in absent if states[site].is_deleted]:
         return _finding(Cause.DELETED, deleted, "it was deleted only at {}: delete it, or write it again")
-    sources = [site for site, fingerprint in held.items() if not fingerprint.is_damaged]
+    sources = [site for site, fingerprint in fingerprints.items() if not fingerprint.is_damaged]
     return _finding(Cause.MISSING, absent, "it is missing at {}", *sources[:1])
 
 
@@ -67,12 +67,12 @@ def _known_to_stream(states: Mapping[str, KeyState]) -> Finding | None:
             return Finding(Cause.STUCK, (site,), f"{site} reports: {state.stuck}")
     if in_conflict := [site for site, state in states.items() if state.is_in_conflict]:
         return _finding(
-            Cause.CONFLICT, in_conflict, "it waits for a decision: see `gateway cluster conflicts`"
+            Cause.CONFLICT, in_conflict, "it has an unresolved conflict: see `gateway cluster conflicts`"
         )
     for status, cause, text in (
         ("refused", Cause.OTHER_RULE, "the rules of {} do not accept it"),
         ("overdue", Cause.STUCK, "a change is queued for {}, but nothing arrives there"),
-        ("due", Cause.IN_FLIGHT, "a change is on its way to {}"),
+        ("due", Cause.IN_FLIGHT, "a change is in transit to {}"),
         ("paused", Cause.PAUSED, "a policy holds changes for {} back: see `gateway cluster explain`"),
     ):
         targets = {

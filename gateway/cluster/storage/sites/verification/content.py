@@ -13,7 +13,7 @@ from gateway.cluster.wire.files import PIECE_BYTES_MAX, FileReference
 
 
 class ChunkReader(Protocol):
-    """The chunks of a site: `Replicas`."""
+    """Read access to a site's chunks. Implemented by `Replicas`."""
 
     async def read(self, digest: bytes) -> bytes | None:
         """Return a chunk that matches its digest, or None if no reachable member has one."""
@@ -21,7 +21,7 @@ class ChunkReader(Protocol):
 
 
 class ContentCheck:
-    """Reads objects and files as a download does."""
+    """Verifies objects and files by reading them in the same way as a download."""
 
     def __init__(self, chunks: ChunkReader, files: FileReader) -> None:
         self._chunks: Final = chunks
@@ -37,7 +37,7 @@ class ContentCheck:
     async def _has_object(self, manifest: Manifest) -> bool:
         size, is_complete = 0, True
         for start in range(0, len(manifest.chunks), DIGEST_BYTES):
-            # Read on after a bad chunk: reading marks each damaged one, so that a repair replaces it.
+            # Continue after a bad chunk: reading marks each damaged one, so that a repair replaces it.
             data = await self._chunks.read(manifest.chunks[start : start + DIGEST_BYTES])
             is_complete = is_complete and data is not None
             size += len(data or b"")

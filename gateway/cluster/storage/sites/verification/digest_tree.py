@@ -17,8 +17,9 @@ from gateway.cluster.storage.sites.verification.messages import Fingerprint
 
 ROOT: Final = 1
 DEPTH: Final = 4  # a million keys give about 15 in each leaf
-DAMAGED: Final = b"damaged"  # instead of the digest of a node with an unreadable object: never equal
-_BITS: Final = 4  # of the hash of a key for each level
+# replaces the digest of a node with an unreadable object; always counts as different
+DAMAGED: Final = b"damaged"
+_BITS: Final = 4  # bits of a key's hash per level
 _FIRST_LEAF: Final = ROOT << _BITS * DEPTH
 _DIGEST_BYTES: Final = 16
 _MASK: Final = (1 << 8 * _DIGEST_BYTES) - 1
@@ -36,15 +37,15 @@ def fingerprint_of(value: bytes, details: Details | None) -> Fingerprint:
 
 
 class DigestTree:
-    """The keys of one rule at one site."""
+    """The digest tree of one rule's keys at one site."""
 
     def __init__(self) -> None:
         self._sums: Final[dict[int, int]] = {}
         self._keys: Final[dict[int, list[bytes]]] = {}
-        self._damaged: Final[set[int]] = set()  # nodes
+        self._damaged: Final[set[int]] = set()  # nodes that contain a damaged key
 
     def add(self, key: bytes, fingerprint: Fingerprint) -> None:
-        """Add a key."""
+        """Add a key's digest to its leaf and to all nodes above it."""
         key_hash = _hash(key)
         digest = int.from_bytes(_hash(key_hash + fingerprint.value + fingerprint.labels))
         node, sums = _FIRST_LEAF + int.from_bytes(key_hash) % _FIRST_LEAF, self._sums

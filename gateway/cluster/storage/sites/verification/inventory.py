@@ -1,7 +1,7 @@
-"""Scans the store of this site for a verification, and answers requests about the result.
+"""Scan this site's store for a verification, and handle requests about the result.
 
-Every request is checked against the rules of this site. A caller learns only about keys that may go to its
-site: a key with a `never` label is in no digest and no listing.
+Every request is checked against this site's rules. A caller learns only about keys that may go to its site: a
+key with a `never` label is in no digest and no listing.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ from gateway.cluster.wire.changes import Item
 from gateway.core.errors import GatewayError
 
 # Limit (Storage platform): Verifications that one site runs at a time.
-# Beyond: The verification is refused, and can be retried.
+# Beyond: The verification is rejected, and can be retried.
 SCANS_MAX: Final = 4
-IDLE_S: Final = 2 * 3600.0  # until an abandoned scan is discarded
-WAIT_S: Final = 5.0  # for the end of a scan, in one request
+IDLE_S: Final = 2 * 3600.0  # an abandoned scan is discarded after this long
+WAIT_S: Final = 5.0  # how long one request waits for a scan to finish
 RESEND_POLL_S: Final = 0.2
-STEP_KEYS: Final = 200  # hashed in one iteration of the event loop …
-STEP_BYTES: Final = 1 << 20  # … or values of this size
+STEP_KEYS: Final = 200  # keys hashed per event loop iteration
+STEP_BYTES: Final = 1 << 20  # bytes of values hashed per event loop iteration
 
 
 class Scan:
@@ -45,7 +45,7 @@ class Scan:
         self.request: Final = request
         self.trees: Final[dict[str, DigestTree]] = {}
         self.damaged: Final[set[bytes]] = set()
-        self.revision = 0  # of the store when the scan started
+        self.revision = 0  # the store's revision when the scan started
         self.keys = 0
         self.used_s = 0.0
         self.task: asyncio.Task[tuple[RuleScan, ...]] | None = None
@@ -57,7 +57,7 @@ class Scan:
 
 
 class Inventory:
-    """The handlers of a verification at one site."""
+    """The request handlers for verifications at one site."""
 
     def __init__(
         self,
@@ -69,7 +69,11 @@ class Inventory:
         stream: ChangeStream,
         status: Callable[[str, str], str],
     ) -> None:
-        """`status(site, match)` is `LagWatch.status`. It and `stream` only explain and repair differences."""
+        """Create the handlers.
+
+        `status(site, match)` is `LagWatch.status`. It and `stream` are used only to explain and repair
+        differences.
+        """
         self._lines: Final = lines
         self._own: Final = lines.own
         self._copy: Final = copy
@@ -77,7 +81,7 @@ class Inventory:
         self._content: Final = content
         self._stream: Final = stream
         self._status: Final = status
-        self._scans: Final[dict[tuple[str, str], Scan]] = {}  # by caller and id, the oldest first
+        self._scans: Final[dict[tuple[str, str], Scan]] = {}  # by caller and scan ID, oldest first
         self.handlers: Final[Mapping[type[SiteRequest], Handler]] = {
             messages.StartScan: self._start,
             messages.ReadSums: self._read_sums,
@@ -108,7 +112,7 @@ class Inventory:
             if len(earlier) >= SCANS_MAX:
                 self._scans.pop(earlier[0]).cancel()
             scan = self._scans[caller, request.scan] = Scan(request)
-            scan.task = asyncio.create_task(self._scan(caller, scan), name="scan for a verification")
+            scan.task = asyncio.create_task(self._scan(caller, scan), name="verification scan")
             scan.task.add_done_callback(lambda task: task.cancelled() or task.exception())  # raised below
         assert scan.task is not None
         scan.used_s = asyncio.get_running_loop().time()
@@ -254,7 +258,7 @@ class Inventory:
         _check_count(request.keys, messages.KEYS_MAX)
         if request.to == self._own or request.to not in rule.at:
             raise GatewayError(f"{self._own} does not share {rule.match} with {request.to}")
-        # A key that was deleted meanwhile is left out: a repair never deletes.
+        # A key that was deleted in the meantime is skipped: a repair never deletes.
         keys = [
             key for key in request.keys if self._rules.applies(rule, key) and self._copy.get(key) is not None
         ]
@@ -268,14 +272,14 @@ class Inventory:
             )
             idle_s = 0.0 if is_queued else idle_s + RESEND_POLL_S
             if idle_s > WAIT_S:
-                raise GatewayError(f"{request.to} has not confirmed it")
+                raise GatewayError(f"{request.to} has not acknowledged it")
             await asyncio.sleep(RESEND_POLL_S)
         return messages.Acknowledged()
 
     def _obstacle(self, site: str, rule: SiteRule, keys: Collection[bytes]) -> str:
         """Return why none of these keys will arrive soon, or an empty string while it is worth waiting."""
         if not self._lines.is_reached(site):
-            return f"{site} does not answer"
+            return f"{site} does not respond"
         stuck = {entry.key: entry.reason for entry in self._stream.stuck() if entry.site in {site, ""}}
         for key in keys:
             if self._stream.entry(key) is None or not self._stream.accepts(site, key):

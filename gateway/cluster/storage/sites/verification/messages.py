@@ -9,13 +9,13 @@ import msgspec
 
 from gateway.cluster.storage.sites.ports import SiteRequest
 
-NODES_MAX: Final = 1024  # in one `ReadSums`
-LEAVES_MAX: Final = 64  # in one `ListLeaves`
-KEYS_MAX: Final = 256  # in one `InspectKeys` or `ResendKeys`
+NODES_MAX: Final = 1024  # maximum per `ReadSums` request
+LEAVES_MAX: Final = 64  # maximum per `ListLeaves` request
+KEYS_MAX: Final = 256  # maximum per `InspectKeys` or `ResendKeys` request
 
 
 class Holding(enum.Enum):
-    """How a site relates to a rule."""
+    """Whether a site has a copy of a rule's keys, has evicted it, or lacks the rule."""
 
     COPY = "copy"
     GIVEN_UP = "given_up"
@@ -42,7 +42,9 @@ class ScanState(msgspec.Struct, frozen=True, array_like=True):
 
 
 class StartScan(SiteRequest, frozen=True, array_like=True):
-    """Start a scan of the keys from `first` up to `end` unless it exists, and wait briefly for its end."""
+    """A request to scan the keys from `first` up to `end`, unless that scan exists, and wait
+    briefly for it.
+    """
 
     answer: ClassVar = ScanState
     scan: str
@@ -59,7 +61,7 @@ class Sums(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ReadSums(SiteRequest, frozen=True, array_like=True):
-    """Return the digests of the children of these nodes of a rule's tree."""
+    """A request for the digests of the children of these nodes in a rule's tree."""
 
     answer: ClassVar = Sums
     scan: str
@@ -68,7 +70,7 @@ class ReadSums(SiteRequest, frozen=True, array_like=True):
 
 
 class Fingerprint(msgspec.Struct, frozen=True, array_like=True):
-    """Digests of what a key holds."""
+    """The digests of a key's value and labels."""
 
     value: bytes  # includes the manifest of an object
     labels: bytes  # includes the content type
@@ -82,7 +84,7 @@ class Listing(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ListLeaves(SiteRequest, frozen=True, array_like=True):
-    """Return the keys in these leaves of a rule's tree."""
+    """A request for the keys in these leaves of a rule's tree."""
 
     answer: ClassVar = Listing
     scan: str
@@ -91,7 +93,7 @@ class ListLeaves(SiteRequest, frozen=True, array_like=True):
 
 
 class KeyState(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
-    """What a site holds of one key now, and what its stream knows that could explain a difference."""
+    """The current state of one key at a site, and any stream state that could explain a difference."""
 
     fingerprint: Fingerprint | None = None  # None if there is no such key, or if it may not be disclosed
     is_private: bool = False
@@ -99,17 +101,17 @@ class KeyState(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
     is_deleted: bool = False
     is_in_conflict: bool = False
     stuck: str = ""  # why the stream cannot send or apply it
-    queued: dict[str, str] = {}  # by the site that it has yet to go to: due, paused, overdue or refused
+    queued: dict[str, str] = {}  # by site that has not received it yet: due, paused, overdue or refused
 
 
 class KeyStates(msgspec.Struct, frozen=True, array_like=True):
-    """In the order of the request."""
+    """The response to `InspectKeys`: one state per key, in the order of the request."""
 
     states: tuple[KeyState, ...]
 
 
 class InspectKeys(SiteRequest, frozen=True, array_like=True):
-    """Return the current state of these keys. The caller names only keys that some site has listed."""
+    """A request for the current state of these keys. The caller names only keys that some site has listed."""
 
     answer: ClassVar = KeyStates
     scan: str
@@ -122,7 +124,7 @@ class Acknowledged(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ResendKeys(SiteRequest, frozen=True, array_like=True):
-    """Send these keys with their content to the site `to`, through the stream."""
+    """A request to send these keys with their content to the site `to`, through the stream."""
 
     answer: ClassVar = Acknowledged
     scan: str
@@ -132,7 +134,7 @@ class ResendKeys(SiteRequest, frozen=True, array_like=True):
 
 
 class EndScan(SiteRequest, frozen=True, array_like=True):
-    """Cancel a scan, and free its memory."""
+    """A request to cancel a scan and free its memory."""
 
     answer: ClassVar = Acknowledged
     scan: str

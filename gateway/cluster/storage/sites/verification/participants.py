@@ -13,14 +13,15 @@ from gateway.cluster.storage.sites.verification.messages import InspectKeys, Res
 from gateway.core.errors import GatewayError
 
 REQUEST_S: Final = 30.0
-CONTENT_S: Final = 3600.0  # for requests that read or send objects; a failed line ends them earlier
+# timeout for requests that read or send objects; a lost connection ends them earlier
+CONTENT_S: Final = 3600.0
 
 
 class Participants:
-    """Sends requests to this site and to others alike."""
+    """Sends requests to this site and to other sites through one interface."""
 
     def __init__(self, lines: SiteLines, local: Mapping[type[SiteRequest], Handler]) -> None:
-        """`local` are the handlers of this site."""
+        """Create the group. `local` holds the request handlers of this site."""
         self._lines: Final = lines
         self._local: Final = local
         self.failed: Final[dict[str, UnverifiedSite]] = {}
@@ -30,7 +31,7 @@ class Participants:
         if site == self._lines.own:
             return await self._local[type(request)](site, request)
         if not self._lines.is_reached(site):
-            raise SiteSilent("it does not answer", may_have_happened=False)
+            raise SiteSilent("it does not respond", may_have_happened=False)
         timeout_s = CONTENT_S if isinstance(request, InspectKeys | ResendKeys) else REQUEST_S
         return await self._lines.ask(site, request, within_s=timeout_s)
 

@@ -17,16 +17,16 @@ from gateway.cluster.storage.sites.verification.messages import Fingerprint, Key
 from gateway.cluster.storage.sites.verification.participants import Participants
 from gateway.core.errors import GatewayError
 
-EXAMPLES_MAX: Final = 50  # kept of each cause
-SETTLE_S: Final = 0.5  # between two inspections of changes that are in flight …
-SETTLE_ROUNDS: Final = 10  # … and how often one rule waits for them
+EXAMPLES_MAX: Final = 50  # examples kept per cause
+SETTLE_S: Final = 0.5  # delay between two inspections of changes that are in flight
+SETTLE_ROUNDS: Final = 10  # maximum number of such delays per rule
 CONFIRMATIONS: Final = 3  # inspections until a key that keeps changing counts as in flight
 
 K = TypeVar("K", int, bytes)
 
 
 class Example(msgspec.Struct, frozen=True):
-    """A difference that is listed."""
+    """A difference that is listed in the result."""
 
     key: bytes
     finding: Finding
@@ -34,19 +34,25 @@ class Example(msgspec.Struct, frozen=True):
 
 
 class RuleComparison:
-    """Call `run` once. Differences are handled in batches, so memory does not grow with their number."""
+    """The comparison of one rule's copies. Call `run` once.
+
+    Differences are handled in batches, so memory does not grow with their number.
+    """
 
     def __init__(
         self, participants: Participants, sites: Sequence[str], *, scan: str, match: str, repair: bool
     ) -> None:
-        """`sites` have a copy, and have finished the scan with the id `scan`."""
+        """Create the comparison.
+
+        `sites` are those that have a copy and have finished the scan with the ID `scan`.
+        """
         self._participants: Final = participants
         self._sites: Final = sites
         self._scan: Final = scan
         self._match: Final = match
         self._repairs: Final = repair
         self._rounds_left = SETTLE_ROUNDS
-        self.counts: Final = Counter[Cause]()  # of the differences that remain
+        self.counts: Final = Counter[Cause]()  # unrepaired differences, by cause
         self.repaired = 0
         self.examples: Final[list[Example]] = []
 
@@ -71,7 +77,9 @@ class RuleComparison:
             listings = [
                 reply.keys for reply in (await self._participants.broadcast(self._sites, request)).values()
             ]
-            damaged = {key for listing in listings for key, held in listing.items() if held.is_damaged}
+            damaged = {
+                key for listing in listings for key, fingerprint in listing.items() if fingerprint.is_damaged
+            }
             for keys in _batches(sorted(damaged.union(_differing(listings))), messages.KEYS_MAX):
                 await self._handle(keys)
 
@@ -116,9 +124,9 @@ class RuleComparison:
         return errors
 
     async def _examine(self, keys: Sequence[bytes]) -> dict[bytes, Finding]:
-        """Return the differences that last.
+        """Return the differences that persist.
 
-        The sites answer at different moments, so an unexpected difference counts only if a second inspection
+        The sites respond at different moments, so an unexpected difference counts only if a second inspection
         finds the same states. A key in flight agrees once every site has been seen with the same content.
         """
         findings: dict[bytes, Finding] = {}

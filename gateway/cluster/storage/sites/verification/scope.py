@@ -1,4 +1,4 @@
-"""Which rules and keys a verification covers."""
+"""Determine which rules and keys a verification covers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FIRST: Final = b"\x01"  # lower keys are internal
 
 
 class SharedRules:
-    """The rules of one site under which keys can go to another site."""
+    """Those rules of one site that allow keys to be sent to another site."""
 
     def __init__(self, rules: Sequence[SiteRule]) -> None:
         self._all: Final = tuple(rules)
@@ -43,19 +43,19 @@ class SharedRules:
         """Return the first rule that matches some of these keys and shares none of them."""
         first, end = self.select(keys)
         for rule in self._all:
-            begin, stop = range_of(rule.match)
-            if max(first, begin) < min(end, stop) and not _is_shared(rule):
+            start, stop = range_of(rule.match)
+            if max(first, start) < min(end, stop) and not _is_shared(rule):
                 return rule
         return None
 
     def select(self, keys: str) -> tuple[bytes, bytes]:
-        """Return the range of a rule's match, or else of a prefix, with or without `*`."""
+        """Return the key range for `keys`, which is a rule's match or else a prefix, with or without `*`."""
         return range_of(keys if keys in self.by_match else keys.removesuffix("*") + "*")
 
     def within(self, first: bytes, end: bytes) -> list[SiteRule]:
         """Return the rules that match keys in a range."""
         ranges = [(rule, range_of(rule.match)) for rule in self.by_match.values()]
-        return [rule for rule, (begin, stop) in ranges if max(first, begin) < min(end, stop)]
+        return [rule for rule, (start, stop) in ranges if max(first, start) < min(end, stop)]
 
 
 def range_of(match: str) -> tuple[bytes, bytes]:

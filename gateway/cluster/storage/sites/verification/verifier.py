@@ -41,10 +41,10 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.sites")
 
-WAIT_S: Final = 10.0  # for the result, before the client is told to poll
-POLL_S: Final = 0.5  # between two requests to sites that have finished their scans
-RESULTS_MAX: Final = 16  # kept for polling
-KEY_CHARACTERS_MAX: Final = 300  # of a listed key
+WAIT_S: Final = 10.0  # how long a request waits for the result before the client must poll
+POLL_S: Final = 0.5  # interval between polls of sites that have finished their scans
+RESULTS_MAX: Final = 16  # results retained for polling
+KEY_CHARACTERS_MAX: Final = 300  # maximum length of a listed key
 _STATES: Final = {Holding.COPY: "compared", Holding.GIVEN_UP: "given_up", Holding.NO_RULE: "no_rule"}
 
 
@@ -54,7 +54,7 @@ class VerificationRun:
     def __init__(
         self, options: VerifyOptions, lines: SiteLines, rules: SharedRules, participants: Participants
     ) -> None:
-        """Raises `GatewayError` if the options select no shared key."""
+        """Prepare the verification. Raises `GatewayError` if the options select no shared key."""
         self.id: Final = secrets.token_hex(8)
         self.scanned = 0
         self._options: Final = options
@@ -92,7 +92,7 @@ class VerificationRun:
         self._listed: Final = Counter[tuple[Cause, bool]]()
 
     async def run(self) -> Verification:
-        """Return the result. Sites that fail are part of it."""
+        """Run the verification and return its result, which also lists the sites that failed."""
         states = await self._scan()
         scans = {
             site: dict(zip(self._requests[site].matches, state.rules or (), strict=True))
@@ -116,8 +116,8 @@ class VerificationRun:
 
     def _unshared_here(self, match: str, site: str) -> RuleResult:
         reason = self._shared.why_not_shared(match, (self._own, site))
-        here = SiteCopy(site=self._own, state="no_rule", reason=reason)
-        return RuleResult(match=match, copies=(here, SiteCopy(site=site, state="not_verified")))
+        local_copy = SiteCopy(site=self._own, state="no_rule", reason=reason)
+        return RuleResult(match=match, copies=(local_copy, SiteCopy(site=site, state="not_verified")))
 
     async def _scan(self) -> dict[str, ScanState]:
         while True:  # sites that have finished are polled too, so that they keep their scans
@@ -176,7 +176,7 @@ def _copy(site: str, scan: RuleScan | None) -> SiteCopy:
 
 
 class Verifier:
-    """A `Part`: starts verifications for operators, and takes part in those of other sites."""
+    """The agent `Part` that starts verifications for operators, and takes part in those of other sites."""
 
     def __init__(self, lines: SiteLines, rules: SharedRules, inventory: Inventory) -> None:
         self._lines: Final = lines
@@ -186,27 +186,30 @@ class Verifier:
 
     @property
     def handlers(self) -> Mapping[type[SiteRequest], Handler]:
-        """As `Part.handlers`."""
+        """The handlers for requests from other sites."""
         return self._inventory.handlers
 
     @property
     def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
-        """As `Part.answers`. POST takes `VerifyOptions`, GET the id of a verification."""
+        """The handlers for operator requests.
+
+        POST takes `VerifyOptions`, and GET takes the ID of a verification.
+        """
         return {"verify": self._answer}
 
     def troubles(self) -> Collection[str]:
-        """As `Part.troubles`."""
+        """Return no warnings; this part has none."""
         return ()
 
     async def run(self) -> None:
-        """As `Part.run`."""
+        """Discard abandoned scans until cancelled, then cancel all running verifications."""
         try:
             await self._inventory.run()
         finally:
             for _, task in self._runs.values():
                 task.cancel()
 
-    async def _answer(self, method: str, body: bytes, _who: str) -> AgentAnswer:
+    async def _answer(self, method: str, body: bytes, _user: str) -> AgentAnswer:
         try:
             if method == "GET":
                 name = msgspec.json.decode(body, type=str)
@@ -242,4 +245,4 @@ class Verifier:
 
 def _log_failure(task: asyncio.Task[Verification]) -> None:
     if not task.cancelled() and (error := task.exception()) is not None:
-        _log.error("a verification failed", exc_info=error)
+        _log.error("verification failed", exc_info=error)

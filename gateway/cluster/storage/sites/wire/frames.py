@@ -1,6 +1,6 @@
-"""Frames between two sites: messages in slices, so that an urgent one passes a large one.
+"""The frames between two sites. Messages are sent in slices, so that an urgent one can overtake a large one.
 
-A frame is a head of 9 bytes (size of what follows, number of the message, kind) and a slice of that message.
+A frame is a 9-byte header (payload size, message number, kind) followed by one slice of that message.
 """
 
 from __future__ import annotations
@@ -17,115 +17,123 @@ from gateway.core.errors import RemoteProtocolError
 VERSION: Final = 1
 SLICE_BYTES_MAX: Final = 16_384
 # Limit (Sites): One request or response between two sites.
-# Beyond: The connection is closed and opened again.
-MESSAGE_BYTES_MAX: Final = (4 << 20) + 1024  # a request of the largest size, with its name
+# Beyond: The connection is closed and reopened.
+MESSAGE_BYTES_MAX: Final = (4 << 20) + 1024  # a request of the maximum size, plus its name
 # Limit (Sites): Incomplete messages on one connection.
-# Beyond: The connection is closed and opened again.
-OPEN_MAX: Final = 1024  # messages of which the end is missing
+# Beyond: The connection is closed and reopened.
+OPEN_MAX: Final = 1024  # messages whose last slice has not arrived
 _HEAD: Final = struct.Struct(">IIB")
-_LAST: Final = 0x80  # of the kind: the message ends with this slice
-_URGENCY: Final = 4  # bits that the kind has below it
+_LAST: Final = 0x80  # flag in the kind byte: this slice ends the message
+_URGENCY: Final = 4  # bit offset of the urgency in the kind byte
 
 
 class Kind(enum.IntEnum):
-    """What a message is."""
+    """The type of a message."""
 
     HELLO = 0
     QUESTION = 1
     ANSWER = 2
-    REFUSAL = 3  # nothing has happened; a text says why
-    UNKNOWN = 4  # nobody knows whether it has happened
-    GIVE_UP = 5  # nobody waits for that answer any more
+    REFUSAL = 3  # the request was rejected and had no effect; the body gives the reason
+    UNKNOWN = 4  # the outcome of the request is unknown
+    GIVE_UP = 5  # the requester has cancelled the request
     BEAT = 6
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True):
-    """The first message of both ends."""
+    """The handshake: the first message from each end."""
 
     version: int
     site: str
-    to: str  # the site that is meant
-    line: str  # as the end that connects calls it
-    refusal: str = ""  # why this connection serves nobody
+    to: str  # the site that the sender wants to reach
+    line: str  # the network link's name at the connecting site
+    refusal: str = ""  # why the connection is rejected; empty if it is accepted
 
 
 class Beat(msgspec.Struct, frozen=True, array_like=True):
-    """Every now and then from both ends: whether the line lives, how fast it is, what time it is there."""
+    """A heartbeat from either end, used to detect a dead connection and to measure latency and
+    clock offset.
+    """
 
-    sent_ns: int  # by the running clock of the sender
+    sent_ns: int  # on the sender's monotonic clock
     wall_ns: int
-    received_bytes: int  # so far, on this connection
-    echo_ns: int = 0  # `sent_ns` of the newest beat of the other end, 0: none yet
-    held_ns: int = 0  # since that one arrived
+    received_bytes: int  # total received on this connection
+    echo_ns: int = 0  # `sent_ns` of the latest heartbeat from the other end; 0 if none yet
+    held_ns: int = 0  # time since that heartbeat arrived
 
 
 class Slice(msgspec.Struct, frozen=True, gc=False):
-    """A piece of a message."""
+    """One chunk of a message."""
 
     kind: Kind
-    urgency: int  # of what it belongs to
+    urgency: int  # the urgency of its message
     number: int
     data: bytes
     is_last: bool
 
 
-def frame_of(one: Slice) -> bytes:
-    """As it goes over the line."""
-    kind = one.kind | one.urgency << _URGENCY | (_LAST if one.is_last else 0)
-    return _HEAD.pack(len(one.data), one.number, kind) + one.data
+def frame_of(chunk: Slice) -> bytes:
+    """Encode a slice as a frame."""
+    kind = chunk.kind | chunk.urgency << _URGENCY | (_LAST if chunk.is_last else 0)
+    return _HEAD.pack(len(chunk.data), chunk.number, kind) + chunk.data
 
 
 class SliceReader:
-    """Bytes in, slices out. Raises `RemoteProtocolError`."""
+    """An incremental parser that turns bytes into slices. Raises `RemoteProtocolError`."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
 
     def receive(self, data: bytes) -> Iterator[Slice]:
-        """What became whole with these bytes."""
+        """Add received bytes, and yield the slices that are now complete."""
         buffer = self._buffer
         buffer += data
-        begin = 0
+        start = 0
         try:
-            while len(buffer) - begin >= _HEAD.size:
-                size, number, kind = _HEAD.unpack_from(buffer, begin)
+            while len(buffer) - start >= _HEAD.size:
+                size, number, kind = _HEAD.unpack_from(buffer, start)
                 if size > SLICE_BYTES_MAX:
                     raise RemoteProtocolError(
                         f"found a slice of {size} bytes, expected at most {SLICE_BYTES_MAX}"
                     )
-                end = begin + _HEAD.size + size
+                end = start + _HEAD.size + size
                 if len(buffer) < end:
                     return
-                whole = bytes(buffer[begin + _HEAD.size : end])
-                begin = end
+                payload = bytes(buffer[start + _HEAD.size : end])
+                start = end
                 try:
-                    what = Kind(kind & (1 << _URGENCY) - 1)
+                    message_kind = Kind(kind & (1 << _URGENCY) - 1)
                 except ValueError:
                     raise RemoteProtocolError(f"found a message of kind {kind}, expected 0 to 6") from None
-                yield Slice(what, kind >> _URGENCY & 0b111, number, whole, is_last=bool(kind & _LAST))
+                yield Slice(
+                    message_kind, kind >> _URGENCY & 0b111, number, payload, is_last=bool(kind & _LAST)
+                )
         finally:
-            del buffer[:begin]
+            del buffer[:start]
 
 
 class Joiner:
-    """Slices in, whole messages out. Raises `RemoteProtocolError`."""
+    """Reassembles messages from slices. Raises `RemoteProtocolError`."""
 
     def __init__(self) -> None:
         self._open: dict[tuple[Kind, int], bytearray] = {}
 
-    def take(self, one: Slice) -> bytes | None:
-        """The whole message with its last slice."""
-        key = (one.kind, one.number)
-        if one.is_last and key not in self._open:
-            return one.data
-        whole = self._open.setdefault(key, bytearray())
-        whole += one.data
-        if len(whole) > MESSAGE_BYTES_MAX:
-            raise RemoteProtocolError(f"found a message above {MESSAGE_BYTES_MAX} bytes, expected no more")
+    def take(self, chunk: Slice) -> bytes | None:
+        """Add a slice. Return the complete message if this was its last slice, otherwise None."""
+        key = (chunk.kind, chunk.number)
+        if chunk.is_last and key not in self._open:
+            return chunk.data
+        message = self._open.setdefault(key, bytearray())
+        message += chunk.data
+        if len(message) > MESSAGE_BYTES_MAX:
+            raise RemoteProtocolError(
+                f"found a message of more than {MESSAGE_BYTES_MAX} bytes, expected at most that size"
+            )
         if len(self._open) > OPEN_MAX:
-            raise RemoteProtocolError(f"found more than {OPEN_MAX} messages at once, expected no more")
-        return bytes(self._open.pop(key)) if one.is_last else None
+            raise RemoteProtocolError(
+                f"found more than {OPEN_MAX} incomplete messages, expected at most that many"
+            )
+        return bytes(self._open.pop(key)) if chunk.is_last else None
 
     def forget(self, kind: Kind, number: int) -> None:
-        """Its end will not come."""
+        """Discard an incomplete message whose remaining slices will not arrive."""
         self._open.pop((kind, number), None)

@@ -1,4 +1,7 @@
-"""What goes first on a full line: urgent messages, and now and then one of the others: nothing starves."""
+"""The priority queue of a connection.
+
+Urgent messages go first, but the others get a share, so none is starved.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from gateway.cluster.storage.sites.wire.frames import SLICE_BYTES_MAX, Kind, Sli
 
 
 class Outgoing:
-    """A message, and how much of it has left."""
+    """A queued message, and how much of it has been sent."""
 
     __slots__ = ("at", "data", "kind", "number", "urgency")
 
@@ -23,7 +26,7 @@ class Outgoing:
 
 
 class SendQueue:
-    """Messages in, slices out. Within an urgency they keep their order."""
+    """Queues messages and cuts them into slices. Messages of the same urgency keep their order."""
 
     def __init__(self) -> None:
         self._waiting: Final[tuple[deque[Outgoing], ...]] = (deque(), deque(), deque())
@@ -33,16 +36,16 @@ class SendQueue:
         return any(self._waiting)
 
     def add(self, message: Outgoing) -> None:
-        """To be sent when it is its turn."""
+        """Queue a message."""
         self._waiting[message.urgency].append(message)
 
     def next(self, size: int) -> Slice | None:
-        """The next piece, of so many bytes at most."""
+        """Return the next slice, of at most `size` bytes, or None if the queue is empty."""
         waiting = self._waiting
-        turn = self._turns.next(waiting)
-        if turn is None:
+        urgency = self._turns.next(waiting)
+        if urgency is None:
             return None
-        queue = waiting[turn]
+        queue = waiting[urgency]
         message = queue[0]
         end = message.at + min(size, SLICE_BYTES_MAX)
         data = message.data[message.at : end]
@@ -53,7 +56,7 @@ class SendQueue:
         return Slice(message.kind, message.urgency, message.number, data, is_last=is_last)
 
     def remove(self, kind: Kind, number: int) -> bool | None:
-        """Whether a part of it has left; None where it is not here any more."""
+        """Remove a message. Return whether part of it was already sent, or None if it is no longer queued."""
         for queue in self._waiting:
             for message in queue:
                 if (message.kind, message.number) == (kind, number):
@@ -63,5 +66,5 @@ class SendQueue:
 
     @property
     def waiting_bytes(self) -> int:
-        """That have not left."""
-        return sum([len(one.data) - one.at for queue in self._waiting for one in queue])
+        """The number of queued bytes that have not been sent yet."""
+        return sum([len(message.data) - message.at for queue in self._waiting for message in queue])
