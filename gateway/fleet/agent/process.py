@@ -87,8 +87,7 @@ class AgentProcess:
             task = None if agent is None else group.create_task(agent.run())
             self._is_open.set()
             try:
-                # others write them
-                while self._file_marks() == seen and not self._reason_to_end():  # noqa: ASYNC110
+                while self._file_marks() == seen and not self._reason_to_end():  # noqa: ASYNC110 - polling
                     await asyncio.sleep(LOOK_S)
             finally:
                 self._is_open.clear()
