@@ -1,4 +1,6 @@
-"""What a master asks for besides values and controls: the time, frozen counters, a restart, files."""
+"""Handles a master's requests other than reads and controls: time sync, counter freezes,
+restarts and files.
+"""
 
 from __future__ import annotations
 
@@ -28,17 +30,17 @@ FREEZES: Final = frozenset({Function.FREEZE, Function.FREEZE_NO_ACK})
 FREEZES_AT: Final = frozenset({Function.FREEZE_AT_TIME, Function.FREEZE_AT_TIME_NO_ACK})
 CLEARS: Final = frozenset({Function.FREEZE_CLEAR, Function.FREEZE_CLEAR_NO_ACK})
 RESTARTS: Final = frozenset({Function.COLD_RESTART, Function.WARM_RESTART})
-TIME_HOLDS_NS: Final = 3_600_000_000_000  # a master's time is good for so long, then it is asked for again
-RESTART_MS: Final = 1000  # after which the outstation is back, told coarsely
+TIME_HOLDS_NS: Final = 3_600_000_000_000  # validity of a master's time before it is requested again
+RESTART_MS: Final = 1000  # approximate restart delay reported to the master
 _AT_RECORDED: Final = 3  # g50v3
 _WITH_INTERVAL: Final = 2  # g50v2
 _HOUR_NS: Final = 3_600_000_000_000
-_APART_NS: Final = 1_000_000_000  # by how much more the clocks are apart before it is said again
+_APART_NS: Final = 1_000_000_000  # change in clock offset that is logged again
 _NOTHING: Final = Indications(0)
 
 
 class Policy(msgspec.Struct, frozen=True, kw_only=True):
-    """What is allowed."""
+    """The optional requests that an outstation accepts."""
 
     takes_clock: bool = False
     takes_restart: bool = False
@@ -47,37 +49,37 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
     takes_clears: bool = False
 
     def functions(self, *, has_files: bool, file_functions: frozenset[Function]) -> frozenset[Function]:
-        """Those that are answered by more than a refusal."""
-        found = CONTROLS | FREEZES | FREEZES_AT | {Function.WRITE}
-        found |= RESTARTS if self.takes_restart else frozenset()
-        found |= CLEARS if self.takes_clears else frozenset()
-        found |= {Function.ASSIGN_CLASS} if self.takes_classes else frozenset()
-        return found | (file_functions if has_files else frozenset())
+        """Return the function codes that are handled rather than rejected."""
+        supported = CONTROLS | FREEZES | FREEZES_AT | {Function.WRITE}
+        supported |= RESTARTS if self.takes_restart else frozenset()
+        supported |= CLEARS if self.takes_clears else frozenset()
+        supported |= {Function.ASSIGN_CLASS} if self.takes_classes else frozenset()
+        return supported | (file_functions if has_files else frozenset())
 
 
 class Host(Protocol):
-    """The master whose requests these are."""
+    """The interface to the connected master that a `RequestHandler` serves."""
 
     @property
     def name(self) -> str:
-        """For people."""
+        """The master's display name."""
         ...
 
-    def answer(self, asked: Asked, objects: Sequence[Objects], refusal: Indications = _NOTHING) -> bool:
-        """False where the master does not wait for it any more."""
+    def answer(self, request: Asked, objects: Sequence[Objects], errors: Indications = _NOTHING) -> bool:
+        """Send the response to a request. Return False if the master is no longer waiting for it."""
         ...
 
-    def set_time(self, said: MastersTime) -> None:
-        """Date events by it."""
+    def set_time(self, master_time: MastersTime) -> None:
+        """Set the master's time, which is used to timestamp events."""
         ...
 
     def restart(self) -> None:
-        """Begin anew once the answer is out."""
+        """Restart the session once the response has been sent."""
         ...
 
 
 class RequestHandler:
-    """The requests of one master that are for the owner."""
+    """Handles the requests of one master that the protocol session passes to the application."""
 
     def __init__(
         self,
@@ -106,147 +108,163 @@ class RequestHandler:
         self._time: MastersTime | None = None
         self._apart_ns: int | None = None
 
-    def take(self, asked: Asked) -> None:
-        """A request: answered now or later."""
-        function = asked.function
+    def take(self, request: Asked) -> None:
+        """Handle a request. The response may be sent immediately or later."""
+        function = request.function
         if function in CONTROLS:
-            self._operator.take(asked)
+            self._operator.take(request)
         elif function in FREEZES | CLEARS:
-            self._freeze(asked)
+            self._freeze(request)
         elif function in FREEZES_AT:
-            self._freeze_at(asked)
+            self._freeze_at(request)
         elif function == Function.ASSIGN_CLASS:
-            self._say(asked, self._classes.assign(asked.objects))
+            self._say(request, self._classes.assign(request.objects))
         elif function in RESTARTS:
-            self._host.answer(asked, [single(52, 2, RESTART_MS)])
+            self._host.answer(request, [single(52, 2, RESTART_MS)])
             self._host.restart()
-        elif function == Function.WRITE and all(one.group != GROUP for one in asked.objects):
-            is_deadband = self._policy.takes_deadbands and any(one.group == DEADBAND for one in asked.objects)
-            self._say(asked, self._set_deadbands(asked.objects) if is_deadband else self._write(asked))
+        elif function == Function.WRITE and all(header.group != GROUP for header in request.objects):
+            is_deadband = self._policy.takes_deadbands and any(
+                header.group == DEADBAND for header in request.objects
+            )
+            self._say(request, self._set_deadbands(request.objects) if is_deadband else self._write(request))
         elif self._file_server is not None:
-            self._launch("dnp3 file", self._hand_out(asked, self._file_server))
+            self._launch("dnp3 file", self._hand_out(request, self._file_server))
         else:
-            self._say(asked, Indications.NO_FUNCTION)
+            self._say(request, Indications.NO_FUNCTION)
 
-    def _say(self, asked: Asked, refusal: Indications) -> None:
-        if refusal:
-            self._refused(Function(asked.function).name.lower().replace("_", " "))
-        if asked.wants_answer:
-            self._host.answer(asked, (), refusal)
+    def _say(self, request: Asked, errors: Indications) -> None:
+        if errors:
+            self._refused(Function(request.function).name.lower().replace("_", " "))
+        if request.wants_answer:
+            self._host.answer(request, (), errors)
 
     # --- counters -------------------------------------------------------------------------------------------
 
-    def _freeze(self, asked: Asked) -> None:
-        """What is there of the counters; to clear them, all of them or none."""
-        refusal = _NOTHING if asked.objects else Indications.PARAMETER_ERROR
+    def _freeze(self, request: Asked) -> None:
+        """Freeze the requested counters that exist. Freeze-and-clear applies to all of them or none."""
+        errors = _NOTHING if request.objects else Indications.PARAMETER_ERROR
         chosen: list[ServedPoint] = []
-        for one in asked.objects:
-            found, missing = self._counters(one)
-            chosen += found
-            refusal |= missing
-        clears = asked.function in CLEARS
-        if clears and (refusal or not all(one.is_tally for one in chosen)):
-            self._say(asked, refusal or Indications.PARAMETER_ERROR)
+        for header in request.objects:
+            counters, missing = self._counters(header)
+            chosen += counters
+            errors |= missing
+        clears = request.function in CLEARS
+        if clears and (errors or not all(point.is_tally for point in chosen)):
+            self._say(request, errors or Indications.PARAMETER_ERROR)
         else:
-            self._freeze_now(asked, chosen, refusal, clear=clears)
+            self._freeze_now(request, chosen, errors, clear=clears)
 
     def _freeze_now(
-        self, asked: Asked, chosen: Sequence[ServedPoint], refusal: Indications, *, clear: bool = False
+        self, request: Asked, chosen: Sequence[ServedPoint], errors: Indications, *, clear: bool = False
     ) -> None:
-        tallies = self._freezer.freeze(chosen)
-        if tallies:
-            self._launch("dnp3 freeze", self._freeze_tallies(asked, tallies, refusal, clear=clear))
+        resettable = self._freezer.freeze(chosen)
+        if resettable:
+            self._launch("dnp3 freeze", self._freeze_tallies(request, resettable, errors, clear=clear))
         else:
-            self._say(asked, refusal)
+            self._say(request, errors)
 
     async def _freeze_tallies(
-        self, asked: Asked, tallies: Sequence[ServedPoint], refusal: Indications, *, clear: bool
+        self, request: Asked, resettable: Sequence[ServedPoint], errors: Indications, *, clear: bool
     ) -> None:
-        if not await self._freezer.freeze_tallies(tallies, clear=clear):
-            refusal |= Indications.PARAMETER_ERROR  # no indication says why; it is not done
-        self._say(asked, refusal)
+        if not await self._freezer.freeze_tallies(resettable, clear=clear):
+            errors |= Indications.PARAMETER_ERROR  # no more specific IIN bit exists
+        self._say(request, errors)
 
-    def _freeze_at(self, asked: Asked) -> None:
-        """A time with an interval, and the counters behind it; all of them or none."""
-        when = asked.objects[0] if asked.objects else None
-        if when is None or (when.group, when.variation) != (TIME, _WITH_INTERVAL) or len(when.indexes) != 1:
-            self._say(asked, Indications.PARAMETER_ERROR)
+    def _freeze_at(self, request: Asked) -> None:
+        """Schedule a freeze from a time-and-interval object followed by counters.
+
+        Applies to all of them or none.
+        """
+        schedule = request.objects[0] if request.objects else None
+        if (
+            schedule is None
+            or (schedule.group, schedule.variation) != (TIME, _WITH_INTERVAL)
+            or len(schedule.indexes) != 1
+        ):
+            self._say(request, Indications.PARAMETER_ERROR)
             return
-        at_ms, every_ms = when.column("time")[0], when.column("interval")[0]
+        at_ms, every_ms = schedule.column("time")[0], schedule.column("interval")[0]
         chosen: list[ServedPoint] = []
-        refusal = _NOTHING
-        for one in asked.objects[1:]:
-            found, missing = self._counters(one)
-            chosen += found
-            refusal |= missing
-        if refusal or not chosen:
-            self._say(asked, refusal or Indications.PARAMETER_ERROR)
+        errors = _NOTHING
+        for header in request.objects[1:]:
+            counters, missing = self._counters(header)
+            chosen += counters
+            errors |= missing
+        if errors or not chosen:
+            self._say(request, errors or Indications.PARAMETER_ERROR)
         elif at_ms == TIME_MS_MAX:
             self._freezer.forget(chosen)
-            self._say(asked, _NOTHING)
+            self._say(request, _NOTHING)
         elif at_ms or every_ms:
             is_planned = self._freezer.plan(chosen, self._by_our_clock(at_ms), every_ms * 1_000_000)
-            self._say(asked, _NOTHING if is_planned else Indications.PARAMETER_ERROR)
+            self._say(request, _NOTHING if is_planned else Indications.PARAMETER_ERROR)
         else:
-            self._freeze_now(asked, chosen, refusal)
+            self._freeze_now(request, chosen, errors)
 
     def _by_our_clock(self, at_ms: int) -> int:
-        """A time of the master in ns; 0 is when this hour began. Its clock counts where ours is not good."""
+        """Convert a master's time to ns on the gateway's clock; 0 means the start of the current hour.
+
+        The master's clock offset is applied only if the gateway's clock is not synchronised.
+        """
         wall_ns = self._clock.wall_ns()
-        theirs_ns = None
+        master_ns = None
         if self._time is not None and not self._clock.is_synchronised():
-            theirs_ns = self._time.corrected(wall_ns, self._clock.monotonic_ns())
-        now_ns = wall_ns if theirs_ns is None else theirs_ns
+            master_ns = self._time.corrected(wall_ns, self._clock.monotonic_ns())
+        now_ns = wall_ns if master_ns is None else master_ns
         return wall_ns - now_ns + (at_ms * 1_000_000 or now_ns // _HOUR_NS * _HOUR_NS)
 
-    def _counters(self, one: Objects) -> tuple[list[ServedPoint], Indications]:
-        """Those that a header names, or why there are none."""
-        if one.group != COUNTER:
+    def _counters(self, header: Objects) -> tuple[list[ServedPoint], Indications]:
+        """Return the counters that an object header selects, and the error indication if there are none."""
+        if header.group != COUNTER:
             return [], Indications.OBJECT_UNKNOWN
-        found = self._data.points(COUNTER, None if one.qualifier == Qualifier.ALL else one.indexes)
-        return found, _NOTHING if found else Indications.PARAMETER_ERROR
+        counters = self._data.points(COUNTER, None if header.qualifier == Qualifier.ALL else header.indexes)
+        return counters, _NOTHING if counters else Indications.PARAMETER_ERROR
 
     def _set_deadbands(self, objects: Sequence[Objects]) -> Indications:
-        refusal = self._data.set_deadbands(objects)
-        if not refusal:
-            count = sum(len(one.indexes) for one in objects)
-            _log.info("a master sets deadbands", extra={"master": self._host.name, "points": count})
-        return refusal
+        errors = self._data.set_deadbands(objects)
+        if not errors:
+            count = sum(len(header.indexes) for header in objects)
+            _log.info("master set deadbands", extra={"master": self._host.name, "points": count})
+        return errors
 
-    # --- the time -------------------------------------------------------------------------------------------
+    # --- time synchronisation -------------------------------------------------------------------------------
 
-    def _write(self, asked: Asked) -> Indications:
-        """The time. Nothing else can be written here."""
-        found = [one for one in asked.objects if one.group == TIME and one.variation in (1, _AT_RECORDED)]
-        if len(found) != 1 or len(asked.objects) != 1 or not found[0].indexes:
-            return Indications.OBJECT_UNKNOWN if asked.objects else Indications.PARAMETER_ERROR
-        written_ns = time_ns(found[0].columns[0][0])
+    def _write(self, request: Asked) -> Indications:
+        """Handle a write of the time, and return any error indication. Other objects are rejected."""
+        times = [
+            header
+            for header in request.objects
+            if header.group == TIME and header.variation in (1, _AT_RECORDED)
+        ]
+        if len(times) != 1 or len(request.objects) != 1 or not times[0].indexes:
+            return Indications.OBJECT_UNKNOWN if request.objects else Indications.PARAMETER_ERROR
+        written_ns = time_ns(times[0].columns[0][0])
         if written_ns is None or not self._policy.takes_clock:
             return Indications.PARAMETER_ERROR
-        at_ns = asked.at_ns
-        if found[0].variation == _AT_RECORDED:
-            if not asked.recorded_ns:
-                return Indications.PARAMETER_ERROR  # it never said when that was
-            at_ns = asked.recorded_ns
+        at_ns = request.at_ns
+        if times[0].variation == _AT_RECORDED:
+            if not request.recorded_ns:
+                return Indications.PARAMETER_ERROR  # no "record current time" request preceded it
+            at_ns = request.recorded_ns
         wall_ns = self._clock.wall_ns() - (self._clock.monotonic_ns() - at_ns)
         self._time = MastersTime(written_ns, wall_ns, at_ns)
         self._host.set_time(self._time)
-        apart_ns = written_ns - wall_ns
-        if self._apart_ns is None or abs(apart_ns - self._apart_ns) > _APART_NS:
-            self._apart_ns = apart_ns
-            facts = {
+        offset_ns = written_ns - wall_ns
+        if self._apart_ns is None or abs(offset_ns - self._apart_ns) > _APART_NS:
+            self._apart_ns = offset_ns
+            fields = {
                 "master": self._host.name,
-                "apart_s": round(apart_ns / 1e9, 3),
+                "apart_s": round(offset_ns / 1e9, 3),
                 "ours_synchronised": self._clock.is_synchronised(),
             }
-            _log.info("a master tells the time; the gateway's clock is not set by it", extra=facts)
+            _log.info("master sent its time; the gateway's clock is not changed", extra=fields)
         return _NOTHING
 
     # --- files ----------------------------------------------------------------------------------------------
 
-    async def _hand_out(self, asked: Asked, file_server: FileServer) -> None:
-        said = await file_server.answer(asked.function, asked.objects)
-        if said is None:
-            self._say(asked, Indications.PARAMETER_ERROR)
-        elif asked.wants_answer:
-            self._host.answer(asked, said)
+    async def _hand_out(self, request: Asked, file_server: FileServer) -> None:
+        objects = await file_server.answer(request.function, request.objects)
+        if objects is None:
+            self._say(request, Indications.PARAMETER_ERROR)
+        elif request.wants_answer:
+            self._host.answer(request, objects)

@@ -1,4 +1,4 @@
-"""From the configuration of one master's link and its outstations to a driver that runs them."""
+"""Compiles the configuration of a master link and its outstations, and builds the driver that runs them."""
 
 from __future__ import annotations
 
@@ -60,11 +60,11 @@ from gateway.core.point import Layout, ValueType
 from gateway.core.ports import Sink
 from gateway.pipeline.flow.report import deadband_of
 
-POLL_NS: Final = 5_000_000_000  # of each class where nothing else is said
-QUIET_POLL_NS: Final = 60_000_000_000  # of the others where some are reported unsolicited
+POLL_NS: Final = 5_000_000_000  # default event poll interval per class
+QUIET_POLL_NS: Final = 60_000_000_000  # default for polled classes when others are unsolicited
 DEADBAND_GROUP: Final = 34
-_WHOLE: Final = 1  # variations of group 34: 16 bits …
-_SINGLE: Final = 3  # … and floating point
+_WHOLE: Final = 1  # group 34 variation for 16-bit integers
+_SINGLE: Final = 3  # group 34 variation for single-precision floats
 OPERATIONS: Final = {
     "latch_on": Operation.LATCH_ON,
     "latch_off": Operation.LATCH_OFF,
@@ -78,7 +78,7 @@ _OFF: Final = Relay(operation=Operation.LATCH_OFF)
 
 
 class RemoteParts(msgspec.Struct, frozen=True):
-    """One outstation: its points, and for each kind which of them each index is."""
+    """A compiled outstation: its layout, and the column of each point by point type and index."""
 
     device: DeviceSpec
     layout: Layout
@@ -86,72 +86,82 @@ class RemoteParts(msgspec.Struct, frozen=True):
 
 
 class LinkParts(msgspec.Struct, frozen=True):
-    """Everything of one link that needs no I/O."""
+    """A compiled master link: everything that can be prepared without I/O."""
 
     link: LinkSpec
     remotes: tuple[RemoteParts, ...]
     problems: tuple[Problem, ...]
     tls: ssl.SSLContext | None = None
-    keys: Mapping[int, UserKey] = {}  # of Secure Authentication, by the outstation's address
-    authorities: Mapping[int, Authority] = {}  # who changes them, as above
+    keys: Mapping[int, UserKey] = {}  # Secure Authentication keys, by outstation address
+    authorities: Mapping[int, Authority] = {}  # key change authorities, by outstation address
 
     @property
     def layouts(self) -> tuple[Layout, ...]:
-        """One for each outstation."""
+        """The layout of each outstation."""
         return tuple(remote.layout for remote in self.remotes)
 
     def reports(self) -> str:
-        """What comes over the link, for people who plan."""
+        """Return a summary of the link's points and polling for the plan output."""
         link = _link(self.link)
         points = sum(len(remote.layout) for remote in self.remotes)
         count = len(self.remotes)
-        asked = sorted(
-            {_polls_in_words(poll_settings_of(link, _device(one.device), ())) for one in self.remotes}
+        descriptions = sorted(
+            {
+                _polls_in_words(poll_settings_of(link, _device(outstation.device), ()))
+                for outstation in self.remotes
+            }
         )
-        return f"{counted(count, 'outstation')} with {points} points; {'; or '.join(asked)}"
+        return f"{counted(count, 'outstation')} with {points} points; {'; or '.join(descriptions)}"
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> Dnp3Driver:
-        """As `CompiledLink.make_driver`."""
+        """Create the driver for this link. Implements `CompiledLink.make_driver`."""
         return make_driver(self, sink=sink, clock=clock)
 
 
-def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[str, ScanClass]) -> LinkParts:  # noqa: ARG001 - outstations have classes of their own
-    """Place every point. Faults that only show here are in `problems`."""
+# outstations have classes of their own
+def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[str, ScanClass]) -> LinkParts:  # noqa: ARG001
+    """Compile a master link. Errors that are only detected at this stage are returned in `problems`."""
     problems: list[Problem] = []
     addresses: dict[int, DeviceSpec] = {}
     for device in devices:
         remote = _device(device).remote
         first = addresses.setdefault(remote, device)
         if first is not device:
-            found = f"address {remote}, which device {first.name} has already"
-            problems.append(Problem((*device.path, "remote"), found, "one device for one outstation"))
+            found = f"address {remote}, which device {first.name} already uses"
+            problems.append(Problem((*device.path, "remote"), found, "one device per outstation"))
         elif remote == _link(link).local:
-            problems.append(Problem((*device.path, "remote"), f"{remote}, our own", "another than local"))
+            problems.append(
+                Problem(
+                    (*device.path, "remote"),
+                    f"{remote}, the gateway's own address",
+                    "an address other than local",
+                )
+            )
     remotes = tuple(_remote(device, problems) for device in devices)
-    tls, faults = open_tls(link, _link(link))
-    keys, found_keys = open_keys(link, _link(link), {_device(device).remote for device in devices})
-    authorities, found_authorities = open_authorities(link, _link(link), keys)
-    problems += [*faults, *found_keys, *found_authorities]
+    tls, tls_problems = open_tls(link, _link(link))
+    keys, key_problems = open_keys(link, _link(link), {_device(device).remote for device in devices})
+    authorities, authority_problems = open_authorities(link, _link(link), keys)
+    problems += [*tls_problems, *key_problems, *authority_problems]
     return LinkParts(link, remotes, tuple(problems), tls, keys, authorities)
 
 
 def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
-    """The driver of a link; nothing is opened before `run`."""
+    """Create the driver for a compiled link. Nothing is opened until `run` is called."""
     link = _link(parts.link)
     is_shared = len(parts.remotes) > 1 and (link.shared_line or link.transport == "serial")
     settings = channel_settings(link, is_shared=is_shared, fragment_size_max=FROM_OUTSTATIONS_MAX)
     channel = Channel(settings)
-    ways = {
-        one.device.name: CommandChannel(
-            make_session(link, parts.keys.get(_device(one.device).remote)), make_intake(one)
+    command_channels = {
+        outstation.device.name: CommandChannel(
+            make_session(link, parts.keys.get(_device(outstation.device).remote)), make_intake(outstation)
         )
-        for one in parts.remotes
+        for outstation in parts.remotes
     }
-    for one in parts.remotes:
+    for outstation in parts.remotes:
         channel.join(
-            ways[one.device.name].session,
+            command_channels[outstation.device.name].session,
             local=link.local,
-            remote=_device(one.device).remote,
+            remote=_device(outstation.device).remote,
             now_ns=clock.monotonic_ns(),
             link=link_settings(link),
         )
@@ -161,15 +171,15 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
     def remotes(driver: Dnp3Driver) -> list[Device]:
         return [
             Device(
-                name=one.device.name,
-                address=_device(one.device).remote,
-                session=ways[one.device.name].session,
-                intake=ways[one.device.name].intake,
-                settings=poll_settings_of(link, _device(one.device), settings_of(one)),
+                name=outstation.device.name,
+                address=_device(outstation.device).remote,
+                session=command_channels[outstation.device.name].session,
+                intake=command_channels[outstation.device.name].intake,
+                settings=poll_settings_of(link, _device(outstation.device), settings_of(outstation)),
                 clock=clock,
                 health=DeviceHealth(
-                    one.device.name,
-                    demote=_device(one.device).demote,
+                    outstation.device.name,
+                    demote=_device(outstation.device).demote,
                     line=line,
                     silence_ns=link.timeout_ns if is_shared else 0,
                 ),
@@ -177,15 +187,15 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
                 mark=driver.mark,
                 wake=driver.wake,
             )
-            for one in parts.remotes
+            for outstation in parts.remotes
         ]
 
     def commands(driver: Dnp3Driver) -> tuple[OutstationCommands, Executor]:
-        protocol = OutstationCommands(ways=ways, clock=clock, wake=driver.wake)
+        protocol = OutstationCommands(ways=command_channels, clock=clock, wake=driver.wake)
         executor = CommandExecutor(
             protocol,
-            dict(target for one in parts.remotes for target in write_targets(one)),
-            at_once=dict.fromkeys(ways, COMMANDS_MAX),
+            dict(target for outstation in parts.remotes for target in write_targets(outstation)),
+            at_once=dict.fromkeys(command_channels, COMMANDS_MAX),
             bounds=(COMMANDS, SELECTIONS),
             clock=clock,
             peer="outstation",
@@ -193,7 +203,10 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
         return protocol, executor
 
     def renewals(driver: Dnp3Driver) -> Renewals | None:
-        sessions = {_device(one.device).remote: ways[one.device.name].session for one in parts.remotes}
+        sessions = {
+            _device(outstation.device).remote: command_channels[outstation.device.name].session
+            for outstation in parts.remotes
+        }
         return make_renewals(
             link, parts.keys, parts.authorities, sessions,
             clock=clock, tell=driver.link_events, wake=driver.wake,
@@ -215,7 +228,10 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
 
 
 def make_intake(parts: RemoteParts, *, limits: Mapping[int, Limit] | None = None) -> Intake:
-    """What turns its objects into batches. `limits`: instead of the tags' own."""
+    """Create the `Intake` that converts an outstation's objects to batches.
+
+    `limits` overrides those of the tags.
+    """
     layout = parts.layout
     tags = [_tag(parts.device.tags[point.tag]) for point in layout.points]
     types = {column: tag.value_type() for column, tag in enumerate(tags) if tag.type is not None}
@@ -234,23 +250,21 @@ def make_intake(parts: RemoteParts, *, limits: Mapping[int, Limit] | None = None
 
 def _remote(device: DeviceSpec, problems: list[Problem]) -> RemoteParts:
     tags = sorted(device.tags.values(), key=lambda tag: (_tag(tag).at.family.static, _tag(tag).at.index))
-    places: dict[str, dict[int, int]] = {}
+    columns: dict[str, dict[int, int]] = {}
     for column, spec in enumerate(tags):
         tag = _tag(spec)
-        known = places.setdefault(tag.at.family.key, {})
-        first = known.setdefault(tag.at.index, column)
+        by_index = columns.setdefault(tag.at.family.key, {})
+        first = by_index.setdefault(tag.at.index, column)
         if first != column:
-            found = f"{tag.at}, where {tags[first].name} is already"
-            problems.append(Problem((*spec.path, "at"), found, "a point of its own"))
-        shown_by = None if tag.write is None else tag.write.shown_by
-        if shown_by is not None and not _can_show(device.tags.get(shown_by), tag):
-            expected = (
-                "a tag of the same device that is a binary or double-bit input, or for ao an analog one"
-            )
-            problems.append(Problem((*spec.path, "write", "shown_by"), shown_by, expected))
+            found = f"{tag.at}, which {tags[first].name} already uses"
+            problems.append(Problem((*spec.path, "at"), found, "a separate point"))
+        feedback_tag = None if tag.write is None else tag.write.shown_by
+        if feedback_tag is not None and not _can_show(device.tags.get(feedback_tag), tag):
+            expected = "a binary or double-bit input tag of the same device, or an analog tag for ao"
+            problems.append(Problem((*spec.path, "write", "shown_by"), feedback_tag, expected))
     points = [tag.point for tag in tags]
     layout = Layout(device=device.name, scan="", points=points, attributes=device.attributes)
-    return RemoteParts(device, layout, places)
+    return RemoteParts(device, layout, columns)
 
 
 def _can_show(spec: TagSpec | None, written: Dnp3Tag) -> bool:
@@ -264,7 +278,7 @@ def _can_show(spec: TagSpec | None, written: Dnp3Tag) -> bool:
 def poll_settings_of(
     link: Dnp3Link, device: Dnp3Device, settings: Sequence[tuple[str, Request]]
 ) -> PollSettings:
-    """What an outstation is asked: its own word counts, then the link's."""
+    """Return the poll settings of an outstation. Device settings override those of the link."""
     unsolicited = link.unsolicited if device.unsolicited is None else device.unsolicited
     poll = device.poll or link.poll
     on_demand = {*requests.EVENTS} - {*unsolicited} - {*(() if poll is None else poll.periods())}
@@ -282,11 +296,11 @@ def poll_settings_of(
         on_demand=frozenset(on_demand) if unsolicited or poll is not None else frozenset(),
         reads=tuple(
             (
-                f"read of {one.points}",
-                codec.span(one.points.family.static, one.points.start, one.points.stop),
-                one.every_ns,
+                f"read of {read.points}",
+                codec.span(read.points.family.static, read.points.start, read.points.stop),
+                read.every_ns,
             )
-            for one in device.read
+            for read in device.read
         ),
         freeze_ns=0 if freeze is None else freeze.every_ns,
         freeze_clears=freeze is not None and freeze.clear,
@@ -300,48 +314,51 @@ def poll_settings_of(
 
 def _polls_in_words(settings: PollSettings) -> str:
     periods = {
-        every: [n for n, one in settings.polls.items() if one == every] for every in settings.polls.values()
+        every: [n for n, period in settings.polls.items() if period == every]
+        for every in settings.polls.values()
     }
     polls = [
         f"class {', '.join(map(str, numbers))} every {duration_text(every)}"
         for every, numbers in periods.items()
     ]
-    said = [f"events of {', '.join(polls)}"] if polls else []
+    parts = [f"events of {', '.join(polls)}"] if polls else []
     if settings.unsolicited:
-        said.append(f"class {', '.join(map(str, settings.unsolicited))} unsolicited")
-    said += [f"{name} every {duration_text(every)}" for name, _points, every in settings.reads]
-    every = f"every {duration_text(settings.integrity_ns)}" if settings.integrity_ns else "at the start"
+        parts.append(f"class {', '.join(map(str, settings.unsolicited))} unsolicited")
+    parts += [f"{name} every {duration_text(every)}" for name, _points, every in settings.reads]
+    every = f"every {duration_text(settings.integrity_ns)}" if settings.integrity_ns else "at startup"
     if settings.on_demand:
-        said.append(f"class {', '.join(map(str, sorted(settings.on_demand)))} when it says that events wait")
-    return ", ".join([*said, f"all values {every}"])
+        parts.append(
+            f"class {', '.join(map(str, sorted(settings.on_demand)))} when it indicates pending events"
+        )
+    return ", ".join([*parts, f"all values {every}"])
 
 
 def settings_of(parts: RemoteParts) -> tuple[tuple[str, Request], ...]:
-    """What the outstation is told of its points: event classes, deadbands."""
+    """Return the requests that configure the outstation's event classes and deadbands."""
     tags = [_tag(spec) for spec in parts.device.tags.values()]
-    found: list[tuple[str, Request]] = []
+    named_requests: list[tuple[str, Request]] = []
     for number in range(4):
         points: list[Objects] = []
         for family in FAMILIES.values():
             indexes = [tag.at.index for tag in tags if tag.event_class == number and tag.at.family is family]
             points += [codec.span(family.static, start, stop) for start, stop in ranges_of(indexes)]
         if points:
-            found.append((f"assigning class {number}", requests.assign_class(number, points)))
+            named_requests.append((f"assigning class {number}", requests.assign_class(number, points)))
     bands = sorted((tag.at.index, tag.event_deadband) for tag in tags if tag.event_deadband is not None)
     if bands:
-        is_whole = all(value == int(value) and value <= 0xFFFF for _, value in bands)
-        values = [int(value) if is_whole else value for _, value in bands]
-        variation = _WHOLE if is_whole else _SINGLE
+        is_integer = all(value == int(value) and value <= 0xFFFF for _, value in bands)
+        values = [int(value) if is_integer else value for _, value in bands]
+        variation = _WHOLE if is_integer else _SINGLE
         deadbands = codec.indexed(DEADBAND_GROUP, variation, [index for index, _ in bands], values)
-        found.append(("deadbands", requests.write_deadbands(deadbands)))
-    return tuple(found)
+        named_requests.append(("deadbands", requests.write_deadbands(deadbands)))
+    return tuple(named_requests)
 
 
 # --- outputs ------------------------------------------------------------------------------------------------
 
 
 def write_targets(parts: RemoteParts) -> Iterator[tuple[tuple[str, str], Target]]:
-    """(device, tag) → how it is written, for every tag that is."""
+    """Yield ((device, tag), write target) for each writable tag."""
     device = _device(parts.device)
     for point in parts.layout.points:
         tag = _tag(parts.device.tags[point.tag])
@@ -359,7 +376,7 @@ def write_targets(parts: RemoteParts) -> Iterator[tuple[tuple[str, str], Target]
 
 def _output(tag: Dnp3Tag, write: Dnp3Write) -> Output:
     if tag.at.family.key == "bo":
-        on, off = (None if one is None else _relay(one) for one in (write.on, write.off))
+        on, off = (None if pulse is None else _relay(pulse) for pulse in (write.on, write.off))
         return Output(index=tag.at.index, on=on or _ON, off=off or _OFF)
     size = write.size or ("int32" if tag.value_type() is ValueType.INT else "float32")
     low, high = (None, None) if tag.is_calculated else (write.min, write.max)
@@ -380,12 +397,12 @@ def _relay(pulse: Pulse) -> Relay:
 def _read_back(parts: RemoteParts, tag: str, write: Dnp3Write) -> ReadBackPoint | None:
     if write.verify != "readback":
         return None
-    shown_by = write.shown_by if write.shown_by in parts.layout.index else tag
-    place = _tag(parts.device.tags[shown_by]).at
+    feedback_tag = write.shown_by if write.shown_by in parts.layout.index else tag
+    address = _tag(parts.device.tags[feedback_tag]).at
     return ReadBackPoint(
-        column=parts.layout.index[shown_by],
-        points=codec.span(place.family.static, place.index, place.index),
-        is_double=place.family.key == "dbi",
+        column=parts.layout.index[feedback_tag],
+        points=codec.span(address.family.static, address.index, address.index),
+        is_double=address.family.key == "dbi",
         within_ns=write.within_ns,
     )
 

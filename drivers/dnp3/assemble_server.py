@@ -1,4 +1,6 @@
-"""From the configuration of one outstation link and what is exposed on it to an outstation that runs."""
+"""Compiles the configuration of an outstation link and its exposed tags, and builds the server
+that runs it.
+"""
 
 from __future__ import annotations
 
@@ -50,31 +52,36 @@ from gateway.core.tasks import Launch
 
 
 class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything of the outstations of a link that needs no I/O on a wire."""
+    """A compiled outstation link: everything that can be prepared without network I/O."""
 
     link: LinkSpec
-    made_from: tuple[object, ...]  # to see whether a new configuration changes anything of it
+    made_from: tuple[object, ...]  # compared to detect configuration changes
     outstations: tuple[OutstationParts, ...]
-    keys: dict[int, tuple[UserKey, ...]]  # of masters that have to prove themselves, by address
-    authorities: dict[int, Authority]  # who changes them, by our own address
+    keys: dict[int, tuple[UserKey, ...]]  # Secure Authentication keys, by master address
+    authorities: dict[int, Authority]  # key change authorities, by local address
     stale_ns: dict[Layout, int]
     tls: ssl.SSLContext | None
     problems: tuple[Problem, ...]
 
     def shows(self) -> str:
-        """What is exposed, in a line for people."""
-        return ", ".join([f"outstation {one.local} with {len(one.shown)} points" for one in self.outstations])
+        """Return a one-line summary of what the link exposes."""
+        return ", ".join(
+            [
+                f"outstation {outstation.local} with {len(outstation.shown)} points"
+                for outstation in self.outstations
+            ]
+        )
 
     def make_server(self, *, command_service: CommandService, launch: Launch, clock: Clock) -> Dnp3Server:
-        """As `CompiledServer.make_server`."""
+        """Create the server for this link. Implements `CompiledServer.make_server`."""
         return make_server(self, command_service=command_service, launch=launch, clock=clock)
 
 
 def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> ServerParts:
-    """Place every point. What only shows here is in `problems`."""
+    """Compile an outstation link. Errors that are only detected at this stage are returned in `problems`."""
     model = _link(link)
     rules = site.exposed_on(link.name)
-    places = columns_by_name(layouts)
+    columns = columns_by_name(layouts)
     addresses = model.addresses()
     problems = [
         Problem((*rule.path, "outstation"), named, choice(named, model.outstations))
@@ -83,25 +90,25 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
     ]
     outstations: list[OutstationParts] = []
     for name, local in addresses.items():
-        own = [rule for rule in rules if exposure_of(rule).outstation == name]
-        parts, found = place_points(site, name, local, own, places)
+        outstation_rules = [rule for rule in rules if exposure_of(rule).outstation == name]
+        parts, point_problems = place_points(site, name, local, outstation_rules, columns)
         outstations.append(parts)
-        problems += found
-    tls, faults = open_tls(link, model)
+        problems += point_problems
+    tls, tls_problems = open_tls(link, model)
     keys, key_faults = _open_keys(link)
     authorities, authority_faults = _open_authorities(link)
-    points = [one for parts in outstations for one in parts.shown]
-    used = {one.layout for one in points}
-    says = tuple([one.says for one in outstations])
-    said = tuple(rule.said() for rule in rules)
+    points = [point for parts in outstations for point in parts.shown]
+    used = {point.layout for point in points}
+    attributes = tuple([outstation.says for outstation in outstations])
+    rule_texts = tuple(rule.said() for rule in rules)
     return ServerParts(
         link=link,
         made_from=(
             link,
-            said,
+            rule_texts,
             frozenset(used),
             tls_files(model).digest(),
-            says,
+            attributes,
             keys,
             authorities,
         ),
@@ -110,34 +117,34 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
         tls=tls,
         keys=keys,
         authorities=authorities,
-        problems=(*problems, *faults, *key_faults, *authority_faults),
+        problems=(*problems, *tls_problems, *key_faults, *authority_faults),
     )
 
 
 def make_server(
     parts: ServerParts, *, command_service: CommandService, launch: Launch, clock: Clock
 ) -> Dnp3Server:
-    """The outstations of a link; nothing is opened before `run`."""
+    """Create the server for a link's outstations. Nothing is opened until `run` is called."""
     model, name = _link(parts.link), parts.link.name
     notes = [
         OutstationEvents(
-            one.notes,
-            server=server_name(name, one.name),
+            outstation.notes,
+            server=server_name(name, outstation.name),
             offline_reason=command_service.offline_reason,
             clock=clock,
         )
-        for one in parts.outstations
+        for outstation in parts.outstations
     ]
     data = [
         StaticData(
-            one.shown,
+            outstation.shown,
             stale_ns=parts.stale_ns,
-            says=one.says,
+            says=outstation.says,
             now_ns=clock.monotonic_ns,
             wall_ns=clock.wall_ns,
-            frozen=own.frozen,
+            frozen=events.frozen,
         )
-        for one, own in zip(parts.outstations, notes, strict=True)
+        for outstation, events in zip(parts.outstations, notes, strict=True)
     ]
     server = Dnp3Server(
         name=name,
@@ -153,47 +160,55 @@ def make_server(
         endpoint=None if model.is_called else make_endpoint(name, model, clock=clock, tls=parts.tls),
         notes=notes,
     )
-    demands = SecuritySettings(aggressive=model.aggressive_mode == "accept")
-    for one, static, own in zip(parts.outstations, data, notes, strict=True):
+    security_settings = SecuritySettings(aggressive=model.aggressive_mode == "accept")
+    for outstation, static, events in zip(parts.outstations, data, notes, strict=True):
         policy = Policy(
             takes_clock=model.clock == "accept",
             takes_restart=model.restart == "accept",
             takes_deadbands=model.deadbands == "accept",
             takes_classes=model.classes == "accept",
-            takes_clears=any(shown.is_tally for shown in one.shown),
+            takes_clears=any(point.is_tally for point in outstation.shown),
         )
         station = OutstationState(
-            name=server_name(name, one.name),
-            outstation=one.name,
-            local=one.local,
+            name=server_name(name, outstation.name),
+            outstation=outstation.name,
+            local=outstation.local,
             data=static,
-            outputs={(shown.family.command, shown.index): shown for shown in one.shown if shown.is_writable},
-            events_of=one.events_of(),
+            outputs={
+                (point.family.command, point.index): point for point in outstation.shown if point.is_writable
+            },
+            events_of=outstation.events_of(),
             policy=policy,
-            paths=one.files,
+            paths=outstation.files,
             read=server.read,
             fragment_size=model.fragment,
             command_service=command_service,
             launch=launch,
             clock=clock,
             refused=server.exceptions,
-            notes=own,
-            freezer=Freezer(static, own, clock),
+            notes=events,
+            freezer=Freezer(static, events, clock),
             keys=None if model.security is None or not parts.authorities else Path(model.security),
         )
-        settings = _settings(model, policy, has_files=bool(one.files))
-        authority = parts.authorities.get(one.local)
+        settings = _settings(model, policy, has_files=bool(outstation.files))
+        authority = parts.authorities.get(outstation.local)
         server.admit(
             Master(
                 master,
-                known.remote,
-                known.allow,
+                master_config.remote,
+                master_config.allow,
                 station,
                 partial(
-                    _session, static, settings, parts.keys.get(known.remote, ()), demands, authority, clock
+                    _session,
+                    static,
+                    settings,
+                    parts.keys.get(master_config.remote, ()),
+                    security_settings,
+                    authority,
+                    clock,
                 ),
             )
-            for master, known in model.masters.items()
+            for master, master_config in model.masters.items()
         )
     return server
 
@@ -202,54 +217,58 @@ def _session(
     data: StaticData,
     settings: OutstationSettings,
     users: Sequence[UserKey],
-    demands: SecuritySettings,
+    security_settings: SecuritySettings,
     authority: Authority | None,
     clock: Clock,
     buffer: EventBuffer,
 ) -> OutstationSession:
-    """One that wants proof where its master has keys."""
+    """Create a session for a master. It requires Secure Authentication if the master has keys."""
     if not users:
         return OutstationSession(data, settings, buffer)
-    from drivers.dnp3.cipher import CIPHER  # whoever needs no cipher loads none
+    from drivers.dnp3.cipher import CIPHER  # load the cryptography package only if needed
 
     def utc_ms(at_ns: int) -> int:
         return time_ms(clock.wall_ns() - (clock.monotonic_ns() - at_ns))
 
-    keys = {one.user: one.credential for one in users}
+    keys = {user_key.user: user_key.credential for user_key in users}
     return SecureOutstationSession(
         data, keys, CIPHER,
-        security_settings=demands, settings=settings, buffer=buffer, utc_ms=utc_ms, authority=authority,
+        security_settings=security_settings, settings=settings, buffer=buffer, utc_ms=utc_ms, authority=authority,
     )  # fmt: skip
 
 
 def _open_keys(spec: LinkSpec) -> tuple[dict[int, tuple[UserKey, ...]], list[Problem]]:
-    """Of each master that has some; or what is wrong with the file."""
+    """Return the masters' keys by address, and any problems with the key file."""
     model = _link(spec)
     if model.security is None:
         return {}, []
     path = (*spec.path, "security")
     try:
         keys = read_keys(Path(model.security))
-    except KeyFault as fault:
-        return {}, [Problem(path, str(fault), EXPECTED)]
-    if strangers := sorted(keys.keys() - {known.remote for known in model.masters.values()}):
-        return {}, [Problem(path, f"a key for master {strangers[0]}, which is none", "one of masters")]
+    except KeyFault as error:
+        return {}, [Problem(path, str(error), EXPECTED)]
+    if unknown := sorted(keys.keys() - {master_config.remote for master_config in model.masters.values()}):
+        return {}, [
+            Problem(path, f"a key for the unknown master {unknown[0]}", "an address listed in masters")
+        ]
     return keys, []
 
 
 def _open_authorities(spec: LinkSpec) -> tuple[dict[int, Authority], list[Problem]]:
-    """Whose word changes keys of this outstation; or what is wrong with the file."""
+    """Return this outstation's key change authority by address, and any problems with the file."""
     model = _link(spec)
     if model.security is None or model.authority is None:
         return {}, []
     path = (*spec.path, "authority")
     try:
-        found = read_authorities(Path(model.authority))
-    except KeyFault as fault:
-        return {}, [Problem(path, str(fault), AUTHORITY_EXPECTED)]
-    if set(found) != {model.local}:
-        return {}, [Problem(path, f"lines for {sorted(found)}", f"one for {model.local}, our own address")]
-    return found, []
+        authorities = read_authorities(Path(model.authority))
+    except KeyFault as error:
+        return {}, [Problem(path, str(error), AUTHORITY_EXPECTED)]
+    if set(authorities) != {model.local}:
+        return {}, [
+            Problem(path, f"lines for {sorted(authorities)}", f"one line for the local address {model.local}")
+        ]
+    return authorities, []
 
 
 def _settings(model: Dnp3OutstationLink, policy: Policy, *, has_files: bool) -> OutstationSettings:
@@ -268,7 +287,7 @@ def _settings(model: Dnp3OutstationLink, policy: Policy, *, has_files: bool) -> 
 
 def _listener(name: str, model: Dnp3OutstationLink, tls: ssl.SSLContext | None, clock: Clock) -> MakeListener:
     listen = model.listen
-    assert listen is not None  # it is called
+    assert listen is not None  # the link accepts connections
     limits = ListenerLimits(
         connections_max=model.connections,
         peer_connections_max=model.connections_per_peer or 0,

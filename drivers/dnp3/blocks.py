@@ -1,4 +1,4 @@
-"""Values of a batch that become events of one kind: worked on together, column by column."""
+"""Groups the values of a batch that become the same kind of event, so that they are converted column-wise."""
 
 from __future__ import annotations
 
@@ -17,22 +17,22 @@ _EACH_BY_ITSELF = frozenset({Flags.NONE, Flags.DOUBLE})
 
 
 class Block(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """Neighbours in a batch that are told alike."""
+    """Adjacent points in a batch whose events have the same type, variation and class."""
 
     shown: tuple[ServedPoint, ...]
-    rows: tuple[int, ...]  # where their values are in the batch
-    points: tuple[int, ...]  # their indexes
+    rows: tuple[int, ...]  # positions of their values in the batch
+    points: tuple[int, ...]  # their DNP3 point indexes
     event_class: int
-    deadbands: tuple[float, ...] | None  # in the points' units; None: no point has one
-    scales: tuple[float, ...] | None  # None: all are 1
+    deadbands: tuple[float, ...] | None  # in the points' units; None if no point has one
+    scales: tuple[float, ...] | None  # None if all are 1
 
     @property
     def first(self) -> ServedPoint:
-        """What is the same for all of them can be seen from it."""
+        """The first point, which represents the properties that all points in the block share."""
         return self.shown[0]
 
     def said(self, batch: Batch) -> tuple[Sequence[int], Sequence[Any]]:
-        """As `ServedPoint.said` of each: flags, and values."""
+        """Return the flags and values of all points, as `ServedPoint.said` does for one."""
         first, rows = self.first, self.rows
         kind = first.family.flags
         if kind in _EACH_BY_ITSELF or first.is_tally:
@@ -45,9 +45,12 @@ class Block(msgspec.Struct, frozen=True, kw_only=True, gc=False):
             flags = [known_flags(quality, kind, native)] * len(rows)
         values: list[Any] = [batch.values[row] for row in rows]
         if kind is Flags.BINARY or kind is Flags.OUTPUT:
-            states = [one | STATE if value else one for one, value in zip(flags, values, strict=True)]
+            states = [
+                point_flags | STATE if value else point_flags
+                for point_flags, value in zip(flags, values, strict=True)
+            ]
             return states, (0,) * len(rows)
-        numbers = [value or 0 for value in values]  # a value that is not there has no number
+        numbers = [value or 0 for value in values]  # a missing value is sent as 0
         if self.scales is not None:
             numbers = [value / scale for value, scale in zip(numbers, self.scales, strict=True)]
         if kind is Flags.COUNTER and min(numbers) < 0:
@@ -57,8 +60,8 @@ class Block(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     def _each(self, batch: Batch) -> tuple[Sequence[int], Sequence[Any]]:
         qualities, natives = batch.quality_column(), _column(batch.native, batch)
         rows = zip(self.shown, self.rows, strict=True)
-        said = [one.said(batch.values[row], qualities[row], natives[row]) for one, row in rows]
-        return [flags for flags, _ in said], [value for _, value in said]
+        converted = [point.said(batch.values[row], qualities[row], natives[row]) for point, row in rows]
+        return [flags for flags, _ in converted], [value for _, value in converted]
 
 
 def _column(native: int | tuple[int | None, ...] | None, batch: Batch) -> tuple[int | None, ...]:
@@ -66,48 +69,61 @@ def _column(native: int | tuple[int | None, ...] | None, batch: Batch) -> tuple[
 
 
 def blocks_of(
-    shown: Mapping[int, Sequence[ServedPoint]],
+    served: Mapping[int, Sequence[ServedPoint]],
     columns: Sequence[int],
     *,
     class_of: Callable[[ServedPoint], int],
     deadband_of: Callable[[ServedPoint], float],
 ) -> tuple[Block, ...]:
-    """What becomes of the `columns` of a batch, in their order. `shown`: by column; class 0: not wanted."""
-    wanted = [
-        (one, row, event_class)
+    """Split the `columns` of a batch into blocks, in order.
+
+    `served` holds the served points by column. Points of class 0 are omitted.
+    """
+    entries = [
+        (point, row, event_class)
         for row, column in enumerate(columns)
-        for one in shown.get(column, ())
-        if (event_class := class_of(one))
+        for point in served.get(column, ())
+        if (event_class := class_of(point))
     ]
-    found = []
-    for _, alike in groupby(wanted, key=_treatment):
+    blocks = []
+    for _, alike in groupby(entries, key=_treatment):
         chosen, rows, classes = zip(*alike, strict=True)
         deadbands = tuple(map(deadband_of, chosen))
-        found.append(
+        blocks.append(
             block_of(chosen, rows, event_class=classes[0], deadbands=deadbands if any(deadbands) else None)
         )
-    return tuple(found)
+    return tuple(blocks)
 
 
 def block_of(
-    shown: Sequence[ServedPoint],
+    served: Sequence[ServedPoint],
     rows: Sequence[int] | None = None,
     *,
     event_class: int = 0,
     deadbands: tuple[float, ...] | None = None,
 ) -> Block:
-    """Points that are told alike. `rows`: None for a batch that has all columns of their layout."""
-    scales = tuple([one.scale for one in shown])
+    """Build a block from points of the same kind.
+
+    `rows` is None if the batch has all columns of their layout.
+    """
+    scales = tuple([point.scale for point in served])
     return Block(
-        shown=tuple(shown),
-        rows=tuple([one.column for one in shown] if rows is None else rows),
-        points=tuple([one.index for one in shown]),
+        shown=tuple(served),
+        rows=tuple([point.column for point in served] if rows is None else rows),
+        points=tuple([point.index for point in served]),
         event_class=event_class,
         deadbands=deadbands,
         scales=None if {*scales} == {1.0} else scales,
     )
 
 
-def _treatment(wanted: tuple[ServedPoint, int, int]) -> tuple[object, ...]:
-    one, _, event_class = wanted
-    return event_class, one.family.key, one.event_variation, one.only_last, one.has_native, one.is_tally
+def _treatment(entry: tuple[ServedPoint, int, int]) -> tuple[object, ...]:
+    point, _, event_class = entry
+    return (
+        event_class,
+        point.family.key,
+        point.event_variation,
+        point.only_last,
+        point.has_native,
+        point.is_tally,
+    )

@@ -1,4 +1,4 @@
-"""The cipher of Secure Authentication, for `wire/`, which has neither AES nor chance."""
+"""AES key wrap and random bytes for Secure Authentication, injected into `wire/`, which has neither."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The class that events of a point have for one master: as configured, until it assigns another."""
+"""The event class of each point for one master: as configured, unless the master assigns another."""
 
 from __future__ import annotations
 
@@ -14,37 +14,38 @@ from drivers.dnp3.wire.terms import Indications, Qualifier
 
 
 class Classes:
-    """Of one master; others are told as before."""
+    """The event class assignments of one master. They do not affect other masters."""
 
     def __init__(self, data: StaticData) -> None:
-        self.changes = 0  # how often classes were assigned
+        self.changes = 0  # number of assignment requests applied
         self._data: Final = data
-        self._assigned: Final[dict[ServedPoint, int]] = {}  # at most all points
+        self._assigned: Final[dict[ServedPoint, int]] = {}  # bounded by the number of points
 
-    def of(self, one: ServedPoint) -> int:
-        """0: this master wants no events of it."""
-        return self._assigned.get(one, one.event_class)
+    def of(self, served: ServedPoint) -> int:
+        """Return a point's event class for this master; 0 means no events."""
+        return self._assigned.get(served, served.event_class)
 
     def assign(self, objects: Sequence[Objects]) -> Indications:
-        """Take a class and the points behind it, as often as they come; nothing at all where one is refused.
+        """Apply an ASSIGN_CLASS request, in which each class header is followed by its points.
 
-        A point that is configured without events has none to assign: it takes only class 0.
+        Nothing is applied if any part is rejected. A point that is configured without events accepts only
+        class 0.
         """
-        found: dict[ServedPoint, int] = {}
+        assignments: dict[ServedPoint, int] = {}
         number: int | None = None
-        for one in objects:
-            if one.group == CLASS_GROUP:
-                number = one.variation - 1
+        for header in objects:
+            if header.group == CLASS_GROUP:
+                number = header.variation - 1
                 if number not in (0, *CLASSES):
                     return Indications.OBJECT_UNKNOWN
                 continue
-            is_all = one.qualifier == Qualifier.ALL
-            points = self._data.points(one.group, None if is_all else one.indexes)
-            if number is None or not points or (not is_all and len(points) < len(one.indexes)):
+            is_all = header.qualifier == Qualifier.ALL
+            points = self._data.points(header.group, None if is_all else header.indexes)
+            if number is None or not points or (not is_all and len(points) < len(header.indexes)):
                 return Indications.PARAMETER_ERROR
             if number and not all(point.event_class for point in points):
                 return Indications.PARAMETER_ERROR
-            found |= dict.fromkeys(points, number)
-        self._assigned.update(found)
+            assignments |= dict.fromkeys(points, number)
+        self._assigned.update(assignments)
         self.changes += 1
-        return Indications(0) if found else Indications.PARAMETER_ERROR
+        return Indications(0) if assignments else Indications.PARAMETER_ERROR

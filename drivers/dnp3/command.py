@@ -1,4 +1,6 @@
-"""Commands to outstations: direct, select before operate, or without an answer; what each answer means."""
+"""Sends controls to outstations (direct, select-before-operate or unacknowledged) and interprets the
+responses.
+"""
 
 from __future__ import annotations
 
@@ -28,12 +30,12 @@ from gateway.core.point import Value
 
 # Limit (DNP3): Commands in progress at one outstation.
 # Beyond: The command is rejected.
-COMMANDS_MAX: Final = 16  # under way at one outstation
+COMMANDS_MAX: Final = 16  # in progress per outstation
 COMMANDS, SELECTIONS = command_bounds("dnp3", "outstations")
 
 
 class Mode(enum.Enum):
-    """How an output is controlled."""
+    """The control mode of an output."""
 
     DIRECT = "direct"
     SELECT = "sbo"
@@ -41,16 +43,16 @@ class Mode(enum.Enum):
 
 
 class ReadBackPoint(NamedTuple):
-    """Where it shows that a command was carried out."""
+    """The point that confirms that a command was executed."""
 
     column: int
-    points: Objects  # what to read for it
-    is_double: bool  # on is 2 and off is 1
+    points: Objects  # object header to read it
+    is_double: bool  # double-bit point: on is 2 and off is 1
     within_ns: int
 
 
 class Target(msgspec.Struct, frozen=True, kw_only=True):
-    """How one tag is written."""
+    """The settings for writing one tag."""
 
     device: str
     output: Output
@@ -60,14 +62,14 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CommandChannel(NamedTuple):
-    """To one outstation."""
+    """The session and intake through which one outstation is commanded."""
 
     session: MasterSession
     intake: Intake
 
 
 class _Asked:
-    """One request of a command; the token of the session."""
+    """A command's pending request. It serves as the request token in the session."""
 
     __slots__ = ("end",)
 
@@ -76,33 +78,36 @@ class _Asked:
 
 
 class OutstationCommands(DeviceCommands[Target, _Asked]):
-    """The commands of one link. The owner hands it every answer. A selection is the request that made it."""
+    """The commands of one link.
+
+    The driver passes it every response. A selection is represented by its SELECT request.
+    """
 
     def __init__(self, *, ways: Mapping[str, CommandChannel], clock: Clock, wake: Callable[[], None]) -> None:
-        """`ways`: by device. `wake()`: there is more to ask."""
+        """`ways` holds the channel of each device. `wake()` is called when there is a request to send."""
         self._ways: Final = dict(ways)
         self._clock: Final = clock
         self._wake: Final = wake
 
-    # What the owner tells
+    # Events from the driver
 
     def answered(self, event: Answered) -> None:
-        """An answer, also to others' requests."""
+        """Complete the request that a response belongs to, if it is a command's."""
         _end(event.token, event)
 
     def failed(self, event: Failed) -> None:
-        """A request without an answer."""
+        """Complete a request that got no response."""
         _end(event.token, event)
 
     def sent(self, event: Event) -> None:
-        """One that has none went out."""
+        """Complete a request that expects no response, once it has been sent."""
         if isinstance(event, Sent):
             _end(event.token, event)
 
     # DeviceCommands
 
     def objection(self, target: Target, value: Value) -> str:
-        """Why the output cannot be told this value; empty where it can."""
+        """Return why the value cannot be written to the output, or an empty string if it can."""
         try:
             control_of(target.output, value)
         except ValueError as error:
@@ -110,24 +115,24 @@ class OutstationCommands(DeviceCommands[Target, _Asked]):
         return ""
 
     def rounded(self, target: Target, value: Value) -> Value:
-        """As `DeviceCommands.rounded`."""
+        """Return the value rounded to the output's precision."""
         return output_value(target.output, value)
 
     def needs_selection(self, target: Target) -> bool:
-        """As the configuration says."""
+        """Return whether the tag is configured for select-before-operate."""
         return target.mode is Mode.SELECT
 
     async def select(self, command: Command, target: Target) -> _Asked | CommandResult | None:
-        """Nothing for a tag that is operated directly."""
+        """Send a SELECT and return the selection or the failure. Return None for a directly operated tag."""
         if target.mode is not Mode.SELECT:
             return None
-        control, asked = control_of(target.output, command.value), _Asked()
-        return await self._ask(command, target, requests.select(control), control, asked) or asked
+        control, pending = control_of(target.output, command.value), _Asked()
+        return await self._ask(command, target, requests.select(control), control, pending) or pending
 
     async def operate(
         self, command: Command, target: Target, selection: _Asked | None
     ) -> CommandResult | None:
-        """None where the outstation did it."""
+        """Operate the output. Return None on success, otherwise the failure."""
         control = control_of(target.output, command.value)
         if selection is not None:
             request = requests.operate(control, selection=selection)
@@ -137,29 +142,34 @@ class OutstationCommands(DeviceCommands[Target, _Asked]):
             request = requests.direct_operate(control)
         failure = await self._ask(command, target, request, control, _Asked())
         if failure is None and target.mode is Mode.UNANSWERED and target.read_back is None:
-            return command.result(Outcome.UNKNOWN, "sent, and nobody says what became of it")
+            return command.result(Outcome.UNKNOWN, "sent without acknowledgement: the result is unknown")
         return failure
 
     def forget(self, target: Target, selection: _Asked) -> None:
-        """The next request ends it at the outstation, too: there is none for that alone."""
+        """Release a selection.
+
+        DNP3 has no deselect request: the next request cancels it at the outstation.
+        """
         self._ways[target.device].session.release(selection)
         self._wake()
 
     def read_back(self, target: Target, value: Value) -> ReadBack | None:
-        """An event of the point that shows it; one that changed nothing makes none."""
-        shown = target.read_back
-        if shown is None:
+        """Return how to verify a write: wait for an event of the feedback point, then read it, since no
+        change means no event.
+        """
+        feedback = target.read_back
+        if feedback is None:
             return None
         return ReadBack(
             watches=self._ways[target.device].intake.gathered.watches,
-            column=shown.column,
-            expected=(2 if value else 1) if shown.is_double else value,
-            within_ns=shown.within_ns,
-            ask=partial(self._read, target.device, shown.points),
+            column=feedback.column,
+            expected=(2 if value else 1) if feedback.is_double else value,
+            within_ns=feedback.within_ns,
+            ask=partial(self._read, target.device, feedback.points),
             waits_first=True,
         )
 
-    # Parts
+    # Helpers
 
     def _read(self, device: str, points: Objects) -> None:
         session = self._ways[device].session
@@ -168,32 +178,34 @@ class OutstationCommands(DeviceCommands[Target, _Asked]):
             self._wake()
 
     async def _ask(
-        self, command: Command, target: Target, request: Request, control: Objects, asked: _Asked
+        self, command: Command, target: Target, request: Request, control: Objects, pending: _Asked
     ) -> CommandResult | None:
-        """None where the outstation did it, or where nobody will say."""
+        """Send a request and wait for its result. Return None on success or if no response is expected."""
         session = self._ways[target.device].session
         left_ns = min(command.deadline_monotonic_ns - self._clock.monotonic_ns(), target.timeout_ns)
         if left_ns <= 0:
-            return command.result(Outcome.EXPIRED, "its time ran out before it was sent")
+            return command.result(Outcome.EXPIRED, "expired before it was sent")
         if not session.is_connected:
             reason = f"the link to {target.device} went down before it was sent"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE)
         if session.capacity() <= 0:
-            reason = f"too many requests wait for {target.device} already"
+            reason = f"too many requests are already queued for {target.device}"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.CROWDED)
-        session.ask(request, token=asked, urgent=True)
+        session.ask(request, token=pending, urgent=True)
         self._wake()
-        done, _ = await asyncio.wait([asked.end], timeout=left_ns / 1e9)
+        done, _ = await asyncio.wait([pending.end], timeout=left_ns / 1e9)
         if not done:
-            if session.withdraw(asked):
-                return command.result(Outcome.EXPIRED, "its turn did not come in time, it was not sent")
-            return command.result(Outcome.UNKNOWN, "sent, no answer in time")
-        event = asked.end.result()
+            if session.withdraw(pending):
+                return command.result(Outcome.EXPIRED, "expired in the queue and was not sent")
+            return command.result(Outcome.UNKNOWN, "sent, but the response timed out")
+        event = pending.end.result()
         if isinstance(event, Answered):
             return _judged(command, request, control, event)
         if isinstance(event, Failed):
             outcome = Outcome.UNKNOWN if event.sent else Outcome.REJECTED
-            return command.result(outcome, f"sent, and then: {event.reason}" if event.sent else event.reason)
+            return command.result(
+                outcome, f"sent, then failed: {event.reason}" if event.sent else event.reason
+            )
         return None
 
 
@@ -202,24 +214,24 @@ def _end(token: object, event: Event) -> None:
         token.end.set_result(event)
 
 
-def _judged(command: Command, request: Request, control: Objects, answered: Answered) -> CommandResult | None:
-    """What an answer means; None for success."""
-    said, is_binary = statuses([control], answered.objects), control.group == FAMILIES["bo"].command
-    if said is not None and said[0] is not Status.SUCCESS:
-        outcome, words = REFUSALS[said[0]]
-        if request.function == Function.SELECT:  # it changes no output, however it fails
+def _judged(command: Command, request: Request, control: Objects, response: Answered) -> CommandResult | None:
+    """Convert a control response to a failure result, or None for success."""
+    echoed, is_binary = statuses([control], response.objects), control.group == FAMILIES["bo"].command
+    if echoed is not None and echoed[0] is not Status.SUCCESS:
+        outcome, description = REFUSALS[echoed[0]]
+        if request.function == Function.SELECT:  # a failed SELECT never changes an output
             outcome = Outcome.REJECTED
-        way_out = status_way_out(said[0], request.function, is_binary=is_binary)
-        reason = f"{words} ({said[0].name})" + (f"; {way_out}" if way_out else "")
-        refusal = command.result(outcome, reason, cause=CAUSES.get(said[0], RefusalCause.DEVICE))
-        return msgspec.structs.replace(refusal, native=f"{NATIVE}{said[0].name}")
-    if answered.refusal:
-        reason = control_refused(request.function, answered.refusal, is_binary=is_binary)
-        if said is not None and request.function != Function.SELECT:
+        hint = status_way_out(echoed[0], request.function, is_binary=is_binary)
+        reason = f"{description} ({echoed[0].name})" + (f"; {hint}" if hint else "")
+        failure = command.result(outcome, reason, cause=CAUSES.get(echoed[0], RefusalCause.DEVICE))
+        return msgspec.structs.replace(failure, native=f"{NATIVE}{echoed[0].name}")
+    if response.refusal:
+        reason = control_refused(request.function, response.refusal, is_binary=is_binary)
+        if echoed is not None and request.function != Function.SELECT:
             return command.result(Outcome.UNKNOWN, f"the control has the status SUCCESS, but: {reason}")
         return command.result(Outcome.REJECTED, reason, cause=RefusalCause.DEVICE)
-    if said is None:
-        return command.result(Outcome.UNKNOWN, "the outstation's answer does not repeat what was asked")
+    if echoed is None:
+        return command.result(Outcome.UNKNOWN, "the outstation's response does not echo the request")
     return None
 
 

@@ -1,4 +1,4 @@
-"""What users write for DNP3 outstations that we are the master of; links are in `link`, tags in `tag`."""
+"""The configuration model of an outstation polled by the gateway. Links are in `link`, tags in `tag`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ READS_MAX: Final = 64
 
 
 class Span(NamedTuple):
-    """Neighbouring points of one kind, both ends included."""
+    """An inclusive range of points of one type."""
 
     family: Family
     start: int
@@ -31,14 +31,14 @@ class Span(NamedTuple):
 
 
 def parse_span(value: object) -> Span:
-    """`ai:0-15` or `ai:7`; raises a fault."""
+    """Parse a range such as `ai:0-15` or `ai:7`. Raises an error if it is invalid."""
     if isinstance(value, Span):
         return value
     text, dash, last = value.partition("-") if isinstance(value, str) else ("", "", "")
-    place = parse_place(text if dash else value)
-    family, start = place.family, place.index
+    address = parse_place(text if dash else value)
+    family, start = address.family, address.index
     if not family.static:
-        raise fault(shown(value), f"points that can be read: {family}s come as events only")
+        raise fault(shown(value), f"readable points: {family}s are only reported as events")
     if not dash:
         return Span(family, start, start)
     if not (last.isascii() and last.isdigit() and len(last) <= 5 and start <= int(last) <= INDEX_MAX):
@@ -50,51 +50,54 @@ SpanField = Annotated[Span, PlainValidator(parse_span), WithJsonSchema({"type": 
 
 
 class Read(Model):
-    """Points that are read in a period of their own, mainly those outside of all classes."""
+    """A range of points that is polled at its own interval, mainly for points that are in no class."""
 
     points: SpanField = Field(description="Range of points: `ai:0-15`.")
-    every_ns: Annotated[int, Duration("100ms", "30d")] = Field(
-        alias="every", description="Time between two reads."
-    )
+    every_ns: Annotated[int, Duration("100ms", "30d")] = Field(alias="every", description="Poll interval.")
 
 
 class Freeze(Model):
-    """Counters are frozen, and their frozen values are read."""
+    """Periodic freezing of counters, followed by a read of the frozen values."""
 
     every_ns: Annotated[int, Duration("1s", "30d")] = Field(
-        alias="every", description="Time between two freezes, on the clock's grid."
+        alias="every", description="Interval between freezes, aligned to the clock."
     )
-    clear: bool = Field(False, description="Whether the counters restart at 0.")
+    clear: bool = Field(False, description="Whether to reset the counters to 0 when they are frozen.")
 
 
 class Dnp3Device(Device):
-    """One outstation behind a link."""
+    """An outstation on a link."""
 
     remote: StationAddress = Field(description="Address of the outstation on the link, 0 to 65519.")
     integrity_ns: Annotated[int, Duration("0s", "30d")] | None = Field(
-        None, alias="integrity", description="As the link's, for this outstation."
+        None, alias="integrity", description="Overrides the link's `integrity` for this outstation."
     )
-    poll: Poll | None = Field(None, description="As the link's, for this outstation.")
-    unsolicited: list[EventClass] | None = Field(None, description="As the link's, for this outstation.")
+    poll: Poll | None = Field(None, description="Overrides the link's `poll` for this outstation.")
+    unsolicited: list[EventClass] | None = Field(
+        None, description="Overrides the link's `unsolicited` for this outstation."
+    )
     time_sync: Literal["on_request", "never"] | None = Field(
-        None, description="As the link's, for this outstation."
+        None, description="Overrides the link's `time_sync` for this outstation."
     )
     read: list[Read] = Field(
         default_factory=list,
         max_length=READS_MAX,
-        description="Additional points, each range in a period of its own: `[{points: ai:0-15, every: "
-        "10s}]`.",
+        description="Additional point ranges, each polled at its own interval: `[{points: ai:0-15, "
+        "every: 10s}]`.",
     )
-    freeze: Freeze | None = Field(None, description="When its counters are frozen. Default: never.")
+    freeze: Freeze | None = Field(
+        None, description="Schedule for freezing the outstation's counters. Default: never."
+    )
     identify: bool = Field(
         False,
-        description="Ask the outstation for its maker and model, for the status. Many do not answer this.",
+        description="Read the outstation's manufacturer and model for the status. Many outstations do not "
+        "support this.",
     )
     command_timeout_ns: Annotated[int, Duration("100ms", "10m")] = Field(
         "10s",
         validate_default=True,
         alias="command_timeout",
-        description="Longest time until a command is answered, including the wait for its turn.",
+        description="Timeout for a command's response, including the time spent in the queue.",
     )
 
     def station(self) -> str:
@@ -103,4 +106,4 @@ class Dnp3Device(Device):
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.unsolicited and len(set(self.unsolicited)) < len(self.unsolicited):
-            yield Problem(("unsolicited",), "a class twice", "each class once")
+            yield Problem(("unsolicited",), "a duplicate class", "each class once")

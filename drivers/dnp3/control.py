@@ -1,4 +1,4 @@
-"""A value that is written, as the object that says so, and what an outstation's answer to it means."""
+"""Converts written values to control objects, and describes the control status codes."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from gateway.core.point import Value
 from gateway.core.single import as_singles, shortest_singles
 
 _SINGLE_VARIATION: Final = 3
-_WHOLE_MAX: Final = {1: (1 << 31) - 1, 2: (1 << 15) - 1}  # of variations 1 and 2 of group 41
+_WHOLE_MAX: Final = {1: (1 << 31) - 1, 2: (1 << 15) - 1}  # for variations 1 and 2 of group 41
 
 
 class Relay(msgspec.Struct, frozen=True, kw_only=True):
-    """What a binary output is told (a control relay output block, g12v1)."""
+    """The parameters of a control relay output block (CROB, g12v1)."""
 
     operation: Operation
     trip_close: TripClose = TripClose.NUL
@@ -33,7 +33,10 @@ class Relay(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Output(msgspec.Struct, frozen=True, kw_only=True):
-    """One output, and what a value is for it. Binary outputs have `on` and `off`, analog ones a variation."""
+    """How values are written to an output.
+
+    Binary outputs have `on` and `off`; analog ones have a variation.
+    """
 
     index: int
     on: Relay | None = None
@@ -44,7 +47,10 @@ class Output(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def control_of(output: Output, value: Value) -> Objects:
-    """The object that writes a value. Raises ValueError, for people, for what cannot be written."""
+    """Return the control object that writes a value.
+
+    Raises ValueError with a user-facing message if it is invalid.
+    """
     if not output.variation:
         relay = output.on if value == 1 else output.off if value == 0 else None
         if relay is None:
@@ -65,49 +71,49 @@ def control_of(output: Output, value: Value) -> Objects:
         raise ValueError(f"found {value!r}, expected {range_text(low, high)}")
     limit = _WHOLE_MAX.get(output.variation)
     if limit is None:
-        shown = as_singles([value])[0] if output.variation == _SINGLE_VARIATION else float(value)
-        return analog_output(output.index, shown, output.variation)  # as the answer will repeat it
+        rounded = as_singles([value])[0] if output.variation == _SINGLE_VARIATION else float(value)
+        return analog_output(output.index, rounded, output.variation)  # as the response will echo it
     if value != round(value) or not -limit - 1 <= value <= limit:
-        raise ValueError(f"found {value!r}, expected a whole number from {-limit - 1} to {limit}")
+        raise ValueError(f"found {value!r}, expected an integer from {-limit - 1} to {limit}")
     return analog_output(output.index, round(value), output.variation)
 
 
 def output_value(output: Output, value: Value) -> Value:
-    """Return `value` as the output's variation holds it."""
+    """Return `value` rounded to the precision of the output's variation."""
     if isinstance(value, float) and output.variation == _SINGLE_VARIATION:
         return shortest_singles(as_singles([value]))[0]
     return value
 
 
-NATIVE: Final = "dnp3 "  # in front of a status in `CommandResult.native`
+NATIVE: Final = "dnp3 "  # prefix of a status in `CommandResult.native`
 REFUSALS: Final[Mapping[Status, tuple[Outcome, str]]] = MappingProxyType(
     {
-        Status.TIMEOUT: (Outcome.REJECTED, "the operate came too late after its select"),
-        Status.NO_SELECT: (Outcome.REJECTED, "nothing was selected before"),
-        Status.FORMAT_ERROR: (Outcome.REJECTED, "the outstation does not understand the request"),
+        Status.TIMEOUT: (Outcome.REJECTED, "the select timed out before the operate"),
+        Status.NO_SELECT: (Outcome.REJECTED, "no matching select"),
+        Status.FORMAT_ERROR: (Outcome.REJECTED, "the outstation reports a format error in the request"),
         Status.NOT_SUPPORTED: (
             Outcome.REJECTED,
-            "the output cannot do this operation, or there is no such output",
+            "the output does not support this operation or does not exist",
         ),
-        Status.ALREADY_ACTIVE: (Outcome.REJECTED, "the output is still busy with the command before"),
-        Status.HARDWARE_ERROR: (Outcome.UNKNOWN, "a fault of the output's hardware"),
-        Status.LOCAL: (Outcome.REJECTED, "the output is switched to local control"),
+        Status.ALREADY_ACTIVE: (Outcome.REJECTED, "the output is still busy with the previous command"),
+        Status.HARDWARE_ERROR: (Outcome.UNKNOWN, "hardware fault at the output"),
+        Status.LOCAL: (Outcome.REJECTED, "the output is in local control"),
         Status.TOO_MANY_OBJECTS: (Outcome.REJECTED, "too many controls in one request"),
-        Status.NOT_AUTHORIZED: (Outcome.REJECTED, "we may not control it"),
-        Status.AUTOMATION_INHIBIT: (Outcome.REJECTED, "a local automation does not allow it"),
+        Status.NOT_AUTHORIZED: (Outcome.REJECTED, "the gateway is not authorised to control it"),
+        Status.AUTOMATION_INHIBIT: (Outcome.REJECTED, "inhibited by local automation"),
         Status.PROCESSING_LIMITED: (Outcome.REJECTED, "the outstation is too busy"),
         Status.OUT_OF_RANGE: (Outcome.REJECTED, "the value is out of the output's range"),
-        Status.DOWNSTREAM_LOCAL: (Outcome.REJECTED, "a device behind the outstation is in local control"),
-        Status.ALREADY_COMPLETE: (Outcome.REJECTED, "it was done already"),
-        Status.BLOCKED: (Outcome.REJECTED, "an interlock of the outstation blocks it"),
-        Status.CANCELLED: (Outcome.UNKNOWN, "it was cancelled at the outstation"),
-        Status.BLOCKED_OTHER_MASTER: (Outcome.REJECTED, "another master has the control"),
-        Status.DOWNSTREAM_FAIL: (Outcome.UNKNOWN, "the device behind the outstation does not answer"),
-        Status.NON_PARTICIPATING: (Outcome.REJECTED, "the output takes no commands"),
-        Status.UNDEFINED: (Outcome.UNKNOWN, "the outstation says that something went wrong, and not what"),
+        Status.DOWNSTREAM_LOCAL: (Outcome.REJECTED, "a downstream device is in local control"),
+        Status.ALREADY_COMPLETE: (Outcome.REJECTED, "the operation is already complete"),
+        Status.BLOCKED: (Outcome.REJECTED, "blocked by an interlock in the outstation"),
+        Status.CANCELLED: (Outcome.UNKNOWN, "cancelled by the outstation"),
+        Status.BLOCKED_OTHER_MASTER: (Outcome.REJECTED, "blocked by another master"),
+        Status.DOWNSTREAM_FAIL: (Outcome.UNKNOWN, "a downstream device is not responding"),
+        Status.NON_PARTICIPATING: (Outcome.REJECTED, "the output does not accept commands"),
+        Status.UNDEFINED: (Outcome.UNKNOWN, "the outstation reports an undefined error"),
     }
 )
-"""Every status but SUCCESS: whether it was certainly not done, and why, for people."""
+"""The outcome (rejected or unknown) and a description for every control status except SUCCESS."""
 CAUSES: Final[Mapping[Status, RefusalCause]] = MappingProxyType(
     {
         Status.NOT_SUPPORTED: RefusalCause.NOT_WRITABLE,
@@ -122,4 +128,7 @@ CAUSES: Final[Mapping[Status, RefusalCause]] = MappingProxyType(
         Status.NON_PARTICIPATING: RefusalCause.NOT_WRITABLE,
     }
 )
-"""Of some of them, for servers of other protocols; the others are the device's own reasons."""
+"""The protocol-neutral cause of some statuses, for servers of other protocols.
+
+The rest are device-specific.
+"""

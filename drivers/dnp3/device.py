@@ -1,4 +1,4 @@
-"""One outstation as its master sees it: what it is asked and when, and whether it is there."""
+"""The master's view of one outstation: its start-up sequence, poll schedule and health."""
 
 from __future__ import annotations
 
@@ -30,18 +30,19 @@ from gateway.core.clock import Clock
 
 _log = logging.getLogger("drivers.dnp3")
 
-AGAIN_NS: Final = 60_000_000_000  # how soon an integrity poll or a time that was refused is tried again
-FALLBACK_NS: Final = 10_000_000_000  # polls of classes that should have come unsolicited
-FETCH_NS: Final = 5_000_000_000  # from one poll for events that are said to wait to the next
-READ_AGAIN_NS: Final = 600_000_000_000  # the same where something could not be read, for all values
+AGAIN_NS: Final = 60_000_000_000  # retry delay after a rejected integrity poll or time sync
+FALLBACK_NS: Final = 10_000_000_000  # poll interval for classes that fail to arrive unsolicited
+FETCH_NS: Final = 5_000_000_000  # minimum interval between polls for indicated events
+READ_AGAIN_NS: Final = 600_000_000_000  # minimum interval between integrity polls caused by unreadable data
 _TROUBLE: Final = Indications.DEVICE_TROUBLE | Indications.CONFIGURATION_CORRUPT
 
 
 class Device:
-    """The driver tells it of the link, and hands it what its session says.
+    """One outstation. The driver reports link changes to it and passes it the events of its session.
 
-    Start-up: unsolicited responses off, the restart acknowledged, classes and deadbands, all events and
-    values, the time, unsolicited responses on. Again after each restart of the outstation.
+    The start-up sequence disables unsolicited responses, clears the restart indication, sets classes and
+    deadbands, runs an integrity poll, sets the time and enables unsolicited responses. It is repeated
+    whenever the outstation restarts.
     """
 
     def __init__(
@@ -58,16 +59,17 @@ class Device:
         mark: Callable[[Device, QualityMark], None],
         wake: Callable[[], None],
     ) -> None:
-        """`gone(remote)`: it does not answer any more.
+        """`gone(device)` is called when the outstation stops responding.
 
-        `mark(remote, mark)`: some points are not as good as they were. `wake()`: there is something to send.
+        `mark(device, mark)` is called to lower the quality of some points, and `wake()` when there is
+        something to send.
         """
         self.name: Final = name
         self.address: Final = address
         self.session: Final = session
         self.intake: Final = intake
-        self.health: Final = health  # a scan is an integrity poll
-        self.events_lost = 0  # how often it said that its buffer overflowed
+        self.health: Final = health  # an integrity poll counts as a scan
+        self.events_lost = 0  # number of event buffer overflows reported
         self.report: Final = SelfReport(session)
         self._settings: Final = settings
         self._clock: Final = clock
@@ -76,13 +78,13 @@ class Device:
         self._tasks: Final = Tasks()
         self._time: Final = Timekeeper(name, settings.procedure, clock=clock, go_on=self._tasks.put_first)
         self._timetable: Final = Timetable(clock)
-        self.delivers = False  # values, or a whole integrity poll, came since it was last lost
-        self._is_up = False  # the link
-        self._is_paused = False  # storage does not follow
-        self._is_set_up = False  # since its last restart
-        self._distrust = ""  # why it did not believe us last
-        self._fetched_ns = 0  # when events were asked for last because they were said to wait
-        self._read_again_ns = 0  # not before, because of something that cannot be read
+        self.delivers = False  # values or a complete integrity poll arrived since it was last lost
+        self._is_up = False  # the link is open
+        self._is_paused = False  # storage is not keeping up
+        self._is_set_up = False  # classes and deadbands were sent since its last restart
+        self._distrust = ""  # reason for the last authentication failure
+        self._fetched_ns = 0  # time of the last poll for indicated events
+        self._read_again_ns = 0  # earliest time to poll again after unreadable data
         self._unreadable: Final = NotUnderstood(_log, clock=clock, device=name)
         self._points: Final = MissingPoints(
             name,
@@ -95,54 +97,56 @@ class Device:
 
     @property
     def waiting(self) -> int:
-        """Requests of its own that wait or are under way."""
+        """The number of this device's requests that are queued or in flight."""
         return len(self._tasks)
 
     def offline_reason(self) -> str:
-        """Why it cannot be commanded; empty while it can."""
+        """Return why the outstation cannot accept commands, or an empty string if it can."""
         if not self._is_up:
             return "its link is not open"
         if self.health.is_demoted:
-            return self.health.reason or "it does not answer"
-        return "" if self.health.is_there else "it has not answered yet"
+            return self.health.reason or "it is not responding"
+        return "" if self.health.is_there else "it has not responded yet"
 
-    # --- what the driver tells -----------------------------------------------------------------------------
+    # --- events from the driver ----------------------------------------------------------------------------
 
     def connected(self, now_ns: int) -> None:
-        """The link is up."""
+        """Run the start-up sequence after the link has come up."""
         self._is_up, self.health.failures_in_row = True, 0
         self._start(now_ns)
 
     def disconnected(self) -> None:
-        """The link is gone."""
+        """Drop all pending tasks and timers after the link has gone down."""
         self._is_up = self.health.is_there = self.delivers = False
         self._timetable.clear()
         self._tasks.clear()
 
     def pause(self) -> None:
-        """Storage takes nothing: the outstation shall keep its events. Ask for none, and have none sent."""
+        """Stop polling and disable unsolicited responses, so that the outstation keeps its events while
+        storage is blocked.
+        """
         self._is_paused = True
         if self._is_up:
             self._start(self._clock.monotonic_ns())
 
     def resume(self, now_ns: int) -> None:
-        """It takes values again."""
+        """Resume polling after storage has recovered."""
         self._is_paused = False
         if self._is_up:
             self._start(now_ns)
 
     def poll(self) -> None:
-        """Values were lost on their way here: ask for all of them again."""
+        """Queue an integrity poll because values were lost."""
         if self._is_up and not self._is_paused:
             self._tasks.add(self._reads.everything())
 
     def read_now(self, now_ns: int) -> None:
-        """Somebody wants to know: of one that does not answer, too."""
+        """Poll all values now on demand, even if the outstation is demoted."""
         if self._is_up and not self._is_paused:
             self._timetable.set("start" if self.health.is_demoted else "integrity", now_ns)
 
     def received(self, event: Received) -> list[Received | QualityMark]:
-        """Values and events, to be passed on."""
+        """Record received values and events, and return what should be passed to the journal."""
         if isinstance(event.token, Task) and event.token.points is not None:
             event.token.points.take(event)
         self._points.heard(event)
@@ -150,30 +154,33 @@ class Device:
         return [event]
 
     def unreadable(self, event: Unreadable, now_ns: int) -> list[Received | QualityMark]:
-        """Something that nobody can read. It is confirmed, else it would come for ever."""
+        """Handle an unparsable fragment and return the quality marks for its points.
+
+        The fragment is still confirmed, or the outstation would resend it forever.
+        """
         self.health.failure_count += 1
         self._unreadable.tell(event.reason, event.octets, is_lost=event.has_values)
         if not event.has_values:
             return []
-        is_read_again = isinstance(event.token, Task) and event.token.points is not None  # by name
+        is_read_again = isinstance(event.token, Task) and event.token.points is not None  # an explicit read
         if not is_read_again and self._is_up and not self._is_paused:
             self._timetable.set_by("read again", max(now_ns, self._read_again_ns))
-        places = points_of(event, self.intake.places)
-        return [QualityMark(places, UNREAD)] if places else []
+        affected = points_of(event, self.intake.places)
+        return [QualityMark(affected, UNREAD)] if affected else []
 
     def heard(self, now_ns: int) -> None:
-        """It spoke by itself, or answered to the end."""
+        """Record that the outstation sent an unsolicited response or completed a response."""
         self._look_for_events(now_ns)
         if self.intake.unmapped.is_new and "unmapped points" not in self._timetable:
             self._timetable.set("unmapped points", now_ns + GATHER_NS)
         if self.health.answered():
             self.health.reason = ""
-            _log.info("outstation is back", extra={"device": self.name})
+            _log.info("outstation is responding again", extra={"device": self.name})
             if self._tasks.current is None:
                 self._start(now_ns)
 
     def answered(self, event: Answered, now_ns: int) -> None:
-        """A request of its own was carried out, or refused."""
+        """Handle the response to one of this device's requests, which may be a rejection."""
         self.heard(now_ns)
         task = self._tasks.end(event.token)
         if task is None:
@@ -192,7 +199,7 @@ class Device:
         self._ask()
 
     def failed(self, event: Failed, now_ns: int) -> None:
-        """No answer, or none that can be read."""
+        """Handle a request that got no response or an unreadable one."""
         task = self._tasks.end(event.token)
         if not self._is_up:
             return
@@ -204,26 +211,26 @@ class Device:
             self._ask()
             return
         was_demoted, reason = health.is_demoted, health.reason
-        if self._is_paused:  # then it may be we who did not confirm
+        if self._is_paused:  # the cause may be our withheld confirmation
             health.failure_count += 1
         elif health.failed(event.reason, now_ns):
             self._lose(is_news=not was_demoted)
             return
-        health.reason = reason  # one answer that is missing means nothing
+        health.reason = reason  # a single missed response is not reported
         if task is not None and not self._is_paused:
-            self._tasks.put_first(task)  # the same again
+            self._tasks.put_first(task)  # retry
         self._ask()
 
     def indicated(self, event: Indicated, now_ns: int) -> None:
-        """It says something else of itself than before."""
+        """Handle a change in the outstation's internal indications (IIN)."""
         new = event.indications & ~event.before
         if new & Indications.EVENTS_LOST:
             self._overflowed(now_ns)
         set_ns = self._time.told_ns or self._clock.wall_ns()
         self.report.note_time(event, set_ns if self._clock.is_synchronised() else 0)
-        trouble = event.indications & _TROUBLE
-        if trouble:
-            self.health.reason = f"it says: {indication_words(trouble)}"
+        errors = event.indications & _TROUBLE
+        if errors:
+            self.health.reason = f"it says: {indication_words(errors)}"
         elif self.health.reason.startswith("it says:"):
             self.health.reason = ""
         if new & Indications.DEVICE_RESTART and self.report.is_news(Indications.DEVICE_RESTART):
@@ -237,18 +244,20 @@ class Device:
         self._ask()
 
     def distrusted(self, reason: str) -> None:
-        """Secure Authentication failed."""
-        _log.error("outstation does not trust us", extra={"device": self.name, "reason": reason})
+        """Record a Secure Authentication failure."""
+        _log.error(
+            "Secure Authentication with the outstation failed", extra={"device": self.name, "reason": reason}
+        )
         self.health.reason = self._distrust = reason
 
     def unreachable(self, reason: str, now_ns: int) -> None:
-        """Its link layer does not answer."""
-        if self._is_up and not self.health.is_demoted:  # else it is asked again when its time has come
+        """Demote the outstation because its link layer is not responding."""
+        if self._is_up and not self.health.is_demoted:  # if demoted, a retry is already scheduled
             self.health.reason = reason
             self.health.demote(now_ns)
             self._lose(is_news=True)
 
-    # --- what it says of itself ----------------------------------------------------------------------------
+    # --- internal indications ------------------------------------------------------------------------------
 
     def _overflowed(self, now_ns: int) -> None:
         if not self.report.is_news(Indications.EVENTS_LOST):
@@ -259,51 +268,51 @@ class Device:
         self.poll()
 
     def _look_for_events(self, now_ns: int) -> None:
-        """Those that it says are waiting, and that no poll asks for."""
+        """Schedule a poll for indicated events that no periodic poll covers."""
         if self._is_paused or not self._is_up:
             return
         if self.report.waiting(self._settings.on_demand):
             self._timetable.set_by("events", max(now_ns, self._fetched_ns + FETCH_NS))
-        elif self.report.waiting(self._settings.unsolicited):  # it should report them by itself
+        elif self.report.waiting(self._settings.unsolicited):  # they should arrive unsolicited
             self._timetable.set_by("events", now_ns + FALLBACK_NS)
 
     # --- timers --------------------------------------------------------------------------------------------
 
     def deadline_ns(self) -> int | None:
-        """When `on_deadline` wants to be called."""
+        """Return when `on_deadline` must next be called, or None."""
         return self._timetable.next_ns()
 
     def on_deadline(self, now_ns: int) -> None:
-        """What is due."""
-        for what in self._timetable.take(now_ns):
-            if what == "start":
+        """Queue the tasks that are due."""
+        for timer in self._timetable.take(now_ns):
+            if timer == "start":
                 self._start(now_ns)
                 return
-            if what == "integrity":
+            if timer == "integrity":
                 self._tasks.add(self._reads.everything())
-            elif what == "read again":
+            elif timer == "read again":
                 self._read_again_ns = now_ns + READ_AGAIN_NS
                 self._tasks.add(self._reads.everything())
-            elif what == "unmapped points":
+            elif timer == "unmapped points":
                 self.intake.unmapped.tell()
-            elif what == "missing points":
+            elif timer == "missing points":
                 self._points.ask_again()
-            elif what == "events":
+            elif timer == "events":
                 self._fetched_ns = now_ns
                 waiting = self.report.waiting({*self._settings.on_demand, *self._settings.unsolicited})
                 self._tasks.add(self._reads.events(waiting))
-            elif what == "time":
+            elif timer == "time":
                 self._set_time(now_ns)
-            elif what == "freeze":
+            elif timer == "freeze":
                 self._tasks.add(self._reads.freeze(clear=self._settings.freeze_clears))
-            elif what.startswith("class"):
-                self._tasks.add(self._reads.events({int(what.removeprefix("class"))}))
+            elif timer.startswith("class"):
+                self._tasks.add(self._reads.events({int(timer.removeprefix("class"))}))
             else:
-                points = next(points for name, points, _every_ns in self._settings.reads if name == what)
-                self._tasks.add(self._reads.points(what, points))
+                points = next(points for name, points, _every_ns in self._settings.reads if name == timer)
+                self._tasks.add(self._reads.points(timer, points))
         self._ask()
 
-    # --- asking --------------------------------------------------------------------------------------------
+    # --- requests ------------------------------------------------------------------------------------------
 
     def _start(self, now_ns: int) -> None:
         settings = self._settings
@@ -332,9 +341,9 @@ class Device:
     def _ask(self) -> None:
         if not self._is_up:
             return
-        found = self._tasks.next()
-        if found is not None:
-            task, request = found
+        next_request = self._tasks.next()
+        if next_request is not None:
+            task, request = next_request
             self.session.ask(request, token=task)
         self._wake()
 
@@ -342,7 +351,7 @@ class Device:
         is_restarted = self.session.indications & Indications.DEVICE_RESTART
         return requests.clear_restart() if is_restarted else None
 
-    def _restart_cleared(self, _answered: Answered) -> None:
+    def _restart_cleared(self, _response: Answered) -> None:
         self.session.settle(Indications.DEVICE_RESTART)
 
     def _setting(self, request: Request) -> Callable[[], Request | None]:
@@ -363,36 +372,36 @@ class Device:
     # Time
 
     def _need_time(self) -> Request | None:
-        """After the start: it may have said so long ago."""
+        """Set the time after start-up if it is needed, since the indication may not be new."""
         if not self.report.has_time and self._settings.sets_time:
             self._set_time(self._clock.monotonic_ns())
         return None
 
     def _set_time(self, now_ns: int) -> None:
-        """And look again later: whether it took it, and for the next time."""
+        """Queue a time sync if one is needed, and schedule the next check."""
         every_ns = self._settings.time_every_ns
         if every_ns or not self.report.has_time:
             self._timetable.set("time", now_ns + (every_ns if self.report.has_time else AGAIN_NS))
             self._tasks.put_first(self._time.begin())
 
-    # --- what goes wrong -----------------------------------------------------------------------------------
+    # --- errors --------------------------------------------------------------------------------------------
 
-    def _refused(self, task: Task, refusal: Indications, now_ns: int) -> None:
+    def _refused(self, task: Task, errors: Indications, now_ns: int) -> None:
         if task.is_optional or task.name == "unsolicited off":
-            return  # it has none
-        if task.name == "time" and refusal & Indications.NO_FUNCTION and self._time.use_plain():
+            return  # not supported, which is harmless
+        if task.name == "time" and errors & Indications.NO_FUNCTION and self._time.use_plain():
             self._tasks.put_first(self._time.begin())
             return
         self.health.failure_count += 1
-        reason = request_refused(task.name, refusal, procedure=self._time.procedure)
+        reason = request_refused(task.name, errors, procedure=self._time.procedure)
         if reason != self.health.reason:
-            _log.warning("outstation refuses a request", extra={"device": self.name, "reason": reason})
+            _log.warning("outstation rejected a request", extra={"device": self.name, "reason": reason})
         self.health.reason = reason
         if task.name == "unsolicited on":
             for number in self._settings.unsolicited:
                 self._timetable.repeat(f"class{number}", FALLBACK_NS, now_ns)
         elif task.name == "event poll":
-            self._reads.forget_events()  # each has its own time again
+            self._reads.forget_events()  # each class returns to its own schedule
         elif task.name == "integrity poll":
             self._timetable.set_by("integrity", now_ns + AGAIN_NS)
 
@@ -402,7 +411,7 @@ class Device:
         self._tasks.clear()
         self._timetable.clear()
         if is_news:
-            facts = {"device": self.name, "remote": self.address, "reason": health.reason}
-            _log.warning("outstation does not answer, trying again until it does", extra=facts)
+            fields = {"device": self.name, "remote": self.address, "reason": health.reason}
+            _log.warning("outstation is not responding, retrying", extra=fields)
         self._timetable.set("start", health.asked_again_ns)
         self._gone(self)

@@ -1,4 +1,7 @@
-"""The master of one link with its outstations. What is not on disk is not confirmed: they keep it."""
+"""The DNP3 master of one link.
+
+Events are confirmed only once they are on disk; until then outstations keep them.
+"""
 
 from __future__ import annotations
 
@@ -40,12 +43,14 @@ from gateway.core.wire_counts import WireCounts
 
 _log = logging.getLogger("drivers.dnp3")
 
-GRACE_NS: Final = 2_000_000_000  # what a lost link gets to come back before every value is bad
-BRIEF_NS: Final = 1_000_000_000  # a connection that ends sooner is a fault, whatever was said on it
+GRACE_NS: Final = 2_000_000_000  # time for a lost link to recover before all values go bad
+BRIEF_NS: Final = 1_000_000_000  # a connection that ends sooner is an error, even if it carried data
 
 
 class Dnp3Driver:
-    """An `Owner` for the pump, a `CommandTarget` and `SelectTarget` for the gatekeeper."""
+    """The master driver: an `Owner` for the pump, and a `CommandTarget` and `SelectTarget` for the
+    gatekeeper.
+    """
 
     def __init__(
         self,
@@ -62,21 +67,22 @@ class Dnp3Driver:
         is_reopened: bool = False,
         waits_for_disk: bool = True,
     ) -> None:
-        """`is_dropped`: a connection on which no outstation answers is closed, and made anew.
+        """With `is_dropped`, a connection on which no outstation responds is closed and reopened.
 
-        `is_reopened`: one that ends after an outstation spoke is normal, and the next one is made at once.
-        `waits_for_disk`: events are confirmed once they are committed. `make_renewals`: of update keys.
+        With `is_reopened`, a connection that ends after an outstation has responded is reopened immediately,
+        without counting as an error. With `waits_for_disk`, events are confirmed once they are committed.
+        `make_renewals` creates the update key renewal.
         """
         self.name: Final = name
         self.session: Final = channel
         self.endpoint: Final = endpoint
         self._remotes: Final = {remote.session: remote for remote in make_remotes(self)}
-        self.remotes: Final = {one.name: one for one in self._remotes.values()}
-        self.devices: Final = {name: one.health for name, one in self.remotes.items()}
+        self.remotes: Final = {device.name: device for device in self._remotes.values()}
+        self.devices: Final = {name: device.health for name, device in self.remotes.items()}
         self._commands, executor = make_commands(self)
         self._executor: Final = executor
         self.execute: Final = executor.execute
-        self._addressed_before = 0  # valid frames of earlier connections
+        self._addressed_before = 0  # valid frames on earlier connections
         self.value_objection: Final = executor.value_objection
         self.written_value: Final = executor.written_value
         self.select: Final = executor.select
@@ -87,7 +93,7 @@ class Dnp3Driver:
         self._is_dropped: Final = is_dropped
         self._is_reopened: Final = is_reopened
         self._opened_ns = 0
-        self._grace_ns = 0  # until then a link whose connection is being replaced still counts as up
+        self._grace_ns = 0  # until this time, a reconnecting link still counts as up
         self._writer: Final = JournalWriter(
             name,
             sink=sink,
@@ -101,7 +107,7 @@ class Dnp3Driver:
 
     @property
     def frames(self) -> FrameLog:
-        """What passed, for people."""
+        """The log of recent frames, for diagnostics."""
         return self.session.frames
 
     async def run(self) -> None:
@@ -121,14 +127,14 @@ class Dnp3Driver:
         finally:
             self._alarm.cancel()
 
-    # --- what others ask --------------------------------------------------------------------------
+    # --- status and requests ----------------------------------------------------------------------
 
     def wake(self) -> None:
-        """A session has something to send."""
+        """Wake the endpoint because a session has something to send."""
         self.endpoint.wake()
 
     def report(self, now_ns: int) -> LinkReport:
-        """As `LinkDriver.report`."""
+        """Return the link's status. An open link counts as up only once an outstation delivers values."""
         report = link_report(
             self.endpoint,
             self.counts(now_ns),
@@ -139,22 +145,22 @@ class Dnp3Driver:
             report = msgspec.structs.replace(report, listener=load)
         if not report.is_up or now_ns < self._grace_ns or self._delivers():
             return report
-        fault = next((health.reason for health in self.devices.values() if health.reason), "")
-        state = LinkState.DOWN if fault else LinkState.CONNECTING
-        reason = f"connected, but no outstation sends values: {fault or 'waiting for the integrity poll'}"
+        error = next((health.reason for health in self.devices.values() if health.reason), "")
+        state = LinkState.DOWN if error else LinkState.CONNECTING
+        reason = f"connected, but no outstation sends values: {error or 'waiting for the integrity poll'}"
         return msgspec.structs.replace(report, state=state, reason=reason)
 
     def _delivers(self) -> bool:
         return not self.remotes or any(remote.delivers for remote in self.remotes.values())
 
-    def counts(self, now_ns: int) -> WireCounts:  # noqa: ARG002 - requests have no fixed length
-        """What passed, over all outstations."""
-        counters = [one.session.counters for one in self._remotes.values()]
+    def counts(self, now_ns: int) -> WireCounts:  # noqa: ARG002 - not needed here
+        """Return the traffic counters, summed over all outstations."""
+        counters = [device.session.counters for device in self._remotes.values()]
         return WireCounts(
-            requests=sum(one.requests for one in counters),
-            errors=sum(one.failure_count for one in self.devices.values()),
-            timeouts=sum(one.timeouts for one in counters),
-            late=sum(one.unexpected for one in counters),
+            requests=sum(counter.requests for counter in counters),
+            errors=sum(health.failure_count for health in self.devices.values()),
+            timeouts=sum(counter.timeouts for counter in counters),
+            late=sum(counter.unexpected for counter in counters),
             mismatched=self.session.misdirected,
             in_flight=sum(session.is_busy for session in self._remotes),
             in_flight_limit=len(self._remotes),
@@ -162,11 +168,11 @@ class Dnp3Driver:
 
     @property
     def points_read(self) -> int:
-        """Values, since the start."""
+        """The number of values received since startup."""
         return sum(remote.intake.gathered.values_taken for remote in self._remotes.values())
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the depths of the driver's bounded queues."""
         waiting = sum(remote.waiting for remote in self._remotes.values())
         return (
             self._writer.level(),
@@ -176,21 +182,21 @@ class Dnp3Driver:
         )
 
     def read_now(self, device: str) -> None:
-        """As `AskableDriver.read_now`."""
+        """Poll a device now, reconnecting immediately if necessary."""
         self.endpoint.hurry()
         self.remotes[device].read_now(self._clock.monotonic_ns())
         self._set_alarm()
 
     def offline_reason(self, device: str) -> str:
-        """Why a device cannot be commanded now; empty while it can."""
+        """Return why a device cannot accept commands now, or an empty string if it can."""
         if self.endpoint.state is not LinkState.UP:
             return self.endpoint.reason_down
         return self.remotes[device].offline_reason()
 
-    # --- Owner: what the pump tells ---------------------------------------------------------------
+    # --- Owner: events from the pump --------------------------------------------------------------
 
     def link_up(self) -> None:
-        """Every outstation is asked for everything."""
+        """Run the start-up sequence of every outstation."""
         self._addressed_before = self.session.addressed
         now_ns = self._opened_ns = self._clock.monotonic_ns()
         self.session.connected(now_ns)
@@ -200,14 +206,16 @@ class Dnp3Driver:
         self._set_alarm()
 
     def link_events(self, events: list[StationEvent]) -> None:
-        """Values as one burst for each outstation, answers in their order."""
+        """Handle session events: first each outstation's values as one batch, then the other
+        events in order.
+        """
         now_ns = self._clock.monotonic_ns()
         values: dict[Device, list[Received | QualityMark]] = {}
-        answers: list[StationEvent] = []
-        for told in events:
-            event = told.event
+        others: list[StationEvent] = []
+        for station_event in events:
+            event = station_event.event
             if isinstance(event, Received | Unreadable):
-                remote = self._remotes[told.session]  # type: ignore[index]  # masters only
+                remote = self._remotes[station_event.session]  # type: ignore[index]  # masters only
                 received = values.setdefault(remote, [])
                 received += (
                     remote.received(event)
@@ -215,14 +223,15 @@ class Dnp3Driver:
                     else remote.unreadable(event, now_ns)
                 )
             else:
-                answers.append(told)
+                others.append(station_event)
         for remote, received in values.items():
             self._writer.take(remote, received, now_ns)
-            if any(isinstance(one, Received) and one.unsolicited for one in received):
+            if any(isinstance(item, Received) and item.unsolicited for item in received):
                 remote.heard(now_ns)
             self._lost.heard(remote.intake)
-        for told in answers:
-            self._answer(self._remotes[told.session], told, now_ns)  # type: ignore[index]  # as above
+        for station_event in others:
+            # as above
+            self._answer(self._remotes[station_event.session], station_event, now_ns)  # type: ignore[index]
         self._set_alarm()
 
     def link_is_valid(self) -> bool:
@@ -230,14 +239,14 @@ class Dnp3Driver:
         return self.session.addressed > self._addressed_before
 
     def link_closing(self) -> None:
-        """Nothing is said last: outstations keep what was not confirmed."""
+        """Do nothing. Outstations keep the events that were not confirmed."""
 
-    def link_down(self, reason: str) -> None:  # noqa: ARG002 - the endpoint has it
-        """What was not confirmed comes again."""
+    def link_down(self, reason: str) -> None:  # noqa: ARG002 - the endpoint records it
+        """Handle a lost connection. Outstations will resend unconfirmed events."""
         now_ns = self._clock.monotonic_ns()
-        has_spoken = any(one.is_there for one in self.devices.values())
-        if self._is_reopened and has_spoken and now_ns - self._opened_ns >= BRIEF_NS:
-            self.endpoint.reopen(Reopen.AT_ONCE)  # many outstations close connections that are idle
+        has_responded = any(health.is_there for health in self.devices.values())
+        if self._is_reopened and has_responded and now_ns - self._opened_ns >= BRIEF_NS:
+            self.endpoint.reopen(Reopen.AT_ONCE)  # many outstations close idle connections
         if self._delivers():
             self._grace_ns = now_ns + GRACE_NS
         self._writer.disconnected()
@@ -248,8 +257,8 @@ class Dnp3Driver:
 
     # --- events -----------------------------------------------------------------------------------
 
-    def _answer(self, remote: Device, told: StationEvent, now_ns: int) -> None:
-        event = told.event
+    def _answer(self, remote: Device, station_event: StationEvent, now_ns: int) -> None:
+        event = station_event.event
         if isinstance(event, Indicated):
             remote.indicated(event, now_ns)
             remote.heard(now_ns)
@@ -261,7 +270,7 @@ class Dnp3Driver:
             remote.distrusted(event.reason)
         elif isinstance(event, KeysChanged):
             if self._renewals is not None:
-                self._renewals.take(told.session, event)
+                self._renewals.take(station_event.session, event)
         elif isinstance(event, Answered):
             self._commands.answered(event)
             remote.answered(event, now_ns)
@@ -273,16 +282,16 @@ class Dnp3Driver:
             self._commands.sent(event)
 
     def mark(self, remote: Device, mark: QualityMark) -> None:
-        """Some of its points are no better than that, behind all that came."""
+        """Lower the quality of some of an outstation's points, after all values received so far."""
         self._writer.take(remote, [mark], self._clock.monotonic_ns())
 
     # --- loss -------------------------------------------------------------------------------------
 
     def gone(self, remote: Device) -> None:
-        """It does not answer any more."""
+        """Mark an outstation's values as lost, and drop the connection if no outstation is responding."""
         self._lost.expect(remote.intake, self._clock.monotonic_ns())
-        if self._is_dropped and all(one.is_demoted for one in self.devices.values()):
-            self.endpoint.drop(f"no outstation answers: {remote.health.reason}")
+        if self._is_dropped and all(health.is_demoted for health in self.devices.values()):
+            self.endpoint.drop(f"no outstation is responding: {remote.health.reason}")
         self._set_alarm()
 
     # --- timers -----------------------------------------------------------------------------------
@@ -298,7 +307,7 @@ class Dnp3Driver:
                 if deadline_ns is not None and deadline_ns <= now_ns:
                     remote.on_deadline(now_ns)
             self._set_alarm()
-        except Exception as error:  # noqa: BLE001 - comes out of `run`, where the supervisor sees it
+        except Exception as error:  # noqa: BLE001 - re-raised from `run` for the supervisor
             self.endpoint.fail(error)
 
     def _set_alarm(self) -> None:

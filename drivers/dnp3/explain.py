@@ -1,4 +1,4 @@
-"""What this driver tells of a tag's way: objects to a value, and a value to requests. See `core/way.py`."""
+"""Traces how a tag's objects become a value, and how a written value becomes requests. See `core/way.py`."""
 
 from __future__ import annotations
 
@@ -28,35 +28,40 @@ _REQUESTS = {
 
 
 def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
-    """`data`: an object header with its objects, as frames have them. Raises ValueError."""
+    """Return the decoding steps for `data`, an object header with its objects as on the wire.
+
+    Raises ValueError.
+    """
     remote, model = _place(parts, device, tag)
     family = model.at.family
-    found = _objects_of(data, model)
+    objects = _objects_of(data, model)
     limits = limits_of(remote.device, remote.layout)
     intake = make_intake(remote, limits={})
-    intake.take(found, cause=Cause.INTERROGATION, has_time=True, received_ns=0, monotonic_ns=0)
+    intake.take(objects, cause=Cause.INTERROGATION, has_time=True, received_ns=0, monotonic_ns=0)
     column = remote.layout.index[tag]
     rows = [row for batch in intake.gathered.batches(received_ns=0, monotonic_ns=0) for row in batch.rows()]
     _point, value, quality, _time = next(row for row in rows if row[0] is remote.layout.points[column])
-    shown = value.hex(" ") if isinstance(value, bytes) else value
+    displayed = value.hex(" ") if isinstance(value, bytes) else value
     steps = [
-        Step(name="objects", how=describe_objects(found), value=data.hex(" ")),
-        Step(name=str(family), how=describe(quality), value=shown),
+        Step(name="objects", how=describe_objects(objects), value=data.hex(" ")),
+        Step(name=str(family), how=describe(quality), value=displayed),
     ]
     return Read(steps, *judged(value, quality, limits.get(column)))
 
 
-def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> bytes | None:  # noqa: ARG001 - as every driver has it
-    """What an outstation reported is not kept as octets."""
+# as every driver has it
+def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> bytes | None:  # noqa: ARG001
+    """Return None, because this driver does not keep the raw bytes that an outstation sent."""
     return None
 
 
-def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: bytes | None) -> list[Step]:  # noqa: ARG001 - nothing depends on what is there
-    """The select, where there is one, and the operate. Raises ValueError."""
+# nothing depends on what is there
+def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: bytes | None) -> list[Step]:  # noqa: ARG001
+    """Return the requests that a write sends: the select, if any, and the operate. Raises ValueError."""
     remote, _ = _place(parts, device, tag)
     target = dict(write_targets(remote)).get((device, tag))
     if target is None:
-        raise ValueError(f"found {device}/{tag}, which cannot be written, expected a tag with write:")
+        raise ValueError(f"found the read-only tag {device}/{tag}, expected a tag with write:")
     control = codec.encode_one(control_of(target.output, value))
     steps = []
     for sequence, function in enumerate(_REQUESTS[target.mode]):
@@ -74,16 +79,16 @@ def _objects_of(data: bytes, tag: Dnp3Tag) -> Objects:
         headers = codec.decode(data, Function.RESPONSE)
     except ObjectsError as error:
         raise ValueError(f"{error}; expected {expected}") from None
-    for one in headers:
-        if one.group in groups and one.columns and tag.at.index in one.indexes:
-            return one
-    words = "; ".join(map(describe_objects, headers)) or "nothing"
-    raise ValueError(f"found {words}, expected {expected}")
+    for header in headers:
+        if header.group in groups and header.columns and tag.at.index in header.indexes:
+            return header
+    description = "; ".join(map(describe_objects, headers)) or "nothing"
+    raise ValueError(f"found {description}, expected {expected}")
 
 
 def _place(parts: CompiledLink, device: str, tag: str) -> tuple[RemoteParts, Dnp3Tag]:
     assert isinstance(parts, LinkParts)
-    remote = next(one for one in parts.remotes if one.device.name == device)
+    remote = next(candidate for candidate in parts.remotes if candidate.device.name == device)
     model = remote.device.tags[tag].model
     assert isinstance(model, Dnp3Tag)
     return remote, model

@@ -1,4 +1,4 @@
-"""What users write for points that masters see: their kind and index, class, variations, deadband."""
+"""The configuration models of points exposed to masters: type, index, class, variations and deadband."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ VARIATIONS: Final[Mapping[int, tuple[int, ...]]] = MappingProxyType(
         32: (1, 2, 3, 4, 5, 6, 7, 8), 33: (1, 2, 3, 4, 5, 6, 7, 8), 42: (1, 2, 3, 4, 5, 6, 7, 8),
     }
 )  # fmt: skip
-"""By group, those that can be told; deltas of counters cannot. The variation of a string is its length."""
+"""The supported variations by group. Delta counters are not supported; a string's variation is its length."""
 _FAVOURITES: Final = MappingProxyType(
     {
         1: 2,
@@ -47,32 +47,36 @@ _FAVOURITES: Final = MappingProxyType(
         13: 2,
         43: 3,
     }
-)  # with flags, and events with their time
+)  # default variations: with flags, and with time for events
 _OF_FRACTIONS: Final = MappingProxyType({30: 5, 31: 7, 40: 3, 32: 7, 33: 7, 42: 7, 43: 7})
 _CLASSES: Final = MappingProxyType({"bi": 1, "dbi": 1, "bo": 1, "os": 1, "ai": 2, "ao": 2, "fai": 2})
-FROZEN: Final = "frozen"  # what is noted of a counter …
-COMMANDED: Final = "commanded"  # … and of an output
-OTHER_CLASS: Final = 3  # of counters
+FROZEN: Final = "frozen"  # kind of extra event for counters
+COMMANDED: Final = "commanded"  # kind of extra event for outputs
+OTHER_CLASS: Final = 3  # default class of counters
 FILES_MAX: Final = 256
-OCTETS_MAX: Final = 255  # of an octet string
+OCTETS_MAX: Final = 255  # maximum length of an octet string
 
 
 def favourite(group: int, kind: ValueType) -> int:
-    """The variation of a group that loses nothing of a value; 0 for octet strings."""
-    whole = _FAVOURITES.get(group, 0)
-    return _OF_FRACTIONS.get(group, whole) if kind is ValueType.FLOAT else whole
+    """Return the default variation of a group that represents the value type without loss; 0 for octet
+    strings.
+    """
+    integer_variation = _FAVOURITES.get(group, 0)
+    return _OF_FRACTIONS.get(group, integer_variation) if kind is ValueType.FLOAT else integer_variation
 
 
 def default_class(family: Family) -> int:
-    """Of the events of a kind of points."""
+    """Return the default event class of a point type."""
     return _CLASSES.get(family.key, OTHER_CLASS)
 
 
 class Dnp3Exposure(Exposure):
-    """Points of the gateway as points of one outstation."""
+    """Exposes gateway points as the points of one outstation."""
 
     outstation: Name | Literal[""] = Field(
-        "", description="Which of the link's `outstations` has the points. Default: the one at `local`."
+        "",
+        description="Name of the entry in the link's `outstations` that serves the points. Default: the "
+        "outstation at `local`.",
     )
     files: dict[
         Annotated[str, Field(min_length=1, max_length=NAME_SIZE_MAX)],
@@ -80,8 +84,8 @@ class Dnp3Exposure(Exposure):
     ] = Field(
         default_factory=dict,
         max_length=FILES_MAX,
-        description="Files that masters may read, by name: `{last.dat: /var/lib/records/last.dat}`, up to "
-        "16 MB. They are read on request.",
+        description="Files that masters may read, by name: `{last.dat: /var/lib/records/last.dat}`. Each is "
+        "read on request and may be up to 16 MB.",
     )
 
     @property
@@ -94,85 +98,86 @@ class Dnp3Exposure(Exposure):
 
 
 def server_name(link: str, outstation: str) -> str:
-    """What an outstation is called among all servers."""
+    """Return the name that identifies an outstation among all servers."""
     return f"{link} {outstation}" if outstation else link
 
 
 class Dnp3Exposed(Exposed):
-    """One point of the outstation."""
+    """One exposed point of an outstation."""
 
     at: PlaceField = Field(
-        description="Kind of point and its index, from 0: `bi:4` binary input, `dbi` double-bit input, "
-        "`bo` binary output, `ctr` counter, `fctr` frozen counter, `ai` analog input, `fai` frozen analog "
-        "input, `ao` analog output, `os` octet string."
+        description="Point type and 0-based index: `bi:4` binary input, `dbi` double-bit input, `bo` binary "
+        "output, `ctr` counter, `fctr` frozen counter, `ai` analog input, `fai` frozen analog input, `ao` "
+        "analog output, `os` octet string."
     )
     event_class: int | None = Field(
         None,
         ge=0,
         le=3,
-        description="Class of its events; 0: no events. Default: 1 for states and strings, 2 for analog "
+        description="Event class; 0 for no events. Default: 1 for binary points and strings, 2 for analog "
         "values, 3 for counters.",
     )
     frozen_class: int = Field(
         0,
         ge=0,
         le=3,
-        description="For a counter: class of the event with its value at each freeze by a master; 0: none.",
+        description="For a counter: class of the frozen counter event generated when a master freezes it; 0 "
+        "for none.",
     )
     clear: Literal["refuse", "accept"] = Field(
         "refuse",
-        description="FREEZE_CLEAR of a counter. refuse; accept: masters see what was counted since then, "
-        "also after restarts. The device's own counter does not change.",
+        description="Whether a counter accepts FREEZE_CLEAR. With accept, masters see the count since the "
+        "last clear, even after restarts. The device's own counter is not changed.",
     )
     command_class: int = Field(
         0,
         ge=0,
         le=3,
-        description="For an output: class of the event with each command and its result, whoever sent it; "
-        "0: none.",
+        description="For an output: class of the event generated for each command and its result, from any "
+        "source; 0 for none.",
     )
     variation: int | None = Field(
         None,
         ge=1,
         le=10,
-        description="Variation of its value if the master requests none. Default: with flags, in the size "
-        "of the value.",
+        description="Default static variation, used if the master requests none. Default: with flags, sized "
+        "to fit the value.",
     )
     event_variation: int | None = Field(
         None,
         ge=1,
         le=8,
-        description="Variation of its events if the master requests none. Default: with flags and time.",
+        description="Default event variation, used if the master requests none. Default: with flags "
+        "and time.",
     )
     event_deadband: float = Field(
         0.0,
         ge=0,
-        description="How much a number must change since its last event to cause the next one, in the "
-        "point's unit. The tag's own deadband also applies. Masters read it as group 34.",
+        description="Minimum change since the last event that generates a new one, in the point's unit. The "
+        "tag's own deadband also applies. Masters can read it as group 34.",
     )
     events: Literal["all", "last"] = Field(
         "all",
-        description="all: each change, in order; last: only the newest change, until the master has read it.",
+        description="all: buffer every change, in order; last: keep only the newest change until the master "
+        "reads it.",
     )
     scale: float = Field(
         1.0,
-        description="Value of one step of the number on the wire, in the point's unit: 0.1 sends 21.5 as "
-        "215.",
+        description="Value of one count on the wire, in the point's unit: with 0.1, 21.5 is sent as 215.",
     )
     select: bool = Field(
         False,
-        description="Whether masters must select the output before they operate it. Without it both ways "
-        "work.",
+        description="Require select-before-operate. Otherwise direct operate is accepted too.",
     )
     pulse: bool = Field(
         False,
-        description="Whether PULSE_ON without close or trip also writes true, for outputs whose device "
-        "ends the pulse by itself.",
+        description="Whether PULSE_ON without close or trip also writes true, for outputs whose device ends "
+        "the pulse automatically.",
     )
 
     @property
     def own_class(self) -> int:
-        """As written, or as its kind has it."""
+        """The configured event class, or the default for the point type."""
         return default_class(self.at.family) if self.event_class is None else self.event_class
 
     @property
@@ -189,12 +194,12 @@ class Dnp3Exposed(Exposed):
 
     @property
     def notes(self) -> tuple[str, ...]:
-        wanted = {FROZEN: self.frozen_class, COMMANDED: self.command_class}
-        return tuple([note for note, event_class in wanted.items() if event_class])
+        classes = {FROZEN: self.frozen_class, COMMANDED: self.command_class}
+        return tuple([kind for kind, event_class in classes.items() if event_class])
 
-    def class_of(self, note: str) -> int:
-        """Of its changes for no note, else of one of `notes`."""
-        return {"": self.own_class, FROZEN: self.frozen_class, COMMANDED: self.command_class}[note]
+    def class_of(self, kind: str) -> int:
+        """Return the event class for one of `notes`, or for value changes if it is empty."""
+        return {"": self.own_class, FROZEN: self.frozen_class, COMMANDED: self.command_class}[kind]
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
@@ -203,28 +208,28 @@ class Dnp3Exposed(Exposed):
             yield Problem(("at",), str(self.at), f"{family.key[:2]}:{self.at.index}, with command_class")
             return
         if not self.scale:
-            yield Problem(("scale",), "0", "what a step is worth, such as 0.1")
+            yield Problem(("scale",), "0", "the value of one count, such as 0.1")
         yield from _variation_problems("variation", self.variation, family, family.static)
         yield from _variation_problems("event_variation", self.event_variation, family, family.events)
         if self.event_deadband and family.key not in {"ai", "ao", "fai", "ctr", "fctr"}:
-            yield Problem(("event_deadband",), f"event_deadband for {family}s", "one of a number")
+            yield Problem(("event_deadband",), f"event_deadband for {family}s", "an analog or counter point")
         if self.frozen_class and family.key != "ctr":
-            yield Problem(("frozen_class",), f"frozen_class for {family}s", "one of a counter, ctr")
+            yield Problem(("frozen_class",), f"frozen_class for {family}s", "a counter (ctr)")
         if self.is_clearable and family.key != "ctr":
-            yield Problem(("clear",), f"clear for {family}s", "one of a counter, ctr")
+            yield Problem(("clear",), f"clear for {family}s", "a counter (ctr)")
         if self.command_class and not family.command:
-            yield Problem(("command_class",), f"command_class for {family}s", "one of an output, bo or ao")
+            yield Problem(("command_class",), f"command_class for {family}s", "an output (bo or ao)")
         if self.write and not family.command:
             yield Problem(("write",), f"write for {family}s", "no write: only bo and ao can be controlled")
         if self.pulse and family.key != "bo":
-            yield Problem(("pulse",), f"pulse for {family}s", "no pulse: it belongs to bo")
+            yield Problem(("pulse",), f"pulse for {family}s", "no pulse: it applies only to bo")
         for key in ("select", "pulse"):
             if getattr(self, key) and not self.write:
                 yield Problem((key,), f"{key} without write", f"write: true, or no {key}")
 
 
-def _variation_problems(key: str, found: int | None, family: Family, group: int) -> Iterable[Problem]:
-    known = VARIATIONS.get(group, ())
-    if found is not None and found not in known:
-        expected = one_of(map(str, known)) if known else f"no {key}: it is the length of the text"
-        yield Problem((key,), f"{found} for {family}s, which are group {group}", expected)
+def _variation_problems(key: str, variation: int | None, family: Family, group: int) -> Iterable[Problem]:
+    supported = VARIATIONS.get(group, ())
+    if variation is not None and variation not in supported:
+        expected = one_of(map(str, supported)) if supported else f"no {key}: it is the length of the text"
+        yield Problem((key,), f"{variation} for {family}s, which are group {group}", expected)

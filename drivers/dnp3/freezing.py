@@ -1,4 +1,4 @@
-"""Counters as masters have them frozen: at once, at a time to come, or again and again."""
+"""Freezes counters at a master's request: immediately, at a given time, or periodically."""
 
 from __future__ import annotations
 
@@ -19,51 +19,57 @@ from gateway.core.errors import StorageError
 _log = logging.getLogger("gateway.dnp3")
 
 EVERY_NS_MIN: Final = 1_000_000_000
-_LOOK_S: Final = 1.0  # the clock may be set meanwhile
+_LOOK_S: Final = 1.0  # maximum sleep, because the wall clock may be adjusted
 
 
 class _Plan(msgspec.Struct):
     due_ns: int  # UTC, since 1970
-    every_ns: int  # 0: once
+    every_ns: int  # 0 for a single freeze
     points: list[ServedPoint]
 
 
 class Freezer:
-    """Of one outstation, for all its masters. What is planned lasts until the gateway starts anew."""
+    """Freezes one outstation's counters for all its masters. Schedules last until the gateway restarts."""
 
     def __init__(self, data: StaticData, notes: OutstationEvents, clock: Clock) -> None:
         self._data: Final = data
         self._notes: Final = notes
         self._clock: Final = clock
-        self._plans: list[_Plan] = []  # a counter is in one at the most
+        self._plans: list[_Plan] = []  # each counter is in at most one plan
         self._has_changed: Final = asyncio.Event()
 
     def freeze(self, chosen: Sequence[ServedPoint]) -> list[ServedPoint]:
-        """At once. Those that may be cleared are given back, for `freeze_tallies`."""
-        tallies = [one for one in chosen if one.is_tally]
-        if len(tallies) < len(chosen):
-            self._data.freeze([one for one in chosen if not one.is_tally])
-        return tallies
+        """Freeze counters now. Resettable counters are not frozen but returned, for `freeze_tallies`."""
+        resettable = [point for point in chosen if point.is_tally]
+        if len(resettable) < len(chosen):
+            self._data.freeze([point for point in chosen if not point.is_tally])
+        return resettable
 
-    async def freeze_tallies(self, tallies: Sequence[ServedPoint], *, clear: bool = False) -> bool:
-        """On disk. `clear`: they count from 0 on; False where that failed, and nothing was done."""
+    async def freeze_tallies(self, resettable: Sequence[ServedPoint], *, clear: bool = False) -> bool:
+        """Freeze resettable counters and persist the values. With `clear`, also reset them to 0.
+
+        Return False if clearing failed, in which case nothing has changed.
+        """
         try:
-            rows, at_ns = await self._notes.freeze(tallies, clear=clear)
+            rows, at_ns = await self._notes.freeze(resettable, clear=clear)
         except StorageError as error:
-            kept = "are not cleared" if clear else "are frozen until a restart only"
-            _log.error(f"counters {kept}", extra={"reason": str(error)})
+            consequence = (
+                "were not cleared" if clear else "were frozen in memory only and will be lost on restart"
+            )
+            _log.error(f"counters {consequence}", extra={"reason": str(error)})
             if clear:
                 return False
-            self._data.freeze(tallies)
+            self._data.freeze(resettable)
         else:
             self._data.keep_frozen(rows, at_ns)
         return True
 
     def plan(self, chosen: Sequence[ServedPoint], at_ns: int, every_ns: int) -> bool:
-        """From `at_ns` on, UTC, and again after each `every_ns` where that is not 0; in place of what was
-        planned for them.
+        """Schedule a freeze at `at_ns` (UTC), repeated every `every_ns` unless that is 0.
 
-        False, and nothing changes, for a time that has passed, or less than a second in between.
+        Replaces these counters' schedule.
+
+        Return False, and change nothing, for a single freeze in the past or an interval under one second.
         """
         now_ns = self._clock.wall_ns()
         if 0 < every_ns < EVERY_NS_MIN or (not every_ns and at_ns < now_ns):
@@ -77,20 +83,20 @@ class Freezer:
         return True
 
     def forget(self, chosen: Sequence[ServedPoint]) -> None:
-        """Nothing is planned for these any more."""
-        gone = frozenset(chosen)
+        """Cancel all scheduled freezes of these counters."""
+        removed = frozenset(chosen)
         for plan in self._plans:
-            plan.points = [one for one in plan.points if one not in gone]
+            plan.points = [point for point in plan.points if point not in removed]
         self._plans = [plan for plan in self._plans if plan.points]
 
     async def run(self) -> None:
-        """Freeze what is due, until cancelled."""
+        """Run the scheduled freezes until cancelled."""
         while True:
             now_ns = self._clock.wall_ns()
             due = [plan for plan in self._plans if plan.due_ns <= now_ns]
             for plan in due:
-                if tallies := self.freeze(plan.points):
-                    await self.freeze_tallies(tallies)
+                if resettable := self.freeze(plan.points):
+                    await self.freeze_tallies(resettable)
                 if plan.every_ns:
                     plan.due_ns = _next_ns(plan, now_ns)
             self._plans = [plan for plan in self._plans if plan.due_ns > now_ns]
@@ -101,5 +107,5 @@ class Freezer:
 
 
 def _next_ns(plan: _Plan, now_ns: int) -> int:
-    """After now, on its own grid."""
+    """Return the plan's first scheduled time after `now_ns`."""
     return plan.due_ns + ((now_ns - plan.due_ns) // plan.every_ns + 1) * plan.every_ns

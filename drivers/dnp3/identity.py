@@ -1,4 +1,4 @@
-"""Who an outstation says it is: its device attributes (group 0), as far as people ask for them."""
+"""Reads the device attributes (group 0) that identify an outstation in its status."""
 
 from __future__ import annotations
 
@@ -12,19 +12,20 @@ from drivers.dnp3.wire.layouts import ATTRIBUTES
 from drivers.dnp3.wire.master import Request
 from drivers.dnp3.wire.objects import Objects
 
-SHOWN: Final = (252, 250, 248, 243, 242, 247, 245)  # maker, model, serial number, versions, name, place
+# manufacturer, model, serial number, versions, name, location
+SHOWN: Final = (252, 250, 248, 243, 242, 247, 245)
 
 
 def ask_attributes() -> Request:
-    """For all that there are: which, only the device knows."""
+    """Return a request for all device attributes, since the supported ones vary by device."""
     return requests.read(codec.span(ATTRIBUTES, 0, 0, ALL))
 
 
 def identity_of(objects: Iterable[Objects]) -> dict[str, str]:
-    """Their names and values, in the order of `SHOWN`; empty where it does not say."""
-    found: dict[int, str] = {}
-    for one in objects:
-        if one.group == ATTRIBUTES and one.variation in SHOWN and one.columns and one.columns[0]:
-            value = value_of(one.columns[0][0], one.columns[1][0])
-            found[one.variation] = value.hex(" ") if isinstance(value, bytes) else str(value)
-    return {NAMES[number]: found[number] for number in SHOWN if number in found}
+    """Return the names and values of the reported attributes, in the order of `SHOWN`."""
+    values: dict[int, str] = {}
+    for header in objects:
+        if header.group == ATTRIBUTES and header.variation in SHOWN and header.columns and header.columns[0]:
+            value = value_of(header.columns[0][0], header.columns[1][0])
+            values[header.variation] = value.hex(" ") if isinstance(value, bytes) else str(value)
+    return {NAMES[number]: values[number] for number in SHOWN if number in values}

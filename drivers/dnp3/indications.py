@@ -1,4 +1,4 @@
-"""What an outstation says of itself in each response, and what of that is news."""
+"""Tracks an outstation's internal indications (IIN), and distinguishes new conditions from stuck bits."""
 
 from __future__ import annotations
 
@@ -17,31 +17,34 @@ _WAITING: Final = MappingProxyType(
 
 
 class SelfReport:
-    """Of one outstation."""
+    """The state derived from one outstation's internal indications."""
 
     def __init__(self, session: MasterSession) -> None:
-        self.dated_from_ns = 0  # since when it has the time again: what is dated earlier was dated without it
+        self.dated_from_ns = 0  # when its clock was set; earlier timestamps are unreliable
         self._session: Final = session
-        self._standing = Indications(0)  # what it goes on saying, whatever is done about it
-        self._was_without_time = False  # since its start
+        self._standing = Indications(0)  # bits that stay set despite being handled
+        self._was_without_time = False  # it restarted and its clock has not been set since
 
     @property
     def has_time(self) -> bool:
-        """Whether it vouches for its clock."""
+        """Whether the outstation's clock is valid, that is, NEED_TIME is not set."""
         return not self._session.indications & Indications.NEED_TIME
 
-    def is_news(self, said: Indications) -> bool:
-        """False where it says so for the second time although that was dealt with: it will go on.
+    def is_news(self, indication: Indications) -> bool:
+        """Return False if an indication has stayed set twice despite being handled, so that it is stuck.
 
-        The first time it may be so again: it can restart before anybody saw its last restart cleared.
+        The first repeat may be real: the outstation can restart again before the cleared bit was ever seen.
         """
-        stands = not self._session.cleared & said
-        is_news = not (stands and self._standing & said)
-        self._standing = self._standing | said if stands else self._standing & ~said
+        is_still_set = not self._session.cleared & indication
+        is_news = not (is_still_set and self._standing & indication)
+        self._standing = self._standing | indication if is_still_set else self._standing & ~indication
         return is_news
 
     def note_time(self, event: Indicated, set_ns: int) -> None:
-        """`set_ns`: when its clock was set, wall clock; 0 where ours is not good enough to tell."""
+        """Track when the outstation's clock became valid.
+
+        `set_ns` is the wall-clock time at which it was set, or 0 if the gateway's clock is not synchronised.
+        """
         if event.indications & _WITHOUT_TIME == _WITHOUT_TIME:
             self._was_without_time = True
         elif self._was_without_time and not event.indications & Indications.NEED_TIME:
@@ -49,5 +52,5 @@ class SelfReport:
             self.dated_from_ns = set_ns
 
     def waiting(self, classes: Collection[int]) -> set[int]:
-        """Those of these classes that it has events of."""
+        """Return those of the classes for which the outstation indicates pending events."""
         return {number for number in classes if self._session.indications & _WAITING[number]}

@@ -1,4 +1,4 @@
-"""What one outstation reports: objects to values of its tags."""
+"""Converts the objects that one outstation reports into values of its tags."""
 
 from __future__ import annotations
 
@@ -26,14 +26,17 @@ _NOT_TEXT: Final = q.BAD | q.INVALID
 
 
 class QualityMark(msgspec.Struct, frozen=True):
-    """Points that are no better than `quality`, by family. What is bad has no value, others keep theirs."""
+    """A quality limit for some points, by point type. Bad points lose their value; others keep it."""
 
     places: Mapping[str, Collection[int]]
     quality: Quality
 
 
 class Intake:
-    """One outstation's points. `take` objects, then `gathered` has what they said, in order."""
+    """Converts one outstation's objects.
+
+    Pass them to `take`, then read the values in order from `gathered`.
+    """
 
     def __init__(
         self,
@@ -44,11 +47,10 @@ class Intake:
         deadbands: Sequence[float] = (),
         own_types: Mapping[int, ValueType] | None = None,
     ) -> None:
-        """`places`: for each kind of point its indexes and their columns in the layout.
+        """`places` maps each point type to its indexes and their layout columns.
 
-        `deadbands`, by column: a value that was only read again and differs by no more is not repeated.
-        `own_types`: of analog values and strings that are not
-        shown as their kind is, by column.
+        `deadbands`, by column, suppress cyclically polled values that have not changed by more than that.
+        `own_types`, by column, override the default value type of analog points and strings.
         """
         lasting = [column for key in _COMMANDED for column in places.get(key, {}).values()]
         self.gathered: Final = EventBatcher(layout, limits=limits, deadbands=deadbands, lasting=lasting)
@@ -66,10 +68,12 @@ class Intake:
         monotonic_ns: int,
         dated_from_ns: int = 0,
     ) -> None:
-        """Values of one header. Those that no tag has are noted, and what is no value is left out.
+        """Add the values of one object header.
 
-        `cause`: of static values; events have their own. `has_time`: whether the outstation vouches for its
-        clock now. `dated_from_ns`: since when it does; what is dated earlier was dated without it.
+        Unmapped points are recorded, and non-value objects are ignored.
+
+        `cause` applies to static values only. `has_time` is true if the outstation's clock is currently
+        valid. `dated_from_ns` is when it became valid; earlier timestamps are unreliable.
         """
         family = FAMILY_OF.get(objects.group)
         if family is None or not objects.columns or not objects.fields:
@@ -93,7 +97,7 @@ class Intake:
             columns, values, quality = chosen(columns, rows), chosen(values, rows), chosen(quality, rows)
             native, times = chosen(native, rows), chosen(times, rows)
         self.gathered.add(
-            columns,  # type: ignore[arg-type]  # all of them are known by now
+            columns,  # type: ignore[arg-type]  # None was filtered out
             values=values,
             quality=quality,
             native=native,
@@ -102,7 +106,7 @@ class Intake:
         )
 
     def mark(self, mark: QualityMark, *, received_ns: int, monotonic_ns: int) -> None:
-        """Nothing came of these points, or nothing that can be read."""
+        """Lower the quality of points whose values were missing or unreadable."""
         columns = [
             column
             for key, indexes in mark.places.items()
@@ -113,13 +117,15 @@ class Intake:
         self.gathered.mark(columns, mark.quality)
 
     def lost(self, *, received_ns: int, monotonic_ns: int) -> Batch:
-        """The outstation is gone: nothing is known of any point any more."""
+        """Return a batch that marks all points as lost, because the outstation is unreachable."""
         return self.gathered.lost(received_ns=received_ns, monotonic_ns=monotonic_ns)
 
     def _kept(
         self, columns: Sequence[int | None], values: Sequence[Value], quality: Sequence[Quality], cause: Cause
     ) -> list[int]:
-        """Rows that are passed on: of points that a tag has, and of what was only read again the news."""
+        """Return the rows to pass on: those of mapped points, and for cyclic polls only those
+        that changed.
+        """
         return [
             row
             for row, column in enumerate(columns)
@@ -130,24 +136,28 @@ class Intake:
     def _typed(
         self, family: Family, values: Sequence[Value], columns: Sequence[int | None]
     ) -> Sequence[Value]:
-        """As the tags have them: analog values are floats and octet strings text, unless a tag wants else."""
+        """Convert values to their tags' types.
+
+        By default, analog values become floats and octet strings text.
+        """
         if family.key in _NO_NUMBERS:
             return values
-        shown: list[Value] = list(values)
+        converted: list[Value] = list(values)
         if family.value_type is not ValueType.FLOAT:
-            shown = [_text(one) for one in values]
+            converted = [_text(value) for value in values]
         elif int in set(map(type, values)):
-            shown = [float(one) if isinstance(one, int) else one for one in values]
+            converted = [float(value) if isinstance(value, int) else value for value in values]
         if self._own_types:
             for row, column in enumerate(columns):
                 if column in self._own_types and values[row] is not None:
-                    is_whole = self._own_types[column] is ValueType.INT
-                    shown[row] = round(values[row]) if is_whole else values[row]  # type: ignore[arg-type]  # as above
-        return shown
+                    is_integer = self._own_types[column] is ValueType.INT
+                    # as above
+                    converted[row] = round(values[row]) if is_integer else values[row]  # type: ignore[arg-type]
+        return converted
 
 
 def _times(objects: Objects) -> list[int | None]:
-    """Source times; none where the objects have none."""
+    """Return the source timestamps, or an empty list if the objects have none."""
     times_ms = objects.times_ms()
     return [] if times_ms is None else times_ns(times_ms)
 
@@ -155,7 +165,10 @@ def _times(objects: Objects) -> list[int | None]:
 def _doubts(
     objects: Objects, times: Sequence[int | None], *, has_time: bool, dated_from_ns: int
 ) -> Sequence[Quality]:
-    """How good these times are. Where there is none ours counts, of which the outstation says nothing."""
+    """Return the quality of each timestamp.
+
+    A missing one is good, because the gateway's time is used instead.
+    """
     if not has_time or (objects.common is not None and not objects.common.synchronized):
         return [q.GOOD if time is None else DOUBTED for time in times]
     if dated_from_ns:

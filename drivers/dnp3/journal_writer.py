@@ -1,7 +1,7 @@
-"""From what outstations send to the journal, and back: what is on disk is confirmed, and nothing else.
+"""Writes outstations' data to the journal, and confirms it to them only once it is on disk.
 
-Where the journal does not follow, outstations are asked for nothing and shall report nothing: they keep their
-events better than we could.
+If the journal falls behind, polling and unsolicited responses are paused, because the outstations can buffer
+their events more safely than the gateway.
 """
 
 from __future__ import annotations
@@ -26,15 +26,17 @@ from gateway.core.clock import Clock
 from gateway.core.ports import Sink
 
 PATIENCE_NS: Final = 30_000_000_000
-"""Then outstations are asked again although the journal has not what they said: where it failed and live
-values pass without it (`on_failure: live_only`), it never will."""
+"""The time after which polling resumes even though earlier data is not yet on disk.
+
+If the journal has failed and live values bypass it (`on_failure: live_only`), that data never will be.
+"""
 # Limit (DNP3): Responses that wait while storage is blocked.
 # Beyond: Responses are dropped, and all values are read again.
 HELD_MAX: Final = 256
 HELD: Final = Bound(
     noun="dnp3_held",
     unit="fragments",
-    what="responses that wait for the storage",
+    what="responses waiting for storage",
     beyond="all values are read again",
     lost="dropped",
     labels=("link",),
@@ -47,7 +49,7 @@ class _Held(msgspec.Struct, frozen=True, eq=False):
 
 
 class JournalWriter:
-    """Of one link. Its owner calls `on_deadline` at `deadline_ns`."""
+    """Writes one link's data to the journal. The driver must call `on_deadline` at `deadline_ns`."""
 
     def __init__(
         self,
@@ -59,7 +61,10 @@ class JournalWriter:
         wake: Callable[[], None],
         waits_for_disk: bool,
     ) -> None:
-        """`wake()`: there is something to send. `waits_for_disk`: events are confirmed once committed."""
+        """`wake()` is called when there is something to send.
+
+        With `waits_for_disk`, events are confirmed once committed.
+        """
         self._sink: Final = sink
         self._clock: Final = clock
         self._remotes: Final = tuple(remotes)
@@ -69,47 +74,50 @@ class JournalWriter:
         self._unsafe: Final[dict[Device, CommitAcknowledger[list[int]]]] = {
             remote: CommitAcknowledger(partial(self._confirm, remote.session)) for remote in remotes
         }
-        self._paused_ns: int | None = None  # since when outstations are asked for nothing
+        self._paused_ns: int | None = None  # when polling was paused
 
     @property
     def deadline_ns(self) -> int | None:
-        """When to look again whether storage takes values."""
+        """The time of the next check whether storage accepts values again."""
         return self._held.deadline_ns
 
     def level(self) -> Level:
-        """What is held."""
+        """Return the depth of the queue of buffered responses."""
         return HELD.at(len(self._held), HELD_MAX, self._held.dropped)
 
     def take(self, remote: Device, received: Sequence[Received | QualityMark], now_ns: int) -> None:
-        """Values of one outstation, and what is wrong with some, in their order."""
+        """Write or buffer one outstation's values and quality marks, in order."""
         if not self._held.must_wait():
             self._put(remote, received, now_ns)
-        elif not self._held.add([_Held(remote, one) for one in received], now_ns):
-            self._pause(now_ns)  # everything is asked for again when it goes on
+        elif not self._held.add([_Held(remote, item) for item in received], now_ns):
+            self._pause(now_ns)  # all values are polled again on resume
 
     def give_up(self, remote: Device, event: AcknowledgementDue, now_ns: int) -> None:
-        """The outstation reports it again, later: what waited here for storage is not needed."""
+        """Discard a buffered response that was not confirmed in time, and pause.
+
+        The outstation will resend it.
+        """
         self._held.keep(
-            lambda one: (
-                one.remote is not remote
-                or isinstance(one.received, QualityMark)
-                or one.received.number != event.number
+            lambda held: (
+                held.remote is not remote
+                or isinstance(held.received, QualityMark)
+                or held.received.number != event.number
             )
         )
         self._held.tell_behind(event.waited_ns)
         self._pause(now_ns)
 
     def connected(self, now_ns: int) -> None:
-        """The link is up, and nobody was asked yet."""
+        """Pause before the first poll on a new connection if storage is blocked."""
         if self._sink.is_blocked():
             self._pause(now_ns)
 
     def disconnected(self) -> None:
-        """The link is gone: what was not confirmed comes again."""
+        """Discard the buffered responses after the link has gone down. Unconfirmed events will be resent."""
         self._held.take()
 
     def on_deadline(self, now_ns: int) -> None:
-        """Storage may take values again."""
+        """Write the buffered responses and resume polling if storage has recovered."""
         if not self._held.is_due(now_ns):
             return
         since_ns = self._paused_ns
@@ -117,28 +125,28 @@ class JournalWriter:
         if self._sink.is_blocked() or is_behind:
             self._held.look_later(now_ns)
             return
-        for one in self._held.take():
-            self._put(one.remote, [one.received], now_ns)
+        for held in self._held.take():
+            self._put(held.remote, [held.received], now_ns)
         if since_ns is not None:
             self._paused_ns = None
             self._tell_followed()
             for remote in self._remotes:
                 remote.resume(now_ns)
 
-    # --- parts ----------------------------------------------------------------------------------------------
+    # --- helpers --------------------------------------------------------------------------------------------
 
     def _put(self, remote: Device, received: Sequence[Received | QualityMark], now_ns: int) -> None:
         intake, received_ns = remote.intake, self._clock.wall_ns()
-        for one in received:
-            if isinstance(one, QualityMark):
-                intake.mark(one, received_ns=received_ns, monotonic_ns=now_ns)
+        for item in received:
+            if isinstance(item, QualityMark):
+                intake.mark(item, received_ns=received_ns, monotonic_ns=now_ns)
                 continue
-            has_time = not one.indications & Indications.NEED_TIME
-            task = one.token if isinstance(one.token, Task) else None
+            has_time = not item.indications & Indications.NEED_TIME
+            task = item.token if isinstance(item.token, Task) else None
             cause = Cause.INTERROGATION if task is None else task.cause
             if task is not None and task.tell is not None:
-                task.tell(one.objects)
-            for objects in one.objects:
+                task.tell(item.objects)
+            for objects in item.objects:
                 intake.take(
                     objects,
                     cause=cause,
@@ -151,21 +159,21 @@ class JournalWriter:
             self._sink.put(batch)
             for batch in intake.gathered.batches(received_ns=received_ns, monotonic_ns=now_ns)
         ]
-        numbers = [one.number for one in received if isinstance(one, Received) and one.number]
+        numbers = [item.number for item in received if isinstance(item, Received) and item.number]
         if numbers:
             unsafe = self._unsafe[remote]
             unsafe.enter(numbers, receipts if self._waits_for_disk else [])
             if len(unsafe):
-                self._sink.commit_soon()  # the outstation sends no more until it is confirmed
+                self._sink.commit_soon()  # the outstation waits for the confirmation
 
     def _is_owing(self) -> bool:
-        """Whether confirmations wait for the disk."""
+        """Return whether any confirmations are waiting for a commit."""
         return any(map(len, self._unsafe.values()))
 
-    def _confirm(self, session: MasterSession, found: Sequence[list[int]]) -> None:
+    def _confirm(self, session: MasterSession, committed: Sequence[list[int]]) -> None:
         now_ns = self._clock.monotonic_ns()
         self._tell_followed()
-        for numbers in found:
+        for numbers in committed:
             for number in numbers:
                 session.acknowledge(number, now_ns)
         self._wake()

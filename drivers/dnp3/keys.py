@@ -1,9 +1,11 @@
-"""Keys for Secure Authentication, from files that only the gateway may read.
+"""Reads and writes the Secure Authentication key files, which only the gateway may read.
 
-Of users, a line for each: address of the other station, number of the user, key in hexadecimal digits. Where
-an authority changes keys, more follows: `name=` as the authority knows him, `since=` when his key last
-changed, `until=` when it ends. Of authorities, a line for each outstation: its address, the authority's key,
-and the name that the authority has for the outstation. Empty lines and what stands behind a # do not count.
+A user key file has one line per user: the peer's address, the user number and the key in hexadecimal. If an
+authority changes the keys, more fields follow: `name=` (the user's name at the authority), `since=` (the last
+key change) and `until=` (the key's expiry).
+
+An authority file has one line per outstation: its address, the authority's key, and the authority's name for
+the outstation. Empty lines and text after # are ignored.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ _writing: Final = threading.Lock()  # links may share a file
 
 
 class UserKey(msgspec.Struct, frozen=True):
-    """Of one user, between one master and one outstation. `since_ms`: when the key last changed, or 0."""
+    """One user's key between a master and an outstation. `since_ms` is the time of the last change, or 0."""
 
     user: int
     credential: Credential
@@ -40,54 +42,54 @@ class UserKey(msgspec.Struct, frozen=True):
 
 
 class KeyFault(ValueError):
-    """A file that cannot be used; says where and what, and no key."""
+    """A key file is unusable. The message gives the location and the problem, but never a key."""
 
 
 def read_keys(path: Path) -> dict[int, tuple[UserKey, ...]]:
-    """Other station → its users, in the order of the file. Raises `KeyFault`."""
-    found: dict[int, tuple[UserKey, ...]] = {}
-    for words, where in _words(path):
-        remote, one = _read(words, where)
-        known = found.get(remote, ())
-        if any(other.user == one.user for other in known):
-            raise KeyFault(f"{where}: user {one.user} of station {remote} again")
-        found[remote] = (*known, one)
-    return found
+    """Return the users of each peer address, in file order. Raises `KeyFault`."""
+    users: dict[int, tuple[UserKey, ...]] = {}
+    for fields, location in _words(path):
+        remote, user_key = _read(fields, location)
+        existing = users.get(remote, ())
+        if any(other.user == user_key.user for other in existing):
+            raise KeyFault(f"{location}: duplicate user {user_key.user} of station {remote}")
+        users[remote] = (*existing, user_key)
+    return users
 
 
 def read_authorities(path: Path) -> dict[int, Authority]:
-    """Outstation → whose word changes keys there. Raises `KeyFault`."""
-    found: dict[int, Authority] = {}
-    for words, where in _words(path):
-        if len(words) != 3 or not words[0].isdigit() or int(words[0]) > ADDRESS_MAX:
-            raise KeyFault(f"{where}: {len(words)} words that are no address, key and name")
-        key = _key(words[1], where)
+    """Return the key change authority for each outstation address. Raises `KeyFault`."""
+    authorities: dict[int, Authority] = {}
+    for fields, location in _words(path):
+        if len(fields) != 3 or not fields[0].isdigit() or int(fields[0]) > ADDRESS_MAX:
+            raise KeyFault(f"{location}: {len(fields)} fields that are not an address, key and name")
+        key = _key(fields[1], location)
         if len(key) != KEY_SIZE:
-            raise KeyFault(f"{where}: a key of {len(key)} octets")
-        if int(words[0]) in found:
-            raise KeyFault(f"{where}: outstation {words[0]} again")
-        found[int(words[0])] = Authority(key, words[2].encode())
-    return found
+            raise KeyFault(f"{location}: a key of {len(key)} octets")
+        if int(fields[0]) in authorities:
+            raise KeyFault(f"{location}: duplicate outstation {fields[0]}")
+        authorities[int(fields[0])] = Authority(key, fields[2].encode())
+    return authorities
 
 
 def write_keys(path: Path, remote: int, user: int, credential: Credential, now_ms: int) -> None:
-    """Put other keys into the line of a user; durable once it returns. Blocks. Raises `KeyFault`."""
+    """Replace a user's keys in the file. Blocks until the change is durable. Raises `KeyFault`."""
     with _writing:
         lines = _lines(path)
         for number, line in enumerate(lines):
-            words = line.partition("#")[0].split()
-            if words[:2] == [str(remote), str(user)]:
-                known = _read(words, f"line {number + 1} of {path.name}")[1]
-                is_new = credential.keys[-1] != known.credential.keys[-1]  # the last one is in use
-                since_ms = now_ms if is_new else known.since_ms
+            fields = line.partition("#")[0].split()
+            if fields[:2] == [str(remote), str(user)]:
+                existing = _read(fields, f"line {number + 1} of {path.name}")[1]
+                is_new = credential.keys[-1] != existing.credential.keys[-1]  # the last key is the one in use
+                since_ms = now_ms if is_new else existing.since_ms
                 comment = "".join(line.partition("#")[1:])
                 lines[number] = _line(remote, UserKey(user, credential, since_ms), comment)
                 _replace(path, "\n".join(lines) + "\n")
                 return
-    raise KeyFault(f"{path.name}: no line any more for user {user} of station {remote}")
+    raise KeyFault(f"{path.name}: the line for user {user} of station {remote} no longer exists")
 
 
-# --- parts --------------------------------------------------------------------------------------------------
+# --- helpers ------------------------------------------------------------------------------------------------
 
 
 def _lines(path: Path) -> list[str]:
@@ -103,58 +105,58 @@ def _lines(path: Path) -> list[str]:
 
 def _words(path: Path) -> Iterator[tuple[list[str], str]]:
     for number, line in enumerate(_lines(path), 1):
-        if words := line.partition("#")[0].split():
-            yield words, f"line {number} of {path.name}"
+        if fields := line.partition("#")[0].split():
+            yield fields, f"line {number} of {path.name}"
 
 
-def _read(words: list[str], where: str) -> tuple[int, UserKey]:
-    more = dict(word.split("=", 1) for word in words[3:] if "=" in word)
-    is_whole = len(words) == 3 + len(more) and more.keys() <= {"name", "since", "until"}
-    if len(words) < 3 or not is_whole or not words[0].isdigit() or not words[1].isdigit():
-        raise KeyFault(f"{where}: {len(words)} words that are no address, user and key")
-    remote, user = int(words[0]), int(words[1])
-    keys = tuple(_key(word, where) for word in words[2].split(","))
+def _read(fields: list[str], location: str) -> tuple[int, UserKey]:
+    options = dict(field.split("=", 1) for field in fields[3:] if "=" in field)
+    is_valid = len(fields) == 3 + len(options) and options.keys() <= {"name", "since", "until"}
+    if len(fields) < 3 or not is_valid or not fields[0].isdigit() or not fields[1].isdigit():
+        raise KeyFault(f"{location}: {len(fields)} fields that are not an address, user and key")
+    remote, user = int(fields[0]), int(fields[1])
+    keys = tuple(_key(text, location) for text in fields[2].split(","))
     for key in keys:
         if len(key) not in UPDATE_KEY_SIZES:
-            raise KeyFault(f"{where}: a key of {len(key)} octets")
+            raise KeyFault(f"{location}: a key of {len(key)} octets")
     if remote > ADDRESS_MAX or not 0 < user <= USER_MAX:
-        raise KeyFault(f"{where}: station {remote}, user {user}")
+        raise KeyFault(f"{location}: station {remote}, user {user}")
     if len(keys) > KEYS_MAX:
-        raise KeyFault(f"{where}: {len(keys)} keys")
-    since_ms, until_ms = (_time_ms(more.get(key, ""), where) for key in ("since", "until"))
-    return remote, UserKey(user, Credential(keys, more.get("name", "").encode(), until_ms), since_ms)
+        raise KeyFault(f"{location}: {len(keys)} keys")
+    since_ms, until_ms = (_time_ms(options.get(key, ""), location) for key in ("since", "until"))
+    return remote, UserKey(user, Credential(keys, options.get("name", "").encode(), until_ms), since_ms)
 
 
-def _key(word: str, where: str) -> bytes:
+def _key(text: str, location: str) -> bytes:
     try:
-        return bytes.fromhex(word)
+        return bytes.fromhex(text)
     except ValueError:
-        raise KeyFault(f"{where}: a key with other than hexadecimal digits") from None
+        raise KeyFault(f"{location}: a key that is not hexadecimal") from None
 
 
-def _time_ms(word: str, where: str) -> int:
-    if not word:
+def _time_ms(text: str, location: str) -> int:
+    if not text:
         return 0
     try:
-        return int(datetime.strptime(word, _TIME).replace(tzinfo=UTC).timestamp()) * 1000
+        return int(datetime.strptime(text, _TIME).replace(tzinfo=UTC).timestamp()) * 1000
     except ValueError:
-        raise KeyFault(f"{where}: the time {word}, expected one such as 2026-05-01T00:00:00Z") from None
+        raise KeyFault(f"{location}: the time {text}, expected one such as 2026-05-01T00:00:00Z") from None
 
 
-def _line(remote: int, one: UserKey, comment: str) -> str:
-    name, until_ms = one.credential.name, one.credential.until_ms
-    words = [str(remote), str(one.user), ",".join(key.hex() for key in one.credential.keys)]
-    words += [f"name={name.decode()}"] if name else []
-    for key, at_ms in (("since", one.since_ms), ("until", until_ms)):
-        words += [f"{key}={datetime.fromtimestamp(at_ms // 1000, UTC).strftime(_TIME)}"] if at_ms else []
-    return " ".join([*words, comment] if comment else words)
+def _line(remote: int, user_key: UserKey, comment: str) -> str:
+    name, until_ms = user_key.credential.name, user_key.credential.until_ms
+    fields = [str(remote), str(user_key.user), ",".join(key.hex() for key in user_key.credential.keys)]
+    fields += [f"name={name.decode()}"] if name else []
+    for key, at_ms in (("since", user_key.since_ms), ("until", until_ms)):
+        fields += [f"{key}={datetime.fromtimestamp(at_ms // 1000, UTC).strftime(_TIME)}"] if at_ms else []
+    return " ".join([*fields, comment] if comment else fields)
 
 
 def _replace(path: Path, text: str) -> None:
-    """After a power cut it is the old file or the new one."""
+    """Replace the file atomically, so that a power cut leaves either the old or the new version."""
     path = path.resolve()
     try:
         mode = stat.S_IMODE(path.stat().st_mode)
         replace_file(RealFileSystem(), path, text.encode(), mode=mode)
     except OSError as error:
-        raise KeyFault(f"{path.name} cannot be written: {error.strerror or error}") from None
+        raise KeyFault(f"cannot write {path.name}: {error.strerror or error}") from None

@@ -1,4 +1,4 @@
-"""One connection, or one serial port, of the outstation, and the masters that talk over it."""
+"""One connection or serial port of an outstation, and the masters that use it."""
 
 from __future__ import annotations
 
@@ -17,24 +17,25 @@ from gateway.core.frames import FrameLog
 
 _log = logging.getLogger("gateway.dnp3")
 
-_RIVALS_NS: Final = 10_000_000_000  # a connection that was heard so recently was alive when another came
-_SAID_NS: Final = 60_000_000_000  # two masters may take turns several times a second: said once in so long
+# a connection with traffic this recent counts as alive when it is replaced
+_RIVALS_NS: Final = 10_000_000_000
+_SAID_NS: Final = 60_000_000_000  # log interval: two masters may displace each other several times a second
 
 
 class Wire(Protocol):
     """A connection or an endpoint."""
 
     def wake(self) -> None:
-        """The session has something to send."""
+        """Signal that the session has something to send."""
         ...
 
     def drop(self, reason: str) -> None:
-        """Close it at once."""
+        """Close the connection immediately."""
         ...
 
 
 class Outstation(Protocol):
-    """The part of `Dnp3Server` that its lines share."""
+    """The part of `Dnp3Server` that its connections share."""
 
     @property
     def channel(self) -> ChannelSettings: ...
@@ -56,7 +57,10 @@ class Outstation(Protocol):
 
 
 class Line:
-    """An `Owner` for the pump. With `host`: a connection that came in, whose frames say who it is."""
+    """One connection, as an `Owner` for the pump.
+
+    With `host` it is inbound, and its frames identify the master.
+    """
 
     def __init__(
         self,
@@ -68,42 +72,42 @@ class Line:
         perhaps: Iterable[Master] = (),
         host: str = "",
     ) -> None:
-        """`masters`: those who certainly talk here; `perhaps`: those of whom one may. `who`: for people."""
+        """`masters` are known to use this connection, and one of `perhaps` may. `who` is a display name."""
         self.name: Final = who
         self._server: Final = server
         self._wire: Final = wire
         self._host: Final = host
-        self._masters: Final = {one.session: one for one in masters}
+        self._masters: Final = {master.session: master for master in masters}
         self._perhaps: Final = tuple(perhaps)
         self.session: Final = Channel(server.channel, self._greet if host else None, frames=server.frames)
         now_ns = server.clock.monotonic_ns()
-        for one in self._masters.values():
-            self.session.join(one.session, local=one.local, remote=one.remote, now_ns=now_ns)
+        for master in self._masters.values():
+            self.session.join(master.session, local=master.local, remote=master.remote, now_ns=now_ns)
 
     def wake(self) -> None:
-        """One of its masters is to be told something."""
+        """Signal that there is something to send to one of the masters."""
         self._wire.wake()
 
     # Owner
 
     def link_up(self) -> None:
-        """Events may go to whoever is known to be here."""
+        """Bring the known masters online so that they can receive events, and probe for the possible ones."""
         self.session.connected(self._server.clock.monotonic_ns())
-        for one in self._masters.values():
-            one.online(self)
-        for one in self._perhaps:
-            self.session.call(local=one.local, remote=one.remote)
+        for master in self._masters.values():
+            master.online(self)
+        for master in self._perhaps:
+            self.session.call(local=master.local, remote=master.remote)
 
     def link_events(self, events: list[StationEvent]) -> None:
-        """What the masters did."""
-        for told in events:
-            assert isinstance(told.session, OutstationSession)  # nobody else joins
-            if isinstance(told.event, Unreachable):
+        """Pass session events to their masters."""
+        for station_event in events:
+            assert isinstance(station_event.session, OutstationSession)  # only outstation sessions join
+            if isinstance(station_event.event, Unreachable):
                 self._server.exceptions["no answer of the link layer"] += 1
                 if self._server.is_stream:
-                    self._wire.drop(told.event.reason)
+                    self._wire.drop(station_event.event.reason)
             else:
-                self._masters[told.session].take(told.event)
+                self._masters[station_event.session].take(station_event.event)
 
     def link_is_valid(self) -> bool:
         """Return whether a frame of a configured master has arrived."""
@@ -111,23 +115,26 @@ class Line:
 
     def link_phase(self) -> Phase:
         """Return whether a request is in progress."""
-        if self.session.addressed and any(one.operator.under_way for one in self._masters.values()):
+        if self.session.addressed and any(master.operator.under_way for master in self._masters.values()):
             return Phase.ANSWERING
         return Phase.RECEIVING if self.session.is_receiving else Phase.IDLE
 
     def link_closing(self) -> None:
-        """There is no farewell."""
+        """Do nothing, because DNP3 has no disconnect message."""
 
-    def link_down(self, reason: str) -> None:  # noqa: ARG002 - counted where the connection is kept
-        """The masters' events wait for their next connection."""
-        for one in self._masters.values():
-            if one.line is self:
-                one.offline()
+    def link_down(self, reason: str) -> None:  # noqa: ARG002 - counted by the endpoint
+        """Take the masters offline. Their events are kept for the next connection."""
+        for master in self._masters.values():
+            if master.line is self:
+                master.offline()
 
-    # Who it is
+    # Identifying the master
 
     def _greet(self, local: int, remote: int) -> OutstationSession | None:
-        """The session of a master whose first frame came; it takes the place of its older connection."""
+        """Return the session for a master's first frame, replacing its older connection.
+
+        Return None if it is unknown.
+        """
         server = self._server
         master = server.masters.get((local, remote))
         if master is None or not master.holds(self._host):
@@ -140,7 +147,10 @@ class Line:
         return master.session
 
     def give_way(self, master: Master, successor: str) -> None:
-        """Its master connected anew: this one is half open, or another with the same address."""
+        """Release a master that has reconnected.
+
+        This connection is half-open or belongs to a master with the same address.
+        """
         now_ns = self._server.clock.monotonic_ns()
         is_alive = now_ns - self.session.heard_ns < _RIVALS_NS
         is_rival = is_alive and successor.rpartition(":")[0] != self.name.rpartition(":")[0]
@@ -148,13 +158,13 @@ class Line:
             self._server.exceptions["two masters with one address"] += 1
         if now_ns >= master.quiet_ns:
             master.quiet_ns = now_ns + _SAID_NS
-            facts = {"master": master.name, "address": master.remote, "before": self.name, "now": successor}
+            fields = {"master": master.name, "address": master.remote, "before": self.name, "now": successor}
             if is_rival:
-                _log.warning("a second master with this address takes the place of the first", extra=facts)
+                _log.warning("a second master with the same address replaced the first", extra=fields)
             else:
-                _log.info("a master connects anew, its older connection is closed", extra=facts)
+                _log.info("master reconnected; closing its older connection", extra=fields)
         self.link_events(self.session.leave(master.session, now_ns))
         master.offline()
         del self._masters[master.session]
-        if not self._masters:  # else it is that of other outstations still
-            self._wire.drop(f"{successor} took its place")
+        if not self._masters:  # otherwise other masters still use this connection
+            self._wire.drop(f"replaced by {successor}")

@@ -1,4 +1,4 @@
-"""What users write for a DNP3 link with the gateway as master: the wire, and when outstations are asked."""
+"""The configuration model of a DNP3 master link: the connection and the polling schedule."""
 
 from __future__ import annotations
 
@@ -13,32 +13,32 @@ from gateway.config.models import Link
 from gateway.config.values import Duration, FileRef
 from gateway.core.errors import Problem
 
-LOCAL: Final = 1  # as most masters are set
+LOCAL: Final = 1  # the usual master address
 _CLASSES: Final = (1, 2, 3)
 EventClass = Annotated[int, Field(ge=1, le=3)]
 
 
 class Poll(Model):
-    """How often the events of each class are polled. Other classes are not."""
+    """The event poll interval of each class. Classes without one are not polled periodically."""
 
     class1_ns: Annotated[int, Duration("100ms", "30d")] | None = Field(
-        None, alias="class1", description="Time between two polls for events of class 1."
+        None, alias="class1", description="Poll interval for class 1 events."
     )
     class2_ns: Annotated[int, Duration("100ms", "30d")] | None = Field(
-        None, alias="class2", description="The same for class 2."
+        None, alias="class2", description="Poll interval for class 2 events."
     )
     class3_ns: Annotated[int, Duration("100ms", "30d")] | None = Field(
-        None, alias="class3", description="The same for class 3."
+        None, alias="class3", description="Poll interval for class 3 events."
     )
 
     def periods(self) -> dict[int, int]:
-        """Class → ns."""
-        found = dict(zip(_CLASSES, (self.class1_ns, self.class2_ns, self.class3_ns), strict=True))
-        return {number: every_ns for number, every_ns in found.items() if every_ns is not None}
+        """Return the configured poll interval in ns for each class."""
+        intervals = dict(zip(_CLASSES, (self.class1_ns, self.class2_ns, self.class3_ns), strict=True))
+        return {number: every_ns for number, every_ns in intervals.items() if every_ns is not None}
 
 
 class Dnp3Link(Wiring, Link):
-    """A connection to one or several outstations. The gateway is the master."""
+    """A connection to one or more outstations, with the gateway as the master."""
 
     driver: Literal["dnp3"] = Field(description="The protocol of the link.")
     role: Literal["master"] = Field(
@@ -47,55 +47,54 @@ class Dnp3Link(Wiring, Link):
     )
     local: StationAddress = Field(LOCAL, description="The gateway's own address on the link, 0 to 65519.")
     timeout_ns: Annotated[int, Duration("100ms", "5m")] = Field(
-        "5s", validate_default=True, alias="timeout", description="Longest wait for a response."
+        "5s", validate_default=True, alias="timeout", description="Response timeout."
     )
     integrity_ns: Annotated[int, Duration("0s", "30d")] = Field(
         "1h",
         validate_default=True,
         alias="integrity",
-        description="Time between two integrity polls (all events, then all values); 0s: only at the "
-        "start, and after events were lost.",
+        description="Interval between integrity polls (all events, then all values). 0s: only at startup and "
+        "after events were lost.",
     )
     poll: Poll | None = Field(
         None,
-        description="How often events are read: `{class1: 2s, class2: 10s}`. Default: each class every 5 "
-        "s. With `unsolicited`, the other classes every minute, and when the outstation says "
-        "that events are waiting.",
+        description="Event poll intervals: `{class1: 2s, class2: 10s}`. Default: each class every 5 s. With "
+        "`unsolicited`, the other classes are polled every minute and whenever the outstation indicates "
+        "pending events.",
     )
     unsolicited: list[EventClass] = Field(
         default_factory=list,
-        description="Classes whose events the outstation reports by itself: `[1, 2, 3]`. If it refuses, "
-        "they are polled.",
+        description="Classes that the outstation reports in unsolicited responses: `[1, 2, 3]`. If it "
+        "rejects this, they are polled.",
     )
     time_sync: Literal["on_request", "never"] = Field(
         "on_request",
-        description="on_request: the outstation gets the time when it asks for it, while the gateway's "
-        "clock is synchronised.",
+        description="on_request: set the outstation's clock when it indicates NEED_TIME, provided that the "
+        "gateway's clock is synchronised.",
     )
     time_every_ns: Annotated[int, Duration("0s", "30d")] = Field(
         "0s",
         validate_default=True,
         alias="time_every",
-        description="Set the outstation's clock this often without being asked; 0s: never.",
+        description="Interval for setting the outstation's clock without a request; 0s: never.",
     )
     time_procedure: Literal["lan", "serial", "plain"] | None = Field(
         None,
-        description="lan: the outstation notes when a message arrived, and then gets the time of that "
-        "moment; serial: the delay of the line is measured first; plain: the time is written "
+        description="Time synchronisation procedure. lan: the outstation records when a message arrived and "
+        "is then sent that time; serial: the line delay is measured first; plain: the time is written "
         "directly. Default: serial on a serial port, otherwise lan.",
     )
     security: Annotated[str, FileRef(secret=True)] | None = Field(
         None,
-        description="File with the update keys for Secure Authentication. A line for each outstation that "
-        "requires it: its address, the gateway's user number there, and the key in "
-        "hexadecimal digits.",
+        description="File with the update keys for Secure Authentication. It has one line for each "
+        "outstation that requires it: its address, the gateway's user number there, and the key in "
+        "hexadecimal.",
     )
     authority: Annotated[str, FileRef(secret=True)] | None = Field(
         None,
-        description="With `security`: file with the keys of the authority that changes update keys. A "
-        "line for each outstation: its address, the key in hexadecimal digits, and the "
-        "authority's name for it. The gateway then changes the keys by itself and writes them "
-        "to the file of `security`.",
+        description="With `security`: file with the keys of the authority that changes update keys. It has "
+        "one line per outstation: its address, the key in hexadecimal, and the authority's name for it. The "
+        "gateway then changes the keys automatically and writes them to the `security` file.",
     )
     key_age_ns: Annotated[int, Duration("1h", "3650d")] = Field(
         "365d",
@@ -105,55 +104,56 @@ class Dnp3Link(Wiring, Link):
     )
     aggressive_mode: bool = Field(
         False,
-        description="With `security`: whether critical requests contain their proof after the outstation "
-        "has challenged one, which saves a round trip. A request that is held back on its way "
-        "then stays valid until the next one.",
+        description="With `security`: after the first challenge, include authentication in critical "
+        "requests, which saves a round trip. A request that is delayed in transit then stays valid until the "
+        "next one.",
     )
     proven: list[Literal["polls", "commands", "unsolicited"]] = Field(
         default_factory=list,
-        description="With `security`: what the outstation must prove before it is used: answers to polls, "
-        "answers to commands, and unsolicited responses. Each proof takes a round trip.",
+        description="With `security`: the responses that the outstation must authenticate before they are "
+        "used: responses to polls, responses to commands, and unsolicited responses. Each challenge takes a "
+        "round trip.",
     )
     shared_line: bool = Field(
         False,
-        description="Whether the outstations are on one line behind a serial device server. They are then "
-        "asked one at a time.",
+        description="Whether the outstations share one serial line behind a device server. They are then "
+        "polled one at a time.",
     )
     select_timeout_ns: Annotated[int, Duration("1s", "5m")] = Field(
         "10s",
         validate_default=True,
         alias="select_timeout",
-        description="How long a selection by a control centre or a bridge waits for its operation. "
-        "Nothing else is asked there meanwhile. Must be below the outstation's own limit.",
+        description="How long a select from a control centre or bridge waits for its operate. No other "
+        "requests are sent to the outstation meanwhile. Must be below the outstation's own select timeout.",
     )
     acknowledge: Literal["committed", "received"] = Field(
         "committed",
-        description="When events are confirmed. committed: after they are on disk; received: at once, so "
-        "that a power cut can lose some.",
+        description="When events are confirmed. committed: once they are on disk; received: immediately, so "
+        "a power cut can lose some.",
     )
     confirm_within_ns: Annotated[int, Duration("100ms", "5m")] = Field(
         "4s",
         validate_default=True,
         alias="confirm_within",
-        description="Shortest time that the outstation waits for a confirmation. If the journal takes "
-        "longer, polling stops and the outstation keeps its events.",
+        description="The outstation's shortest confirmation timeout. If the journal takes longer, polling "
+        "pauses and the outstation keeps its events.",
     )
 
     def wire(self) -> str | None:
         return Wiring.wire(self)
 
     def files(self) -> tuple[str, ...]:
-        return (*super().files(), *(one for one in (self.security, self.authority) if one is not None))
+        return (*super().files(), *(path for path in (self.security, self.authority) if path is not None))
 
     def problems(self) -> Iterable[Problem]:
         yield from self.wiring_problems()
         if self.time_sync == "never" and self.time_every_ns:
             yield Problem(("time_every",), "time_every with time_sync: never", "on_request, or no time_every")
         if self.aggressive_mode and self.security is None:
-            yield Problem(("aggressive_mode",), "aggressive_mode without keys", "security: with their file")
+            yield Problem(("aggressive_mode",), "aggressive_mode without keys", "a key file in security")
         if self.authority is not None and self.security is None:
-            yield Problem(("authority",), "authority without keys", "security: with their file")
+            yield Problem(("authority",), "authority without keys", "a key file in security")
         if self.proven and self.security is None:
-            yield Problem(("proven",), "proven without keys", "security: with their file")
+            yield Problem(("proven",), "proven without keys", "a key file in security")
         if len(set(self.unsolicited)) < len(self.unsolicited):
-            yield Problem(("unsolicited",), "a class twice", "each class once")
+            yield Problem(("unsolicited",), "a duplicate class", "each class once")

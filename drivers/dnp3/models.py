@@ -1,4 +1,4 @@
-"""What users write for DNP3, as `gateway.config` wants it."""
+"""The DNP3 configuration models, bundled for `gateway.config`."""
 
 from __future__ import annotations
 

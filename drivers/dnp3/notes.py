@@ -1,6 +1,6 @@
-"""What the outstation notes itself: counters that were frozen, and commands with what became of them.
+"""Events that the outstation generates itself: frozen counters, and commands with their results.
 
-Notes go into the journal as the changes of points do, and come back from there for each master.
+Like point changes, they are written to the journal and read back from there for each master.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ Row: TypeAlias = tuple[ServedPoint, Value, Quality, int | None]
 
 
 class Note(msgspec.Struct, frozen=True, eq=False):
-    """One thing that is noted of one point. `shown`: its events, as masters are told of them."""
+    """One kind of generated event for one point. `shown` describes how masters receive these events."""
 
     kind: str  # FROZEN or COMMANDED
     of: ServedPoint
@@ -41,7 +41,7 @@ class Note(msgspec.Struct, frozen=True, eq=False):
 
 
 class OutstationEvents:
-    """Of one outstation."""
+    """Records the frozen counter events and command events of one outstation."""
 
     def __init__(
         self,
@@ -51,73 +51,81 @@ class OutstationEvents:
         offline_reason: Callable[[str], str],
         clock: Clock,
     ) -> None:
-        """`server`: its name, with which the issuers of its masters begin."""
-        self.event_log: ServerEventLog | None = None  # set before anything runs
+        """`server` is the outstation's name, which prefixes the issuer names of its masters."""
+        self.event_log: ServerEventLog | None = None  # set before the server runs
         self._server: Final = server
         self._offline_reason: Final = offline_reason
         self._clock: Final = clock
         notes = tuple(notes)
-        self._frozen: Final = {one.of: one.shown for one in notes if one.kind == FROZEN}
+        self._frozen: Final = {entry.of: entry.shown for entry in notes if entry.kind == FROZEN}
         self._commanded: Final = {
-            (one.of.family.command, one.of.index): one for one in notes if one.kind == COMMANDED
+            (entry.of.family.command, entry.of.index): entry for entry in notes if entry.kind == COMMANDED
         }
         self._targets: Final[dict[str, list[Note]]] = {}
-        for one in self._commanded.values():
-            self._targets.setdefault(one.of.point.name, []).append(one)
+        for entry in self._commanded.values():
+            self._targets.setdefault(entry.of.point.name, []).append(entry)
 
     def frozen(self, rows: Iterable[Row]) -> None:
-        """Counters as a master froze them."""
+        """Record events for counters that a master has frozen."""
         self._keep([(self._frozen[row[0]], *row[1:]) for row in rows if row[0] in self._frozen])
 
-    async def freeze(self, tallies: Sequence[ServedPoint], *, clear: bool) -> tuple[list[Row], int]:
-        """Counters that may be cleared, frozen on disk, and when that was. Raises `StorageError`."""
-        assert self.event_log is not None  # set before anything runs
-        found = await self.event_log.freeze([one.point.name for one in tallies], clear=clear)
-        rows = [_row(one, found[one.point.name]) for one in tallies]
-        return rows, max(one.at_ns for one in found.values())
+    async def freeze(self, resettable: Sequence[ServedPoint], *, clear: bool) -> tuple[list[Row], int]:
+        """Freeze resettable counters durably, and return their values and the freeze time.
+
+        Raises `StorageError`.
+        """
+        assert self.event_log is not None  # set before the server runs
+        frozen_by_name = await self.event_log.freeze(
+            [served.point.name for served in resettable], clear=clear
+        )
+        rows = [_row(served, frozen_by_name[served.point.name]) for served in resettable]
+        return rows, max(frozen.at_ns for frozen in frozen_by_name.values())
 
     def frozen_before(self, counters: Iterable[ServedPoint]) -> Iterator[tuple[Row, int]]:
-        """Those of the counters that were frozen before a restart, and when."""
-        assert self.event_log is not None  # set before anything runs
-        for one in counters:
-            frozen = self.event_log.frozen(one.point.name) if one.is_tally else None
+        """Yield the value and freeze time of each counter that was frozen before a restart."""
+        assert self.event_log is not None  # set before the server runs
+        for served in counters:
+            frozen = self.event_log.frozen(served.point.name) if served.is_tally else None
             if frozen is not None:
-                yield _row(one, frozen), frozen.at_ns
+                yield _row(served, frozen), frozen.at_ns
 
-    def controlled(self, objects: Sequence[Objects], said: Sequence[Status]) -> None:
-        """Controls of one of our masters, each with its answer."""
+    def controlled(self, objects: Sequence[Objects], statuses: Sequence[Status]) -> None:
+        """Record command events for the controls of one of this outstation's masters, with their statuses."""
         rows: list[Row] = []
-        for (key, variation, fields), status in zip(_rows(objects), said, strict=True):
-            note = self._commanded.get(key)
-            if note is not None:
-                is_binary = note.shown.family.key == "boc"
-                value = is_on(fields[0]) if is_binary else _number(note.of, variation, fields[0])
-                rows.append((note.shown, value, OUTCOMES[status], status))
+        for (key, variation, fields), status in zip(_rows(objects), statuses, strict=True):
+            entry = self._commanded.get(key)
+            if entry is not None:
+                is_binary = entry.shown.family.key == "boc"
+                value = is_on(fields[0]) if is_binary else _number(entry.of, variation, fields[0])
+                rows.append((entry.shown, value, OUTCOMES[status], status))
         self._keep(rows)
 
     def commanded(self, command: Command, result: CommandResult) -> None:
-        """What anybody else ordered; our masters' controls are told with what they were answered."""
+        """Record a command event for a command from any other source.
+
+        Masters' controls go through `controlled`.
+        """
         if command.value is None or command.issuer.startswith(f"{self._server}:"):
             return
         rows: list[Row] = []
-        for note in self._targets.get(command.target, ()):
+        for entry in self._targets.get(command.target, ()):
             is_offline = bool(self._offline_reason(command.device))
             status = status_of(result, is_offline=is_offline)
-            rows.append((note.shown, command.value, OUTCOMES[status], status))
+            rows.append((entry.shown, command.value, OUTCOMES[status], status))
         self._keep(rows)
 
     def _keep(self, rows: Sequence[Row]) -> None:
         if not rows:
             return
-        shown, values, quality, native = zip(*rows, strict=True)
-        assert self.event_log is not None  # set before anything runs
+        points, values, quality, native = zip(*rows, strict=True)
+        assert self.event_log is not None  # set before the server runs
         self.event_log.note(
             Batch(
-                layout=shown[0].layout,  # they have one together
+                layout=points[0].layout,  # all share one layout
                 values=values,
                 quality=quality,
                 native=native,
-                columns=tuple([one.column for one in shown]),
+                columns=tuple([served.column for served in points]),
                 kind=Kind.EVENT,
                 cause=Cause.EVENT,
                 received_ns=self._clock.wall_ns(),
@@ -126,17 +134,17 @@ class OutstationEvents:
         )
 
 
-def _row(one: ServedPoint, frozen: Frozen) -> Row:
-    return one, frozen.value, frozen.quality, BEGAN_ANEW if frozen.has_jumped else None
+def _row(served: ServedPoint, frozen: Frozen) -> Row:
+    return served, frozen.value, frozen.quality, BEGAN_ANEW if frozen.has_jumped else None
 
 
 def _rows(objects: Sequence[Objects]) -> Iterator[tuple[tuple[int, int], int, tuple[Any, ...]]]:
-    """Group and index, variation, and fields of each control."""
+    """Yield ((group, index), variation, fields) for each control."""
     for header in objects:
         for index, *fields in zip(header.indexes, *header.columns, strict=True):
             yield (header.group, index), header.variation, tuple(fields)
 
 
-def _number(one: ServedPoint, variation: int, sent: float) -> float:
-    """What an analog output was to be, in the point's unit."""
-    return (shortest_singles([sent])[0] if variation == _SINGLE else sent) * one.scale
+def _number(served: ServedPoint, variation: int, sent: float) -> float:
+    """Convert a commanded analog value to the point's unit."""
+    return (shortest_singles([sent])[0] if variation == _SINGLE else sent) * served.scale

@@ -1,4 +1,4 @@
-"""A connection of its own to one outstation, for tools: one request after the other, and what else comes."""
+"""A standalone master connection to one outstation for command-line tools, with one request at a time."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from gateway.core.errors import LinkError
 
 
 class OneShotClient:
-    """The pump's owner. Use as a context: entering opens the link.
+    """A master for one outstation, and the pump's `Owner`. Entering it as a context manager opens the link.
 
-    `tell(received)` is called with values and events as they come; they are confirmed at once. Raises
-    `LinkError` in words wherever the outstation is not there, or gives up.
+    `tell(received)` is called with values and events as they arrive, and they are confirmed immediately.
+    Raises `LinkError` with a user-facing message if the outstation is unreachable or disconnects.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class OneShotClient:
 
     @property
     def address(self) -> str:
-        """Where it leads, for people."""
+        """The peer's address, for display."""
         return self._opener.address
 
     async def __aenter__(self) -> Self:
@@ -70,30 +70,33 @@ class OneShotClient:
         await close_once(self._opener, pump)
 
     async def ask(self, request: Request) -> Answered | None:
-        """Its answer, after all values that it brought; None where it has none. Raises `LinkError`."""
+        """Send a request and return its response once all its values have been passed on.
+
+        Return None for a request that has no response. Raises `LinkError`.
+        """
         if self._pump is None or not self.master.is_connected:
-            raise LinkError(f"{self.address}: the connection is gone")
+            raise LinkError(f"{self.address}: not connected")
         self._asked = asyncio.get_running_loop().create_future()
         self.master.ask(request, token=self._asked)
         self._pump.flush()
         event = await self._asked
         if isinstance(event, Answered | Sent):
             return event if isinstance(event, Answered) else None
-        reason = event.reason if isinstance(event, Failed | Unreachable) else "no answer"
+        reason = event.reason if isinstance(event, Failed | Unreachable) else "no response"
         others = self.session.misdirected
-        heard = f"; {others} frames with other addresses came" if others else ""
+        hint = f"; received {others} frames with other addresses" if others else ""
         raise LinkError(
-            f"{self.address}: outstation {self._remote}, asked by master {self._local}: {reason}{heard}"
+            f"{self.address}: outstation {self._remote}, polled by master {self._local}: {reason}{hint}"
         )
 
     # gateway.aio.pump.Owner
 
     def link_up(self) -> None:
-        """Nothing is asked by itself."""
+        """Start the session without sending any request."""
         self.session.connected(self._clock.monotonic_ns())
 
     def link_events(self, events: list[StationEvent]) -> None:
-        """Values to whoever looks at them, an answer to whoever asked."""
+        """Pass values to the callback, and complete the pending request."""
         for _, event in events:
             if isinstance(event, Received):
                 self._tell(event)
@@ -105,13 +108,15 @@ class OneShotClient:
                 self._asked.set_result(event)
 
     def link_closing(self) -> None:
-        """Nothing is said last."""
+        """Do nothing, because DNP3 has no disconnect message."""
 
     def link_down(self, reason: str) -> None:
-        """The session tells whoever waits; after it, whoever is not told by it: `tell` may have failed."""
+        """Fail the pending request if the session does not, as happens when the `tell`
+        callback has raised.
+        """
         asyncio.get_running_loop().call_soon(self._give_up, reason)
 
     def _give_up(self, reason: str) -> None:
         if self._asked is not None and not self._asked.done():
-            fault = None if self._pump is None else self._pump.error
-            self._asked.set_exception(fault or LinkError(f"{self.address}: {reason}"))
+            error = None if self._pump is None else self._pump.error
+            self._asked.set_exception(error or LinkError(f"{self.address}: {reason}"))

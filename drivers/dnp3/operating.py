@@ -1,4 +1,7 @@
-"""Controls of one master: selected and then operated, or directly. The gatekeeper judges each of them."""
+"""Executes one master's controls, by select-before-operate or directly.
+
+The gatekeeper authorises each one.
+"""
 
 from __future__ import annotations
 
@@ -29,27 +32,27 @@ from gateway.core.ports import CommandService
 from gateway.core.single import shortest_singles
 from gateway.core.tasks import Launch
 
-CONTROLS_MAX: Final = 32  # points of one request; more are refused
-UNDER_WAY_MAX: Final = 64  # points of one master that are being judged or carried out; one more is refused
+CONTROLS_MAX: Final = 32  # points per request; larger requests are rejected
+UNDER_WAY_MAX: Final = 64  # points in progress per master; further ones are rejected
 CONTROLS: Final = frozenset(
     {Function.SELECT, Function.OPERATE, Function.DIRECT_OPERATE, Function.DIRECT_OPERATE_NO_ACK}
 )
 _DONE: Final = frozenset({Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED})
 _SINGLE: Final = 3  # g41v3
-_WHOLE: Final = 1e-6  # what a whole number may be off for having been multiplied
+_WHOLE: Final = 1e-6  # tolerance for an integer value after scaling
 
 Answer: TypeAlias = Callable[[Asked, Sequence[Objects]], bool]
-"""False where the master does not wait for it any more."""
+"""A callback that sends a response. It returns False if the master is no longer waiting for it."""
 Told: TypeAlias = Callable[[Sequence[Objects], Sequence[Status]], None]
-"""Controls, each with its answer."""
+"""A callback that is notified of controls and their statuses."""
 Outputs: TypeAlias = Mapping[tuple[int, int], ServedPoint]
-"""By group of commands and index."""
+"""The writable points, by (command group, index)."""
 Control: TypeAlias = tuple[ServedPoint, Value] | Status
-"""What to write, or why not."""
+"""A point and the value to write, or the status that rejects the control."""
 
 
 class Operator:
-    """The controls of one master, whichever connection it uses."""
+    """Executes the controls of one master, across its connections."""
 
     def __init__(
         self,
@@ -69,103 +72,105 @@ class Operator:
         self._answer: Final = answer
         self._told: Final = told
         self._refused: Final = refused
-        self._selections: dict[int, list[str]] = {}  # by SELECT: the session has one at a time
+        self._selections: dict[int, list[str]] = {}  # by SELECT number; a session has one at a time
         self.under_way = 0
-        self.crowded = 0  # points refused because too many were
+        self.crowded = 0  # points rejected because too many were in progress
 
-    def take(self, asked: Asked) -> None:
-        """A request of `CONTROLS`. It is answered once the outcome of each point is known."""
-        count = sum(len(one.indexes) for one in asked.objects)
+    def take(self, request: Asked) -> None:
+        """Handle a request in `CONTROLS`. The response is sent once every point's outcome is known."""
+        count = sum(len(header.indexes) for header in request.objects)
         too_many = Status.TOO_MANY_OBJECTS if count > CONTROLS_MAX else None
         if self.under_way + count > UNDER_WAY_MAX:
             too_many = too_many or Status.PROCESSING_LIMITED
             self.crowded += count
         if too_many is not None:
-            self._say(asked, [too_many] * count)
+            self._say(request, [too_many] * count)
             return
-        controls = list(_controls(asked.objects, self._outputs))
+        controls = list(_controls(request.objects, self._outputs))
         self.under_way += count
-        if asked.function == Function.SELECT:
-            self._launch("dnp3 select", self._select(asked, controls))
+        if request.function == Function.SELECT:
+            self._launch("dnp3 select", self._select(request, controls))
         else:
-            selections = self._selections.pop(asked.selection, [])
-            self._launch("dnp3 operate", self._operate(asked, controls, selections))
+            selections = self._selections.pop(request.selection, [])
+            self._launch("dnp3 operate", self._operate(request, controls, selections))
 
     def decline(self, objects: Sequence[Objects], status: Status) -> None:
-        """Controls that were answered with this already, since they did not follow their SELECT."""
-        self._told(objects, [status] * sum(len(one.indexes) for one in objects))
+        """Record controls that the session has already rejected with `status` because they did not match
+        their SELECT.
+        """
+        self._told(objects, [status] * sum(len(header.indexes) for header in objects))
 
     def deselect(self, number: int) -> None:
-        """What this SELECT selected will not be operated."""
+        """Cancel the selections made by this SELECT request."""
         for selection in self._selections.pop(number, ()):
             self._launch("dnp3 cancel", self._command_service.cancel(selection))
 
-    # --- parts ----------------------------------------------------------------------------------------------
+    # --- helpers --------------------------------------------------------------------------------------------
 
-    async def _select(self, asked: Asked, controls: Sequence[Control]) -> None:
-        """Each point at its device; where one refuses, those before it are given up."""
-        said: list[Status] = []
+    async def _select(self, request: Asked, controls: Sequence[Control]) -> None:
+        """Select each point at its device. If one fails, the earlier selections are cancelled."""
+        statuses: list[Status] = []
         selected: list[str] = []
         try:
             for control in controls:
                 if isinstance(control, Status):
-                    said.append(control)
+                    statuses.append(control)
                     continue
-                if any(one is not Status.SUCCESS for one in said):
-                    said.append(Status.SUCCESS)  # nothing speaks against it, and nothing is selected
+                if any(status is not Status.SUCCESS for status in statuses):
+                    statuses.append(Status.SUCCESS)  # no error for this point, but it is not selected
                     continue
-                one, value = control
-                point = one.point
+                served, value = control
+                point = served.point
                 result = await self._command_service.select(
                     point.device, point.tag, value, issuer=self._issuer
                 )
-                said.append(self._status(result, one))
-                if said[-1] is Status.SUCCESS:
+                statuses.append(self._status(result, served))
+                if statuses[-1] is Status.SUCCESS:
                     selected.append(result.id)
         finally:
             self.under_way -= len(controls)
-            said += [Status.UNDEFINED] * (len(controls) - len(said))
-            is_selected = all(one is Status.SUCCESS for one in said)
+            statuses += [Status.UNDEFINED] * (len(controls) - len(statuses))
+            is_selected = all(status is Status.SUCCESS for status in statuses)
             if is_selected:
-                self._selections[asked.number] = selected
-            is_awaited = self._say(asked, said) and asked.wants_answer
+                self._selections[request.number] = selected
+            is_awaited = self._say(request, statuses) and request.wants_answer
             if not is_awaited or not is_selected:
-                self._selections[asked.number] = selected
-                self.deselect(asked.number)
+                self._selections[request.number] = selected
+                self.deselect(request.number)
 
-    async def _operate(self, asked: Asked, controls: Sequence[Control], selections: list[str]) -> None:
-        """One after the other, each with its own outcome."""
-        said: list[Status] = []
-        is_direct = asked.function != Function.OPERATE
+    async def _operate(self, request: Asked, controls: Sequence[Control], selections: list[str]) -> None:
+        """Operate the points in sequence, each with its own status."""
+        statuses: list[Status] = []
+        is_direct = request.function != Function.OPERATE
         ids = iter(selections)
         try:
             for control in controls:
                 if isinstance(control, Status):
-                    said.append(control)
+                    statuses.append(control)
                     continue
-                one, value = control
-                if is_direct and one.needs_select:
-                    said.append(Status.NO_SELECT)
+                served, value = control
+                if is_direct and served.needs_select:
+                    statuses.append(Status.NO_SELECT)
                     continue
-                point = one.point
+                point = served.point
                 result = await self._command_service.command(
                     point.device, point.tag, value, issuer=self._issuer, selection=next(ids, "")
                 )
-                said.append(self._status(result, one))
+                statuses.append(self._status(result, served))
         finally:
             self.under_way -= len(controls)
-            self._say(asked, said + [Status.UNDEFINED] * (len(controls) - len(said)))
+            self._say(request, statuses + [Status.UNDEFINED] * (len(controls) - len(statuses)))
 
-    def _say(self, asked: Asked, said: Sequence[Status]) -> bool:
-        for status in said:
+    def _say(self, request: Asked, statuses: Sequence[Status]) -> bool:
+        for status in statuses:
             if status is not Status.SUCCESS:
                 self._refused(status)
-        if asked.function != Function.SELECT:
-            self._told(asked.objects, said)
-        return not asked.wants_answer or self._answer(asked, with_statuses(asked.objects, said))
+        if request.function != Function.SELECT:
+            self._told(request.objects, statuses)
+        return not request.wants_answer or self._answer(request, with_statuses(request.objects, statuses))
 
-    def _status(self, result: CommandResult, one: ServedPoint) -> Status:
-        return status_of(result, is_offline=bool(self._command_service.offline_reason(one.point.device)))
+    def _status(self, result: CommandResult, served: ServedPoint) -> Status:
+        return status_of(result, is_offline=bool(self._command_service.offline_reason(served.point.device)))
 
 
 _STATUSES: Final[Mapping[RefusalCause, Status]] = MappingProxyType(
@@ -180,18 +185,21 @@ _STATUSES: Final[Mapping[RefusalCause, Status]] = MappingProxyType(
         RefusalCause.CROWDED: Status.PROCESSING_LIMITED,
     }
 )
-"""Of refusals; any other is BLOCKED."""
+"""The DNP3 status for each rejection cause. Any other cause is reported as BLOCKED."""
 
 
 def status_of(result: CommandResult, *, is_offline: bool) -> Status:
-    """What became of a command for a point, in the words of the protocol. `is_offline`: its device."""
+    """Convert a command result to a DNP3 control status.
+
+    `is_offline` is true if the point's device is offline.
+    """
     if result.outcome in _DONE:
         return Status.SUCCESS
-    own = result.native.removeprefix(NATIVE)
-    if own in Status.__members__:  # of an outstation behind us
-        return Status[own]
+    native_status = result.native.removeprefix(NATIVE)
+    if native_status in Status.__members__:  # pass on a downstream outstation's status
+        return Status[native_status]
     if result.outcome is Outcome.UNKNOWN:
-        return Status.UNDEFINED  # it may have been done: never a reason to try again unseen
+        return Status.UNDEFINED  # it may have been executed, so it must not invite a blind retry
     if result.outcome is Outcome.EXPIRED:
         return Status.PROCESSING_LIMITED
     if result.cause is not None and result.cause in _STATUSES:
@@ -202,20 +210,20 @@ def status_of(result: CommandResult, *, is_offline: bool) -> Status:
 def _controls(objects: Sequence[Objects], outputs: Outputs) -> Iterator[Control]:
     for header in objects:
         for index, *fields in zip(header.indexes, *header.columns, strict=True):
-            one = outputs.get((header.group, index))
-            if one is None:
+            served = outputs.get((header.group, index))
+            if served is None:
                 yield Status.NOT_SUPPORTED
                 continue
             is_binary = header.group == FAMILIES["bo"].command
-            value = _state(one, *fields[:2]) if is_binary else _number(one, header.variation, fields[0])
-            yield value if isinstance(value, Status) else (one, value)
+            value = _state(served, *fields[:2]) if is_binary else _number(served, header.variation, fields[0])
+            yield value if isinstance(value, Status) else (served, value)
 
 
-def _state(one: ServedPoint, code: int, count: int) -> Value | Status:
-    """What a CROB writes: close and latch on true, trip and latch off false."""
+def _state(served: ServedPoint, code: int, count: int) -> Value | Status:
+    """Return the value that a CROB writes: true for close and latch on, false for trip and latch off."""
     trip_close, operation = code >> TRIP_CLOSE_SHIFT, code & OPERATION_MASK
     if code & (CLEAR | QUEUE) or not count:
-        return Status.NOT_SUPPORTED  # a queue is that of a device; no times is nothing to do
+        return Status.NOT_SUPPORTED  # queueing is up to the device, and a count of 0 does nothing
     if operation not in frozenset(Operation) or trip_close not in frozenset(TripClose):
         return Status.FORMAT_ERROR
     if trip_close != TripClose.NUL:
@@ -224,22 +232,22 @@ def _state(one: ServedPoint, code: int, count: int) -> Value | Status:
         state = trip_close == TripClose.CLOSE
     elif operation in {Operation.LATCH_ON, Operation.LATCH_OFF}:
         state = operation == Operation.LATCH_ON
-    elif operation == Operation.PULSE_ON and one.takes_pulse and count == 1:
+    elif operation == Operation.PULSE_ON and served.takes_pulse and count == 1:
         state = True
     else:
         return Status.NOT_SUPPORTED
-    kind = one.point.type
+    kind = served.point.type
     return state if kind is ValueType.BOOL else float(state) if kind is ValueType.FLOAT else int(state)
 
 
-def _number(one: ServedPoint, variation: int, sent: float) -> Value | Status:
-    """What an analog output writes, as the point has it."""
+def _number(served: ServedPoint, variation: int, sent: float) -> Value | Status:
+    """Convert an analog output value to the point's unit and type, or return an error status."""
     if not math.isfinite(sent):
         return Status.FORMAT_ERROR
     number = shortest_singles([sent])[0] if variation == _SINGLE else sent
-    if one.scale != 1.0:
-        number *= one.scale
-    if one.point.type is ValueType.FLOAT:
+    if served.scale != 1.0:
+        number *= served.scale
+    if served.point.type is ValueType.FLOAT:
         return float(number)
-    whole = round(number)
-    return whole if abs(whole - number) < _WHOLE else Status.OUT_OF_RANGE
+    rounded = round(number)
+    return rounded if abs(rounded - number) < _WHOLE else Status.OUT_OF_RANGE

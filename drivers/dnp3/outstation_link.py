@@ -1,4 +1,4 @@
-"""What users write for a DNP3 link with the gateway as outstation: the wire, and what masters may do."""
+"""The configuration model of a DNP3 outstation link: the connection, and what masters are allowed to do."""
 
 from __future__ import annotations
 
@@ -23,18 +23,19 @@ from gateway.core.errors import Problem
 LOCAL: Final = 10
 MASTERS_MAX: Final = 8
 OUTSTATIONS_MAX: Final = 16
-PAIRS_MAX: Final = 32  # of a master and an outstation: each has a place in the journal for each class
+PAIRS_MAX: Final = 32  # master-outstation pairs; each has a journal position per class
 CONNECTIONS_MAX: Final = 64
 FRAGMENT_SIZE_MIN: Final = 300
 
 
 class KnownMaster(Model):
-    """One master."""
+    """A master that may connect to the outstation."""
 
     remote: StationAddress = Field(description="The master's address on the link, 0 to 65519.")
     allow: Networks = Field(
         default_factory=list,
-        description="With listen: network address from which it connects. Default: any that the link allows.",
+        description="With listen: network addresses from which the master may connect. Default: any that the "
+        "link allows.",
     )
 
 
@@ -43,7 +44,7 @@ def _short(value: object) -> object:
 
 
 class _OrAddress:
-    """In the schema: its address alone will do."""
+    """Extends the JSON schema so that a master can be given as just its address."""
 
     def __get_pydantic_json_schema__(
         self, core: CoreSchema, handler: GetJsonSchemaHandler
@@ -59,7 +60,7 @@ def _masters() -> dict[str, Any]:
 
 
 class Dnp3OutstationLink(Wiring, EventServerLink):
-    """A DNP3 outstation. Masters poll it, receive events, and control writable outputs."""
+    """A DNP3 outstation. Masters poll it, receive its events and control its writable outputs."""
 
     driver: Literal["dnp3"] = Field(description="The protocol of the link.")
     role: Literal["outstation"] = Field(  # type: ignore[assignment]  # what DNP3 calls its server
@@ -69,10 +70,12 @@ class Dnp3OutstationLink(Wiring, EventServerLink):
     outstations: dict[Name, StationAddress] = Field(
         default_factory=dict,
         max_length=OUTSTATIONS_MAX - 1,
-        description="Further outstations on the same link, by name, with their addresses: `{bay-2: 11}`. "
+        description="Additional outstations on the same link, by name, with their addresses: `{bay-2: 11}`. "
         "`expose` assigns their points. All masters may poll them.",
     )
-    self_address: bool = Field(False, description="Whether requests to the self-address 65532 are answered.")
+    self_address: bool = Field(
+        False, description="Whether to respond to requests sent to the self-address 65532."
+    )
     masters: dict[Name, MasterField] = Field(
         default_factory=_masters,
         min_length=1,
@@ -84,95 +87,103 @@ class Dnp3OutstationLink(Wiring, EventServerLink):
         8,
         ge=1,
         le=CONNECTIONS_MAX,
-        description="With listen: most connections at once. A further one replaces one that never sent "
-        "a valid frame, or else an idle one.",
+        description="With listen: maximum number of connections. A further connection replaces one that "
+        "never sent a valid frame, or else an idle one.",
     )
     connections_per_peer: int | None = Field(
-        None, ge=1, description="Most connections from one address. Default: all, until others need room."
+        None,
+        ge=1,
+        description="Maximum number of connections from one address. Default: no limit until others "
+        "need a slot.",
     )
     unsolicited: bool = Field(
-        True, description="Whether events are reported without a poll, after the master has enabled it."
+        True, description="Whether to send unsolicited responses once the master has enabled them."
     )
     hold_ns: Annotated[int, Duration("0s", "1h")] = Field(
         "0s",
         validate_default=True,
         alias="hold",
-        description="How long an event waits for others before it is reported without a poll.",
+        description="How long an event waits for further events before an unsolicited response is sent.",
     )
     hold_count: int = Field(
-        100, ge=1, le=1000, description="When this many events are waiting, they are reported at once."
+        100,
+        ge=1,
+        le=1000,
+        description="Number of pending events that triggers an unsolicited response immediately.",
     )
     retries: int = Field(
-        3, ge=0, le=1000, description="How often an unconfirmed report is repeated before `pause`."
+        3,
+        ge=0,
+        le=1000,
+        description="Number of retries of an unconfirmed unsolicited response before `pause`.",
     )
     pause_ns: Annotated[int, Duration("0s", "1d")] = Field(
         "10s",
         validate_default=True,
         alias="pause",
-        description="Time without such reports after the last repetition.",
+        description="Time without unsolicited responses after the last retry.",
     )
     confirm_ns: Annotated[int, Duration("100ms", "10m")] = Field(
-        "5s", validate_default=True, alias="confirm", description="Longest wait for a confirmation."
+        "5s", validate_default=True, alias="confirm", description="Confirmation timeout."
     )
     select_timeout_ns: Annotated[int, Duration("100ms", "30s")] = Field(
         "10s",
         validate_default=True,
         alias="select_timeout",
-        description="Longest time between a selection and its operation.",
+        description="Maximum time between a select and its operate.",
     )
     fragment: int = Field(
         FRAGMENT_SIZE_MAX,
         ge=FRAGMENT_SIZE_MIN,
         le=FRAGMENT_SIZE_MAX,
-        description="Most octets of a response, for masters that accept less.",
+        description="Maximum size of a response fragment in octets, for masters with a smaller limit.",
     )
     clock: Literal["refuse", "accept"] = Field(
         "refuse",
-        description="Time that a master writes. refuse; accept: it is used for this master's events while "
-        "the gateway's clock is not synchronised. The gateway's clock is never set.",
+        description="Whether a master may write the time. With accept, it is used for this master's events "
+        "while the gateway's clock is not synchronised. The gateway's clock is never set.",
     )
     restart: Literal["refuse", "accept"] = Field(
         "refuse",
-        description="Cold and warm restart by a master. refuse; accept: the outstation reports a restart. "
-        "No event is lost, and the gateway itself goes on.",
+        description="Whether a master may request a cold or warm restart. With accept, the outstation "
+        "reports a restart, but no event is lost and the gateway keeps running.",
     )
     deadbands: Literal["refuse", "accept"] = Field(
         "refuse",
-        description="Deadbands of analog inputs that a master writes. refuse; accept: they apply to all "
-        "masters instead of `event_deadband`, until the gateway or this link restarts.",
+        description="Whether a master may write the deadbands of analog inputs. With accept, they replace "
+        "`event_deadband` for all masters until the gateway or this link restarts.",
     )
     classes: Literal["refuse", "accept"] = Field(
         "refuse",
-        description="Event classes that a master assigns. refuse; accept: they apply to this master "
-        "instead of `event_class`, until the gateway or this link restarts.",
+        description="Whether a master may assign event classes. With accept, they replace `event_class` for "
+        "that master until the gateway or this link restarts.",
     )
     security: Annotated[str, FileRef(secret=True)] | None = Field(
         None,
-        description="File with the update keys for Secure Authentication. A line for each user of a "
-        "master that must authenticate: the master's address, the user's number, and the key "
-        "in hexadecimal digits.",
+        description="File with the update keys for Secure Authentication. It has one line for each user of a "
+        "master that must authenticate: the master's address, the user number, and the key in hexadecimal.",
     )
     authority: Annotated[str, FileRef(secret=True)] | None = Field(
         None,
-        description="With `security`: file with the key of the authority that may change update keys. One "
-        "line: the gateway's own address, the key in hexadecimal digits, and the authority's "
-        "name for this outstation. New keys are written to the file of `security`.",
+        description="With `security`: file with the key of the authority that may change update keys. It has "
+        "one line: the gateway's own address, the key in hexadecimal, and the authority's name for this "
+        "outstation. New keys are written to the `security` file.",
     )
     aggressive_mode: Literal["refuse", "accept"] = Field(
         "refuse",
-        description="With `security`: requests that contain their proof. refuse; accept: they are carried "
-        "out without a challenge, after their user has answered one. A request that is held "
-        "back on its way stays valid until the next one.",
+        description="With `security`: whether requests may include their own authentication. With accept, "
+        "they are executed without a challenge once their user has passed one. A request that is delayed in "
+        "transit stays valid until the next one.",
     )
 
-    guard: ClassVar[str] = "transport: tls, security: with keys, or allow: with who may connect"
+    guard: ClassVar[str] = "transport: tls, security: with keys, or allow: with the permitted addresses"
 
     def open_to_anybody(self) -> HostPort | None:
         is_known = bool(self.allow) or all(master.allow for master in self.masters.values())
         return None if self.transport == "tls" or self.security or is_known else self.listen
 
     def files(self) -> tuple[str, ...]:
-        return (*super().files(), *(one for one in (self.security, self.authority) if one is not None))
+        return (*super().files(), *(path for path in (self.security, self.authority) if path is not None))
 
     def takers(self) -> tuple[str, ...]:
         return tuple(
@@ -182,14 +193,14 @@ class Dnp3OutstationLink(Wiring, EventServerLink):
             for number in CLASSES
         )
 
-    def tells(self, group: str, exposure: Exposure, exposed: Exposed, note: str = "") -> bool:
+    def tells(self, group: str, exposure: Exposure, exposed: Exposed, kind: str = "") -> bool:
         assert isinstance(exposure, Dnp3Exposure)
         assert isinstance(exposed, Dnp3Exposed)
-        wanted = exposed.class_of(note)
-        return any(group == taker(name, wanted, exposure.outstation) for name in self.masters)
+        event_class = exposed.class_of(kind)
+        return any(group == taker(name, event_class, exposure.outstation) for name in self.masters)
 
     def addresses(self) -> dict[str, int]:
-        """Of all outstations, by name; that of the first is empty."""
+        """Return the addresses of all outstations by name. The one at `local` has an empty name."""
         return {"": self.local, **self.outstations}
 
     def wire(self) -> str | None:
@@ -199,30 +210,36 @@ class Dnp3OutstationLink(Wiring, EventServerLink):
         yield from super().problems()
         yield from self.wiring_problems()
         if self.aggressive_mode == "accept" and self.security is None:
-            yield Problem(("aggressive_mode",), "accept without keys", "security: with their file")
+            yield Problem(("aggressive_mode",), "accept without keys", "a key file in security")
         if self.authority is not None and self.security is None:
-            yield Problem(("authority",), "authority without keys", "security: with their file")
-        if self.authority is not None and self.outstations:  # a key changes for one, and the file is of all
-            expected = "a link of its own for the outstation whose keys change"
-            yield Problem(("authority",), "authority of several outstations", expected)
+            yield Problem(("authority",), "authority without keys", "a key file in security")
+        # keys change per outstation, but they share one file
+        if self.authority is not None and self.outstations:
+            expected = "a separate link for the outstation whose keys change"
+            yield Problem(("authority",), "authority with several outstations", expected)
         for name, master in self.masters.items():
             if master.allow and not self.is_called:
-                expected = "listen: alone, or no allow"
-                yield Problem(("masters", name, "allow"), "allow without being called", expected)
+                expected = "listen: without host, or no allow"
+                yield Problem(
+                    ("masters", name, "allow"), "allow on a link that does not accept connections", expected
+                )
         pairs = len(self.masters) * len(self.addresses())
         if pairs > PAIRS_MAX:
-            found = f"{len(self.masters)} masters of {len(self.addresses())} outstations"
-            yield Problem(("outstations",), found, f"{PAIRS_MAX} pairs at most; or another link")
-        for (first, own), (second, other) in combinations(self.addresses().items(), 2):
-            if own == other:
-                found = f"{other}, which is {first or 'local'}'s"
-                yield Problem(("outstations", second), found, "an address of its own")
-        for (first, ours), (second, theirs) in combinations(self.masters.items(), 2):
-            if ours.remote == theirs.remote:
-                found = f"{theirs.remote}, which is {first}'s"
-                yield Problem(("masters", second, "remote"), found, "an address of its own")
+            found = f"{len(self.masters)} masters for {len(self.addresses())} outstations"
+            yield Problem(("outstations",), found, f"at most {PAIRS_MAX} pairs, or another link")
+        for (first, address), (second, other) in combinations(self.addresses().items(), 2):
+            if address == other:
+                found = f"{other}, which {first or 'local'} already uses"
+                yield Problem(("outstations", second), found, "a unique address")
+        for (first, first_master), (second, second_master) in combinations(self.masters.items(), 2):
+            if first_master.remote == second_master.remote:
+                found = f"{second_master.remote}, which {first} already uses"
+                yield Problem(("masters", second, "remote"), found, "a unique address")
 
 
 def taker(master: str, event_class: int, outstation: str = "") -> str:
-    """What takes the events of one class for one master: a class that is not asked for holds up no other."""
+    """Return the journal consumer name for one master and event class.
+
+    Each class has its own consumer, so a class that is not polled does not block the others.
+    """
     return f"{master}{outstation and f'@{outstation}'}/{event_class}"

@@ -1,4 +1,4 @@
-"""One outstation of a link: its points, what it notes of them, and what it says of itself."""
+"""Compiles one outstation of a link: its points, generated events and device attributes."""
 
 from __future__ import annotations
 
@@ -31,16 +31,16 @@ _PACKAGE: Final = "edge-gateway"
 _ATTRIBUTE_MAX: Final = 255  # octets
 _COUNTS: Final = {"bi": (239, 238), "dbi": (236, 235), "bo": (224, 223), "ctr": (229, 228), "ai": (233, 232),
                   "ao": (221, 220)}  # fmt: skip
-"""By kind: the device attributes for how many there are, and for the last index."""
+"""For each point type, the device attribute variations for the point count and the maximum index."""
 
 Places: TypeAlias = Mapping[str, tuple[Layout, int]]
-"""Layout and column of each point, by device/tag."""
+"""The layout and column of each point, by device/tag name."""
 
 
 class OutstationParts(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything of one outstation that needs no I/O."""
+    """A compiled outstation: everything that can be prepared without I/O."""
 
-    name: str  # on its link; empty: the one at `local`
+    name: str  # name on its link; empty for the one at `local`
     local: int
     shown: tuple[ServedPoint, ...]
     notes: tuple[Note, ...]
@@ -48,34 +48,39 @@ class OutstationParts(msgspec.Struct, frozen=True, kw_only=True):
     files: dict[str, Path]
 
     def events_of(self) -> EventsOf:
-        """Where the points of a layout show, by name: the journal also has those of configurations before."""
-        shown = [*self.shown, *(one.shown for one in self.notes)]
-        return served_columns((one.point.name, one) for one in shown if one.event_class)
+        """Return a function that maps a layout's columns to served points.
+
+        Points are matched by name, because the journal also holds layouts from earlier configurations.
+        """
+        points = [*self.shown, *(generated.shown for generated in self.notes)]
+        return served_columns((point.point.name, point) for point in points if point.event_class)
 
 
 def place_points(
-    site: Site, name: str, local: int, rules: Sequence[ExposeRule], places: Places
+    site: Site, name: str, local: int, rules: Sequence[ExposeRule], columns: Places
 ) -> tuple[OutstationParts, list[Problem]]:
-    """The points of the outstation that `rules` are about, and those that cannot be."""
+    """Compile the outstation that `rules` expose points on. Return it with the problems found."""
     problems: list[Problem] = []
-    shown: dict[int, ServedPoint] = {}  # by identity of what is exposed
-    taken: dict[PointAddress, ExposedPoint] = {}
-    for one in (one for rule in rules for one in rule.points):
-        if one.point.name not in places:
-            continue  # its device has a fault of its own
-        problems += _type_problems(one)
-        at = _exposed(one).at
-        first = taken.setdefault(at, one)
-        if first is not one:
-            found = f"{one.point.name} at {at}, where {first.point.name} is already"
-            problems.append(Problem((*one.path, "at"), found, "an index of its own, or stride for a pattern"))
-        shown[id(one)] = _shown(site, one, *places[one.point.name])
+    served: dict[int, ServedPoint] = {}  # by id() of the exposed point
+    occupied: dict[PointAddress, ExposedPoint] = {}
+    for exposed_point in (exposed_point for rule in rules for exposed_point in rule.points):
+        if exposed_point.point.name not in columns:
+            continue  # its device has its own configuration error
+        problems += _type_problems(exposed_point)
+        at = _exposed(exposed_point).at
+        first = occupied.setdefault(at, exposed_point)
+        if first is not exposed_point:
+            found = f"{exposed_point.point.name} at {at}, which {first.point.name} already uses"
+            problems.append(
+                Problem((*exposed_point.path, "at"), found, "a unique index, or stride for a pattern")
+            )
+        served[id(exposed_point)] = _shown(site, exposed_point, *columns[exposed_point.point.name])
     notes = [
-        _note(one, shown[id(one.exposed)], *places[one.point.name])
-        for one in noted_of(rules)
-        if id(one.exposed) in shown
+        _note(noted_event, served[id(noted_event.exposed)], *columns[noted_event.point.name])
+        for noted_event in noted_of(rules)
+        if id(noted_event.exposed) in served
     ]
-    points = tuple(shown.values())
+    points = tuple(served.values())
     parts = OutstationParts(
         name=name,
         local=local,
@@ -87,8 +92,8 @@ def place_points(
     return parts, problems
 
 
-def _shown(site: Site, one: ExposedPoint, layout: Layout, column: int) -> ServedPoint:
-    model, point = _exposed(one), one.point
+def _shown(site: Site, exposed_point: ExposedPoint, layout: Layout, column: int) -> ServedPoint:
+    model, point = _exposed(exposed_point), exposed_point.point
     family, index = model.at.family, model.at.index
     device = site.devices.get(point.device)
     tag = None if device is None or point.tag not in device.tags else device.tags[point.tag].model
@@ -112,62 +117,62 @@ def _shown(site: Site, one: ExposedPoint, layout: Layout, column: int) -> Served
     )
 
 
-def _note(noted: NotedEvent, of: ServedPoint, layout: Layout, column: int) -> Note:
-    """Its events look like those of the point, but for their group."""
-    family = FAMILIES["fctr"] if noted.note == FROZEN else COMMANDS[of.family.key]
-    variation = of.event_variation if noted.note == FROZEN else favourite(family.events, of.point.type)
-    shown = ServedPoint(
-        point=noted.point,
+def _note(noted_event: NotedEvent, of: ServedPoint, layout: Layout, column: int) -> Note:
+    """Describe the generated events of a point. They match its own events except for the object group."""
+    family = FAMILIES["fctr"] if noted_event.note == FROZEN else COMMANDS[of.family.key]
+    variation = of.event_variation if noted_event.note == FROZEN else favourite(family.events, of.point.type)
+    served = ServedPoint(
+        point=noted_event.point,
         layout=layout,
         column=column,
         family=family,
         index=of.index,
         variation=0,
         event_variation=variation,
-        event_class=_exposed(noted.exposed).class_of(noted.note),
+        event_class=_exposed(noted_event.exposed).class_of(noted_event.note),
         scale=of.scale,
         has_native=of.has_native,
         is_tally=of.is_tally,
     )
-    return Note(noted.note, of, shown)
+    return Note(noted_event.note, of, served)
 
 
-def _type_problems(one: ExposedPoint) -> Iterable[Problem]:
-    family, kind = _exposed(one).at.family, one.point.type
-    found = f"{one.point.name}, a {kind.value}, as {family}"
+def _type_problems(exposed_point: ExposedPoint) -> Iterable[Problem]:
+    family, kind = _exposed(exposed_point).at.family, exposed_point.point.type
+    found = f"{exposed_point.point.name}, a {kind.value}, as {family}"
     if (kind in _TEXTS) is not (family.key == "os"):
-        expected = "os: for text" if kind in _TEXTS else "bi:, ai: or another kind: os has text"
-        yield Problem((*one.path, "at"), found, expected)
+        expected = "os: for text" if kind in _TEXTS else "bi:, ai: or another type: os is for text"
+        yield Problem((*exposed_point.path, "at"), found, expected)
     elif kind is ValueType.FLOAT and family.key in _STATES | _COUNTERS:
-        yield Problem((*one.path, "at"), found, "ai: for a number with fractions")
+        yield Problem((*exposed_point.path, "at"), found, "ai: for a floating-point value")
     elif kind is ValueType.BOOL and family.key not in _STATES:
-        yield Problem((*one.path, "at"), found, "bi:, dbi: or bo: for a state")
+        yield Problem((*exposed_point.path, "at"), found, "bi:, dbi: or bo: for a boolean")
 
 
-def _attributes(site: Site, shown: Sequence[ServedPoint]) -> dict[int, Value]:
-    """Who we are, and how many points there are."""
+def _attributes(site: Site, served: Sequence[ServedPoint]) -> dict[int, Value]:
+    """Return the device attributes: the gateway's identity and the point counts."""
     try:
         revision = version(_PACKAGE)
     except PackageNotFoundError:  # run from a source tree that was never installed
         revision = "source"
-    says: dict[int, Value] = {252: _PRODUCT, 250: _PRODUCT, 242: revision, 247: site.name}
+    values: dict[int, Value] = {252: _PRODUCT, 250: _PRODUCT, 242: revision, 247: site.name}
     if site.site:
-        says[245] = site.site
+        values[245] = site.site
     for key, (count, last) in _COUNTS.items():
-        indexes = [one.index for one in shown if one.family.key == key]
-        says |= {count: len(indexes), last: max(indexes)} if indexes else {count: 0}
+        indexes = [point.index for point in served if point.family.key == key]
+        values |= {count: len(indexes), last: max(indexes)} if indexes else {count: 0}
     return {
         number: value.encode()[:_ATTRIBUTE_MAX].decode(errors="ignore") if isinstance(value, str) else value
-        for number, value in says.items()
+        for number, value in values.items()
     }
 
 
-def _exposed(one: ExposedPoint) -> Dnp3Exposed:
-    assert isinstance(one.model, Dnp3Exposed)
-    return one.model
+def _exposed(exposed_point: ExposedPoint) -> Dnp3Exposed:
+    assert isinstance(exposed_point.model, Dnp3Exposed)
+    return exposed_point.model
 
 
 def exposure_of(rule: ExposeRule) -> Dnp3Exposure:
-    """The model of an entry."""
+    """Return the DNP3 model of an `expose` entry."""
     assert isinstance(rule.model, Dnp3Exposure)
     return rule.model

@@ -1,4 +1,4 @@
-"""One master of the outstation: its session, its events, its controls, over whichever connection it uses."""
+"""The outstation's state for one master: its session, events and controls, independent of the connection."""
 
 from __future__ import annotations
 
@@ -50,11 +50,11 @@ _SAID_NS: Final = 60_000_000_000
 
 
 class OutstationState(msgspec.Struct, frozen=True, kw_only=True):
-    """What all masters of an outstation share. `paths`: of files, by name."""
+    """The state that all masters of an outstation share. `paths` maps file names to local paths."""
 
-    name: str  # with that of the link, as issuers have it
-    outstation: str  # its own, where there are several
-    local: int  # its address
+    name: str  # includes the link name, as in issuer names
+    outstation: str  # name within the link, if there are several
+    local: int  # the outstation's address
     data: StaticData
     outputs: Outputs
     events_of: EventsOf
@@ -68,11 +68,11 @@ class OutstationState(msgspec.Struct, frozen=True, kw_only=True):
     refused: Counter[str]
     notes: OutstationEvents
     freezer: Freezer
-    keys: Path | None = None  # the file with update keys, where an authority may change them
+    keys: Path | None = None  # the update key file, if an authority may change keys
 
 
 class MasterLine(Protocol):
-    """The `Line` that a master talks over."""
+    """The part of `Line` that a master uses."""
 
     def wake(self) -> None: ...
 
@@ -80,7 +80,10 @@ class MasterLine(Protocol):
 
 
 class Master:
-    """As `answering.Host`. Its session and its buffers outlive connections."""
+    """One master of the outstation, implementing `answering.Host`.
+
+    Its session and buffers outlive connections.
+    """
 
     def __init__(
         self,
@@ -90,19 +93,22 @@ class Master:
         station: OutstationState,
         make_session: Callable[[EventBuffer], OutstationSession],
     ) -> None:
-        """`remote`: its address. `networks`: where it connects from; empty: from anywhere."""
+        """`remote` is the master's DNP3 address.
+
+        `networks` restricts where it may connect from, unless it is empty.
+        """
         self.name: Final = name
         self.local: Final = station.local
         self.freezer: Final = station.freezer
         self.remote: Final = remote
-        self.line: MasterLine | None = None  # the one that it uses
-        self.quiet_ns = 0  # until then nothing more is said of its changing connections; monotonic
+        self.line: MasterLine | None = None  # its current connection
+        self.quiet_ns = 0  # reconnects are not logged until this monotonic time
         self._networks: Final = tuple(networks)
         self._station: Final = station
         self._clock: Final = station.clock
         self._time: MastersTime | None = None
         self._is_load_due = False
-        self._unproven_ns = 0  # until then no more is said of it
+        self._unproven_ns = 0  # authentication failures are not logged until this time
         buffer = EventBuffer((WINDOW, WINDOW, WINDOW))
         buffer.refill = self._refill
         classes = Classes(station.data)
@@ -148,40 +154,43 @@ class Master:
         )
 
     def holds(self, host: str) -> bool:
-        """Whether it may connect from there."""
+        """Return whether the master may connect from this host."""
         return not self._networks or is_in(host, self._networks)
 
     def feeds(self) -> Mapping[str, DeliveryQueue]:
-        """What it is still to be told, by taker."""
-        return {name: one.feed for name, one in self._reporters.items()}
+        """Return the master's delivery queues by journal consumer name."""
+        return {name: reporter.feed for name, reporter in self._reporters.items()}
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
-        return tuple(one.level(name) for name, one in self._reporters.items())
+        """Return the depths of the master's event buffers."""
+        return tuple(reporter.level(name) for name, reporter in self._reporters.items())
 
-    # Its connection
+    # Connection state
 
     def begin(self) -> None:
-        """Load the first events: a master that calls, asks once and hangs up shall have them."""
-        for one in self._reporters.values():
-            one.feed.online()
+        """Preload events, so that a master that connects, polls once and disconnects receives them."""
+        for reporter in self._reporters.values():
+            reporter.feed.online()
 
     def online(self, line: MasterLine) -> None:
-        """It talks over this line from now on."""
+        """Attach the master to a connection."""
         self.line = line
         self.look_at_clock()
-        for one in self._reporters.values():
-            one.feed.online()
+        for reporter in self._reporters.values():
+            reporter.feed.online()
 
     def offline(self) -> None:
-        """It is gone. What it did not confirm stays in its buffer; what finds no room there stays on disk."""
+        """Detach the master.
+
+        Unconfirmed events stay in its buffer, and those that do not fit stay on disk.
+        """
         self.line = None
         self.wake()
         if self._file_server is not None:
             self._file_server.close()
 
     def wake(self) -> None:
-        """There may be something to say."""
+        """Signal that there may be events to send, or to preload if the master is offline."""
         if self.line is not None:
             self.line.wake()
         elif not self._is_load_due:
@@ -191,17 +200,17 @@ class Master:
     def _load(self) -> None:
         self._is_load_due = False
         if self.line is None:
-            for one in self._reporters.values():
-                one.load()
+            for reporter in self._reporters.values():
+                reporter.load()
 
     def _refill(self) -> None:
-        for one in self._reporters.values():
-            one.fill()
+        for reporter in self._reporters.values():
+            reporter.fill()
 
-    # What it does
+    # Session events
 
     def take(self, event: Event) -> None:
-        """Something that its session tells."""
+        """Handle an event from the master's session."""
         if isinstance(event, Confirmed):
             done(event.tokens)
         elif isinstance(event, Asked):
@@ -215,57 +224,57 @@ class Master:
         elif isinstance(event, Unauthenticated):
             self._refuse("not authenticated")
             now_ns = self._clock.monotonic_ns()
-            if now_ns >= self._unproven_ns:  # whoever tries keys would fill the log
+            if now_ns >= self._unproven_ns:  # rate-limited so that key guessing cannot flood the log
                 self._unproven_ns = now_ns + _SAID_NS
-                facts = {"master": self.name, "reason": event.reason}
-                _log.warning("a master did not prove who it is", extra=facts)
+                fields = {"master": self.name, "reason": event.reason}
+                _log.warning("master authentication failed", extra=fields)
         elif isinstance(event, KeysChanged) and self._station.keys is not None:
             self._station.launch("dnp3 keys", self._keep_keys(event, self._station.keys))
 
     async def _keep_keys(self, changed: KeysChanged, path: Path) -> None:
-        """New update keys are on disk before the master hears of it."""
-        fault, now_ms = "", time_ms(self._clock.wall_ns())
+        """Write new update keys to disk before the change is confirmed to the master."""
+        failure, now_ms = "", time_ms(self._clock.wall_ns())
         try:
             await self._station.read(
                 lambda: write_keys(path, self.remote, changed.user, changed.credential, now_ms)
             )
         except KeyFault as error:
-            fault = str(error)
-            _log.error("update keys cannot be written", extra={"master": self.name, "reason": fault})
+            failure = str(error)
+            _log.error("cannot write update keys", extra={"master": self.name, "reason": failure})
         if changed.is_awaited and isinstance(self.session, SecureOutstationSession):
-            self.session.keys_kept(changed, self._clock.monotonic_ns(), is_kept=not fault)
+            self.session.keys_kept(changed, self._clock.monotonic_ns(), is_kept=not failure)
             self.wake()
 
     def _refuse(self, reason: str) -> None:
         self._station.refused[reason] += 1
 
-    # Host of its requests
+    # Request handler interface
 
-    def answer(self, asked: Asked, objects: Sequence[Objects], refusal: Indications = _NOTHING) -> bool:
-        """As `answering.Host`."""
-        is_awaited = self.session.answer(asked.number, self._clock.monotonic_ns(), objects, refusal)
+    def answer(self, request: Asked, objects: Sequence[Objects], errors: Indications = _NOTHING) -> bool:
+        """Send the response to a request. Return False if the master is no longer waiting for it."""
+        is_awaited = self.session.answer(request.number, self._clock.monotonic_ns(), objects, errors)
         self.wake()
         return is_awaited
 
     def restart(self) -> None:
-        """As `answering.Host`: the answer is queued already, and says nothing of it yet."""
-        _log.info("a master restarts the outstation", extra={"master": self.name})
+        """Restart the session. The response is already queued and does not yet indicate the restart."""
+        _log.info("master restarted the outstation", extra={"master": self.name})
         self.session.restart()
         self.wake()
 
-    # The time
+    # Time synchronisation
 
-    def set_time(self, said: MastersTime) -> None:
-        """As `answering.Host`."""
-        self._time = said
+    def set_time(self, master_time: MastersTime) -> None:
+        """Store the time that the master has written."""
+        self._time = master_time
         self.look_at_clock()
 
     def look_at_clock(self) -> None:
-        """Ask for the time while ours is not good; what the master said is good for a while."""
-        time, is_ours_good = self._time, self._clock.is_synchronised()
+        """Set NEED_TIME if the gateway's clock is not synchronised and the master's last time has expired."""
+        time, is_synchronised = self._time, self._clock.is_synchronised()
         if time is not None and self._clock.monotonic_ns() - time.at_ns > TIME_HOLDS_NS:
             time = None
-        needs = self._station.policy.takes_clock and not is_ours_good and time is None
+        needs = self._station.policy.takes_clock and not is_synchronised and time is None
         self.session.state = Indications.NEED_TIME if needs else _NOTHING
-        for one in self._reporters.values():
-            one.masters_time = None if is_ours_good else self._time
+        for reporter in self._reporters.values():
+            reporter.masters_time = None if is_synchronised else self._time

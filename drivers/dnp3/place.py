@@ -1,6 +1,6 @@
-"""Where a value is in an outstation: `bi:4`, `ai:12`, `bo:2` … A kind of point, and its index.
+"""DNP3 point addresses, made of a point type and an index: `bi:4`, `ai:12`, `bo:2` …
 
-Indexes count from 0, as device profiles print them. Both roles write addresses so.
+Indexes count from 0, as in device profiles. The master and outstation roles use the same syntax.
 """
 
 from __future__ import annotations
@@ -16,18 +16,17 @@ from gateway.config.scalars import did_you_mean, one_of, shown
 from gateway.config.values import fault
 from gateway.core.point import ValueType
 
-INDEX_MAX: Final = 0xFFFF  # qualifiers 01 and 28; what is beyond is read by no device known
+INDEX_MAX: Final = 0xFFFF  # limit of qualifiers 01 and 28; no known device goes beyond it
 
 
 class Family(msgspec.Struct, frozen=True, kw_only=True):
-    """One kind of point. `static`, `events`, `command`: its object groups; 0 for none.
+    """A point type. `static`, `events` and `command` are its object groups, or 0 if it has none.
 
-    Those without `static` cannot be read: they are what an output was commanded, whoever did it.
-
-    `value_type`: of its values where nothing else is asked for.
+    Types without `static` cannot be read: they report the commands that an output received from any source.
+    `value_type` is the default type of its values.
     """
 
-    key: str  # in addresses
+    key: str  # prefix in addresses
     words: str
     static: int
     events: int
@@ -40,7 +39,7 @@ class Family(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def one(self) -> str:
-        """`a counter`, `an analog input`."""
+        """The type's name with an article: `a counter`, `an analog input`."""
         return f"{'an' if self.words[0] in 'ao' else 'a'} {self.words}"
 
 
@@ -84,16 +83,16 @@ _ALL: Final = (
 )  # fmt: skip
 FAMILIES: Final = MappingProxyType({family.key: family for family in _ALL})
 COMMANDS: Final = MappingProxyType({"bo": FAMILIES["boc"], "ao": FAMILIES["aoc"]})
-"""What commands of outputs are, by the kind of output."""
+"""The command event type for each output type."""
 FAMILY_OF: Final = MappingProxyType(
     {group: family for family in _ALL for group in (family.static, family.events) if group}
 )
-"""By the object group of its values or of its events."""
-EXPECTED: Final = f"a kind of point and its index, such as bi:4; kinds are {one_of(FAMILIES)}"
+"""The point type for each static or event object group."""
+EXPECTED: Final = f"a point type and index, such as bi:4; the types are {one_of(FAMILIES)}"
 
 
 class PointAddress(msgspec.Struct, frozen=True):
-    """A point of an outstation."""
+    """The type and index of a point in an outstation."""
 
     family: Family
     index: int
@@ -103,7 +102,7 @@ class PointAddress(msgspec.Struct, frozen=True):
 
 
 def parse_place(value: object) -> PointAddress:
-    """`ai:12`; raises a fault that says what was found and expected."""
+    """Parse an address such as `ai:12`. Raises a "found X, expected Y" error if it is invalid."""
     if isinstance(value, PointAddress):
         return value
     key, colon, digits = value.partition(":") if isinstance(value, str) else ("", "", "")
@@ -113,7 +112,7 @@ def parse_place(value: object) -> PointAddress:
         raise fault(shown(value), f"{EXPECTED}{hint}")
     is_number = digits.isascii() and digits.isdigit() and len(digits) <= 5
     if not is_number or int(digits) > INDEX_MAX:
-        raise fault(shown(value), f"{key}: and an index from 0 to {INDEX_MAX}")
+        raise fault(shown(value), f"{key}: followed by an index from 0 to {INDEX_MAX}")
     return PointAddress(family, int(digits))
 
 

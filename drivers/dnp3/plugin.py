@@ -1,4 +1,4 @@
-"""The parts of the DNP3 driver, each imported when it is needed."""
+"""The plug-in entry point of the DNP3 driver. Each part is imported on first use."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class Dnp3Plugin(DriverPlugin):
-    """See `gateway.core.plugin`."""
+    """The DNP3 driver plug-in. See `gateway.core.plugin`."""
 
     contract = 1
 

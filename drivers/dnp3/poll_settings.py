@@ -1,4 +1,4 @@
-"""What an outstation is asked, and how often."""
+"""The polling schedule of an outstation."""
 
 from __future__ import annotations
 
@@ -11,23 +11,23 @@ from gateway.client.timetable import Timetable
 
 
 class PollSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """What an outstation is asked, and how often in ns; 0: never."""
+    """The periodic requests to one outstation. Intervals are in ns, and 0 means never."""
 
     integrity_ns: int = 0
-    polls: dict[int, int] = msgspec.field(default_factory=dict)  # event class → period
+    polls: dict[int, int] = msgspec.field(default_factory=dict)  # poll interval by event class
     unsolicited: tuple[int, ...] = ()
-    on_demand: frozenset[int] = frozenset()  # classes that are fetched as soon as it says that events wait
-    reads: tuple[tuple[str, Objects, int], ...] = ()  # name, points, period
+    on_demand: frozenset[int] = frozenset()  # classes polled when the outstation indicates pending events
+    reads: tuple[tuple[str, Objects, int], ...] = ()  # (name, points, interval)
     freeze_ns: int = 0
     freeze_clears: bool = False
     identifies: bool = False
-    settings: tuple[tuple[str, Request], ...] = ()  # told after each of its restarts: classes, deadbands
+    settings: tuple[tuple[str, Request], ...] = ()  # class and deadband requests, sent after each restart
     sets_time: bool = True
     time_every_ns: int = 0
     procedure: Procedure = Procedure.LAN
 
     def begin(self, timetable: Timetable, now_ns: int) -> None:
-        """The outstation was asked for everything just now: what comes next."""
+        """Schedule the periodic requests that follow the start-up integrity poll."""
         for number, every_ns in self.polls.items():
             timetable.repeat(f"class{number}", every_ns, now_ns)
         for name, _points, every_ns in self.reads:

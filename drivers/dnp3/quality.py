@@ -1,8 +1,8 @@
-"""Flags of points and our quality, both ways.
+"""Converts between DNP3 point flags and the gateway's quality.
 
-A value keeps its flags beside it as the batch's native flags (without the bits that are its state), and goes
-back to DNP3 from there: one that passes through unchanged loses none of them. What only the flags say, such
-as who forced a value, or that a counter cannot be compared with the one before, stays there.
+A value keeps its original flags, without the state bits, as the batch's native flags. A value that passes
+through to DNP3 unchanged therefore loses none of them. Information that only the flags carry, such as who
+forced a value or a counter discontinuity, stays there.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from gateway.core.quality import Quality
 
 
 class Flags(enum.Enum):
-    """What the octet of flags has: bits 5 to 7 mean something else for each kind. The value is their mask."""
+    """The layout of a flags octet. Bits 5 to 7 have a different meaning for each kind."""
 
     BINARY = "binary"  # bit 7 is the state
-    DOUBLE = "double"  # bits 6 and 7 are
-    OUTPUT = "output"  # bit 7 is, 5 and 6 are reserved
+    DOUBLE = "double"  # bits 6 and 7 are the state
+    OUTPUT = "output"  # bit 7 is the state; 5 and 6 are reserved
     COUNTER = "counter"
     ANALOG = "analog"
-    NONE = "none"  # no flags at all: a value that is there is good
+    NONE = "none"  # no flags: any value that is present is good
 
 
 _COMMON: Final = Flag.ONLINE | Flag.RESTART | Flag.COMM_LOST | Flag.REMOTE_FORCED | Flag.LOCAL_FORCED
@@ -38,20 +38,20 @@ MASKS: Final = MappingProxyType(
         Flags.NONE: int(Flag.ONLINE),
     }
 )
-"""Which bits are flags; the others are the value's state, or reserved."""
+"""The bits that are flags for each kind. The other bits hold the state or are reserved."""
 
 _REASONS: Final = (
-    (Flag.RESTART, q.NOT_YET_READ),  # nothing was read since the device started
+    (Flag.RESTART, q.NOT_YET_READ),  # not updated since the device started
     (Flag.COMM_LOST, q.COMM_LOST),
     (Flag.REMOTE_FORCED, q.SUBSTITUTED),
     (Flag.LOCAL_FORCED, q.SUBSTITUTED),
 )
 _OWN_REASONS: Final = MappingProxyType(
     {
-        Flags.BINARY: ((Flag.CHATTER_FILTER, q.BLOCKED),),  # it changes too fast: changes are not told
+        Flags.BINARY: ((Flag.CHATTER_FILTER, q.BLOCKED),),  # changes too fast, so events are suppressed
         Flags.DOUBLE: ((Flag.CHATTER_FILTER, q.BLOCKED),),
         Flags.OUTPUT: (),
-        Flags.COUNTER: (),  # ROLLOVER and DISCONTINUITY are about the difference: the count itself is right
+        Flags.COUNTER: (),  # ROLLOVER and DISCONTINUITY affect differences, not the count itself
         Flags.ANALOG: ((Flag.OVER_RANGE, q.OVERFLOW), (Flag.REFERENCE_ERROR, q.DEVICE_FAILURE)),
         Flags.NONE: (),
     }
@@ -73,7 +73,7 @@ def _quality(flags: int, kind: Flags) -> Quality:
 QUALITIES: Final = MappingProxyType(
     {kind: tuple([_quality(octet & MASKS[kind], kind) for octet in range(256)]) for kind in Flags}
 )
-"""By kind, then by the octet as it came: bits that are no flags do not matter."""
+"""The quality for each kind and received flags octet. Bits that are not flags are ignored."""
 
 
 def _outcome(status: int) -> Quality:
@@ -83,24 +83,26 @@ def _outcome(status: int) -> Quality:
 
 
 OUTCOMES: Final = tuple(map(_outcome, range(0x80)))
-"""Quality of what was commanded, by what became of it: uncertain where that is not known, else blocked."""
+"""The quality of a command event for each control status: good, uncertain if undefined, otherwise also
+blocked.
+"""
 
 
 def flags_of(quality: Quality, kind: Flags, own: int | None = None) -> int:
-    """The flags of a value that has this quality, without the bits of its state.
+    """Return the flags for a value of this quality, without the state bits.
 
-    `own`: those that came with the value from DNP3, for a point of the same kind: where they still say what
-    its quality is they go on as they are. Whatever is not good has a flag besides ONLINE, or has not ONLINE.
+    `own` holds the value's original DNP3 flags if it came from a point of the same kind. They are kept if
+    they still match the quality. A value that is not good either has a flag besides ONLINE or lacks ONLINE.
     """
     mask = MASKS[kind]
-    quality = q.of_value(quality)  # a time says by itself how good it is
+    quality = q.of_value(quality)  # timestamp quality is conveyed separately
     if own is not None and QUALITIES[kind][own] == quality:
         return own & mask
     flags = 0 if q.is_bad(quality) else int(Flag.ONLINE)
     if quality & q.NOT_YET_READ:
         flags |= Flag.RESTART
     if quality & (q.COMM_LOST | q.STALE):
-        flags |= Flag.COMM_LOST  # the last known value: it may be another by now
+        flags |= Flag.COMM_LOST  # only the last known value
     if quality & q.SUBSTITUTED:
         flags |= (own or 0) & _FORCED or Flag.REMOTE_FORCED
     for flag, reason in _OWN_REASONS[kind]:
@@ -112,5 +114,5 @@ def flags_of(quality: Quality, kind: Flags, own: int | None = None) -> int:
         flags |= (own or 0) & (Flag.ROLLOVER | Flag.DISCONTINUITY)
     flags &= mask
     if q.is_good(QUALITIES[kind][flags]) and not q.is_good(quality):
-        flags |= Flag.COMM_LOST & mask  # no flag for its reason: that one says that it is not to be relied on
+        flags |= Flag.COMM_LOST & mask  # no flag matches the reason, so use this one to mark it unreliable
     return int(flags)

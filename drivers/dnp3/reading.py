@@ -1,4 +1,4 @@
-"""What objects say, as values with flags: one header at a time, in columns."""
+"""Decodes the objects of one header into columns of values, qualities and flags."""
 
 from __future__ import annotations
 
@@ -17,15 +17,16 @@ from gateway.core.quality import Quality
 from gateway.core.single import shortest_singles
 
 _ONLINE: Final = int(Flag.ONLINE)
-_GOOD: Final = frozenset({_ONLINE, _ONLINE | 0x40, _ONLINE | 0x80, _ONLINE | 0xC0})  # in any state
+# ONLINE with any state bits
+_GOOD: Final = frozenset({_ONLINE, _ONLINE | 0x40, _ONLINE | 0x80, _ONLINE | 0xC0})
 _WITH_STATE: Final = frozenset({Flags.BINARY, Flags.DOUBLE, Flags.OUTPUT})
 _NO_NUMBER: Final = q.BAD | q.INVALID
 
 
 class Read(NamedTuple):
-    """Values in the order of the header's points. `quality` and `native`: one for all, or one each.
+    """The values of one header in point order. `quality` and `native` are either scalars or one per value.
 
-    What is not online is no value: None.
+    The value of a point that is not online is None.
     """
 
     values: Sequence[Value]
@@ -34,13 +35,14 @@ class Read(NamedTuple):
 
 
 def read_values(family: Family, objects: Objects) -> Read:
-    """Of static objects and of events. A variation without flags is told of points that are online only."""
+    """Decode static or event objects. A variation without flags implies that the points are online."""
     if not family.static:
         return _read_commands(family, objects)
     fields = objects.fields
     flags = objects.columns[fields.index("flags")] if "flags" in fields else ()
     values = _values(family, objects, flags)
-    has_gaps = bool(values) and type(values[0]) is float and not math.isfinite(sum(values))  # type: ignore[arg-type]  # they are floats
+    # they are floats
+    has_gaps = bool(values) and type(values[0]) is float and not math.isfinite(sum(values))  # type: ignore[arg-type]
     kind = family.flags
     if flags and not (
         flags.count(_ONLINE) == len(flags) or (kind in _WITH_STATE and _GOOD.issuperset(flags))
@@ -53,23 +55,28 @@ def read_values(family: Family, objects: Objects) -> Read:
         native, quality = _ONLINE, [q.GOOD] * len(values)
     if has_gaps:
         quality = [
-            one if math.isfinite(value) else q.worst(one, _NO_NUMBER)  # type: ignore[arg-type]  # they are floats
-            for value, one in zip(values, quality, strict=True)
+            # they are floats
+            point_quality if math.isfinite(value) else q.worst(point_quality, _NO_NUMBER)  # type: ignore[arg-type]
+            for value, point_quality in zip(values, quality, strict=True)
         ]
-    shown = [None if one & q.BAD else value for value, one in zip(values, quality, strict=True)]
-    return Read(shown, quality, native)
+    usable = [
+        None if point_quality & q.BAD else value for value, point_quality in zip(values, quality, strict=True)
+    ]
+    return Read(usable, quality, native)
 
 
 def _read_commands(family: Family, objects: Objects) -> Read:
-    """What outputs were commanded, with what became of it."""
+    """Decode command events into the commanded values and their statuses."""
     octets = objects.column("status")
     statuses = [octet & ~STATE for octet in octets]
     quality = [OUTCOMES[status] for status in statuses]
     if family.value_type is ValueType.BOOL:
         return Read([bool(octet & STATE) for octet in octets], quality, statuses)
-    values = [one if math.isfinite(one) else None for one in _values(family, objects, ())]  # type: ignore[arg-type]  # numbers
+    # numbers
+    values = [number if math.isfinite(number) else None for number in _values(family, objects, ())]  # type: ignore[arg-type]
     quality = [
-        q.worst(one, _NO_NUMBER) if value is None else one for value, one in zip(values, quality, strict=True)
+        q.worst(point_quality, _NO_NUMBER) if value is None else point_quality
+        for value, point_quality in zip(values, quality, strict=True)
     ]
     return Read(values, quality, statuses)
 
@@ -77,12 +84,12 @@ def _read_commands(family: Family, objects: Objects) -> Read:
 def _values(family: Family, objects: Objects, flags: Sequence[int]) -> Sequence[Value]:
     columns, fields = objects.columns, objects.fields
     if "value" in fields:
-        place = fields.index("value")
+        position = fields.index("value")
         layout = LAYOUTS[objects.group, objects.variation]
-        if layout.format[_format_place(layout.time_at, place)] != "f":
-            return columns[place]
-        found = columns[place]
-        return shortest_singles(found) if math.isfinite(sum(found)) else _singles(found)
+        if layout.format[_format_place(layout.time_at, position)] != "f":
+            return columns[position]
+        numbers = columns[position]
+        return shortest_singles(numbers) if math.isfinite(sum(numbers)) else _singles(numbers)
     if "state" in fields:
         states = columns[0]
         return states if family.flags is Flags.DOUBLE else [state == 1 for state in states]
@@ -93,9 +100,9 @@ def _values(family: Family, objects: Objects, flags: Sequence[int]) -> Sequence[
     return [octet > 0x7F for octet in flags]
 
 
-def _format_place(time_at: int, place: int) -> int:
-    return place + 1 if -1 < time_at < place else place  # a time is two fields there
+def _format_place(time_at: int, position: int) -> int:
+    return position + 1 if -1 < time_at < position else position  # a time takes two format fields
 
 
-def _singles(found: Sequence[float]) -> list[float]:
-    return [shortest_singles([one])[0] if math.isfinite(one) else one for one in found]
+def _singles(numbers: Sequence[float]) -> list[float]:
+    return [shortest_singles([number])[0] if math.isfinite(number) else number for number in numbers]

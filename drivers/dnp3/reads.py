@@ -1,4 +1,4 @@
-"""What is read of an outstation, as tasks: everything, events of some classes, ranges, frozen counters."""
+"""Builds the read tasks for an outstation: integrity polls, event polls, range reads and counter freezes."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _FROZEN_COUNTERS: Final = 21
 
 
 class Reads:
-    """Of one outstation."""
+    """The factory for one outstation's read tasks."""
 
     def __init__(
         self, session: MasterSession, tasks: Tasks, points: MissingPoints, health: DeviceHealth
@@ -29,14 +29,14 @@ class Reads:
         self._session: Final = session
         self._tasks: Final = tasks
         self._points: Final = points
-        self._classes: set[int] = set()  # whose events are due
+        self._classes: set[int] = set()  # classes with an event poll due
 
     def forget_events(self) -> None:
-        """No class is due any more: all begins anew, or its poll was refused."""
+        """Clear the due event classes, after a restart or a rejected poll."""
         self._classes.clear()
 
     def everything(self) -> Task:
-        """All events and all values."""
+        """Return an integrity poll task, which reads all events and all values."""
         points = self._points.everything()
 
         def make() -> Request:
@@ -45,39 +45,39 @@ class Reads:
             self._classes.clear()
             return requests.integrity()
 
-        def done(_answered: Answered) -> None:
+        def done(_response: Answered) -> None:
             self._session.settle(Indications.EVENTS_LOST)
 
         return Task("integrity poll", make, done=done, cause=Cause.INTEGRITY, points=points)
 
     def events(self, classes: Collection[int]) -> Task:
-        """Events of these classes, and of those that are due besides."""
+        """Return a task that polls the events of these classes and of any others that are due."""
         self._classes.update(classes)
-        asked: set[int] = set()
+        polled: set[int] = set()
 
         def make() -> Request | None:
-            asked.update(self._classes)
+            polled.update(self._classes)
             return requests.events(*sorted(self._classes)) if self._classes else None
 
-        def done(_answered: Answered) -> None:
-            self._classes -= asked  # until then they are asked for again
+        def done(_response: Answered) -> None:
+            self._classes -= polled  # they stay due until a response arrives
 
         return Task("event poll", make, done=done)
 
-    def points(self, name: str, asked: Objects) -> Task:
-        """Values of these points."""
-        points = self._points.within(asked)
+    def points(self, name: str, header: Objects) -> Task:
+        """Return a task that reads the values of a point range."""
+        points = self._points.within(header)
 
         def make() -> Request:
             points.begin()
-            return requests.read(asked)
+            return requests.read(header)
 
         return Task(name, make, cause=Cause.CYCLIC, points=points)
 
     def freeze(self, *, clear: bool) -> Task:
-        """Counters as they are now."""
+        """Return a task that freezes the counters and then reads the frozen values."""
 
-        def frozen(_answered: Answered) -> None:
+        def frozen(_response: Answered) -> None:
             everything = codec.everything(_FROZEN_COUNTERS)
             self._tasks.put_first(Task("frozen counters", lambda: requests.read(everything)))
 

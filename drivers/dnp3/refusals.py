@@ -1,4 +1,4 @@
-"""What an outstation's refusal means in words, and which setting helps where one does."""
+"""Describes why an outstation rejected a request, and suggests a setting where one helps."""
 
 from __future__ import annotations
 
@@ -10,64 +10,71 @@ from drivers.dnp3.wire.terms import REFUSED, Function, Indications, Status
 
 _WORDS: Final = MappingProxyType(
     {
-        Indications.NO_FUNCTION: "it does not know the function",
-        Indications.OBJECT_UNKNOWN: "it has no such objects",
-        Indications.PARAMETER_ERROR: "it can make nothing of the points or values that were named",
-        Indications.ALREADY_EXECUTING: "it is doing this already",
+        Indications.NO_FUNCTION: "function code not supported",
+        Indications.OBJECT_UNKNOWN: "object type not supported",
+        Indications.PARAMETER_ERROR: "invalid points or values in the request",
+        Indications.ALREADY_EXECUTING: "the operation is already in progress",
     }
 )
 _WAYS_OUT: Final = MappingProxyType(
     {
-        "assigning class": "without event_class at its tags, the classes are those configured in it",
-        "deadbands": "without event_deadband at its tags, the deadbands are those configured in it",
-        "unsolicited on": "its events are polled; without unsolicited it is not asked for this",
-        "freeze": "without freeze at the device its counters are not frozen",
-        "frozen counters": "without freeze at the device they are not read",
+        "assigning class": "remove event_class from its tags to use the classes configured in the outstation",
+        "deadbands": "remove event_deadband from its tags to use the deadbands configured in the outstation",
+        "unsolicited on": "its events are polled instead; remove unsolicited to stop requesting this",
+        "freeze": "remove freeze from the device to stop freezing its counters",
+        "frozen counters": "remove freeze from the device to stop reading them",
     }
 )
-"""By the beginning of a request's name."""
+"""A configuration hint for each request name prefix."""
 
 
-def indications_meaning(refusal: Indications) -> str:
-    """`NO_FUNCTION (it does not know the function)`."""
-    said = [one for one in Indications if one & refusal & REFUSED]
-    return ", ".join(f"{one.name} ({_WORDS[one]})" for one in said)
+def indications_meaning(errors: Indications) -> str:
+    """Describe the error indications, such as `NO_FUNCTION (function code not supported)`."""
+    bits = [bit for bit in Indications if bit & errors & REFUSED]
+    return ", ".join(f"{bit.name} ({_WORDS[bit]})" for bit in bits)
 
 
-def request_refused(name: str, refusal: Indications, *, procedure: Procedure) -> str:
-    """Why a request of the master's own was not carried out, and what to do. `procedure`: of its clock."""
-    way_out = next((text for start, text in _WAYS_OUT.items() if name.startswith(start)), "")
+def request_refused(name: str, errors: Indications, *, procedure: Procedure) -> str:
+    """Describe a rejected poll or setup request, with a hint.
+
+    `procedure` is the time sync procedure in use.
+    """
+    hint = next((text for start, text in _WAYS_OUT.items() if name.startswith(start)), "")
     if name in {"time", "time written"}:
         is_plain = procedure is Procedure.PLAIN
-        setting = "time_sync: never leaves its clock alone" if is_plain else "time_procedure: plain sets it"
-        way_out = f"{setting} (at the link)" if is_plain else f"{setting} in one step (at the link)"
-    said = f"{name}: refused with {indications_meaning(refusal)}"
-    return f"{said}; {way_out}" if way_out else said
-
-
-def control_refused(function: Function, refusal: Indications, *, is_binary: bool) -> str:
-    """Why a request of a command was not carried out, and what to do."""
-    way_out = ""
-    if refusal & Indications.NO_FUNCTION:
-        way_out = (
-            "mode: direct in the tag's write does not select"
-            if function in {Function.SELECT, Function.OPERATE}
-            else "mode: sbo in the tag's write selects first"
+        setting = (
+            "time_sync: never disables setting its clock"
+            if is_plain
+            else "time_procedure: plain sets the clock"
         )
-    elif refusal & (Indications.OBJECT_UNKNOWN | Indications.PARAMETER_ERROR):
-        way_out = "see the index in the tag's at" + ("" if is_binary else ", and size in its write")
-    said = f"the outstation refuses the request with {indications_meaning(refusal)}"
-    return f"{said}; {way_out}" if way_out else said
+        hint = f"{setting} (on the link)" if is_plain else f"{setting} in one step (on the link)"
+    message = f"{name}: rejected with {indications_meaning(errors)}"
+    return f"{message}; {hint}" if hint else message
+
+
+def control_refused(function: Function, errors: Indications, *, is_binary: bool) -> str:
+    """Describe a rejected control request, with a hint."""
+    hint = ""
+    if errors & Indications.NO_FUNCTION:
+        hint = (
+            "use mode: direct in the tag's write to skip the select"
+            if function in {Function.SELECT, Function.OPERATE}
+            else "use mode: sbo in the tag's write to select first"
+        )
+    elif errors & (Indications.OBJECT_UNKNOWN | Indications.PARAMETER_ERROR):
+        hint = "check the index in the tag's at" + ("" if is_binary else ", and size in its write")
+    message = f"the outstation rejected the request with {indications_meaning(errors)}"
+    return f"{message}; {hint}" if hint else message
 
 
 def status_way_out(status: Status, function: Function, *, is_binary: bool) -> str:
-    """Which setting helps against a control status; empty where none does."""
+    """Return a configuration hint for a control status, or an empty string."""
     if status is Status.NO_SELECT and function is not Function.OPERATE:
-        return "mode: sbo in the tag's write selects first"
+        return "use mode: sbo in the tag's write to select first"
     if status in {Status.NOT_SUPPORTED, Status.FORMAT_ERROR}:
         return (
-            "on and off in the tag's write say what it is told: latch or pulse, close or trip"
+            "check on and off in the tag's write: latch or pulse, close or trip"
             if is_binary
-            else "size in the tag's write says what it is sent"
+            else "check size in the tag's write, which sets the data type that is sent"
         )
     return ""

@@ -1,7 +1,7 @@
-"""Events of the journal on their way to one master: entries in, events of one class into its buffer.
+"""Converts journal entries into DNP3 events of one class and fills one master's event buffer.
 
-An entry is acknowledged once the master has confirmed every event of it. A class that the master does not ask
-for fills its buffer and then waits on disk; it holds up no other class.
+An entry is acknowledged once the master has confirmed all its events. A class that the master does not poll
+fills its buffer and then waits on disk, without blocking the other classes.
 """
 
 from __future__ import annotations
@@ -28,21 +28,24 @@ from gateway.core.quality import Quality
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.outbox import Entry
 
-WINDOW: Final = 1000  # events of one class in memory, for one master; the others are in the journal
+WINDOW: Final = 1000  # events in memory per class and master; the rest stay in the journal
 EVENTS: Final = Bound(
     noun="dnp3_outstation_events",
     unit="events",
-    what="unconfirmed events of one class that are in memory",
-    beyond="further ones wait in the journal",
+    what="unconfirmed events of one class in memory",
+    beyond="further events wait in the journal",
     lost="",
     labels=("server", "taker"),
     holds=("Reporter._pending",),
 )
 EventsOf: TypeAlias = Callable[[Layout], Mapping[int, tuple[ServedPoint, ...]]]
-"""Where the points of a layout show, by column: the journal also has layouts of configurations before."""
+"""A function that maps a layout's columns to served points.
+
+The journal may hold layouts from earlier configurations.
+"""
 
 _BINARY: Final = frozenset({2, 4})
-_RELATIVE: Final = 3  # their variation whose time can say that the clock was not synchronised
+_RELATIVE: Final = 3  # relative-time variation, which can flag an unsynchronised clock
 _UNTIMED: Final = MappingProxyType(
     {
         (2, 2): 1, (2, 3): 1, (4, 2): 1, (4, 3): 1, (11, 2): 1,
@@ -51,21 +54,24 @@ _UNTIMED: Final = MappingProxyType(
         (42, 3): 1, (42, 4): 2, (42, 7): 5, (42, 8): 6,
     }
 )  # fmt: skip
-"""The same without a time, where none is known."""
+"""The untimed variation for each timed (group, variation), used when the time is unknown."""
 _STEP_NS: Final = (
-    1_000_000_000  # by how much less the clock's distance to running time changes where nobody set it
+    1_000_000_000  # a larger change between the wall and monotonic clocks means that the clock was set
 )
 
 
 class MastersTime(msgspec.Struct, frozen=True):
-    """What a master said the time was, for as long as nothing better is known."""
+    """The time that a master wrote, used while the gateway's clock is not synchronised."""
 
-    said_ns: int  # since 1970
-    wall_ns: int  # what our own clock said then
+    said_ns: int  # the master's time, since 1970
+    wall_ns: int  # the gateway's wall clock at that moment
     at_ns: int  # monotonic
 
     def corrected(self, wall_ns: int, monotonic_ns: int) -> int | None:
-        """A time of our clock by the master's; None where ours was set in between, or started anew."""
+        """Convert a gateway timestamp to the master's clock.
+
+        Return None if the gateway's clock was stepped or restarted since.
+        """
         step_ns = (wall_ns - monotonic_ns) - (self.wall_ns - self.at_ns)
         return None if abs(step_ns) > _STEP_NS else self.said_ns + monotonic_ns - self.at_ns
 
@@ -73,11 +79,13 @@ class MastersTime(msgspec.Struct, frozen=True):
 class _Told(NamedTuple):
     events: Events
     event_class: int
-    only_last: bool  # then it is one event
+    only_last: bool  # if set, `events` holds a single event
 
 
 class Reporter:
-    """One class of events, as configured, for one master, which may have assigned some to another."""
+    """Reports the events of one configured class to one master, which may have reassigned some points to
+    other classes.
+    """
 
     def __init__(
         self,
@@ -91,9 +99,10 @@ class Reporter:
         now_ns: Callable[[], int],
         wake: Callable[[], None],
     ) -> None:
-        """`class_of`: class 0 wants no events. `changes()`: is another once one of these two says another.
+        """`class_of` returns a point's class, or 0 for no events.
 
-        `wake()`: `fill` may find something now.
+        `changes()` returns a counter that changes whenever `class_of` or `deadband_of` does. `wake()` is
+        called when `fill` may have new events.
         """
         self.feed: Final = DeliveryQueue(wake)
         self.masters_time: MastersTime | None = None
@@ -104,26 +113,28 @@ class Reporter:
         self._deadband_of: Final = deadband_of
         self._changes: Final = changes
         self._now_ns: Final = now_ns
-        self._pending: deque[_Told] = deque()  # the rest of one entry
-        self._last: dict[ServedPoint, tuple[object, int]] = {}  # of points with a deadband
-        self._blocks: dict[Layout, tuple[tuple[int, ...] | None, tuple[Block, ...]]] = {}  # of the last batch
+        self._pending: deque[_Told] = deque()  # remaining events of the current entry
+        # last reported (value, flags) of points with a deadband
+        self._last: dict[ServedPoint, tuple[object, int]] = {}
+        # cached for the last batch of each layout
+        self._blocks: dict[Layout, tuple[tuple[int, ...] | None, tuple[Block, ...]]] = {}
         self._seen = changes()
         self._lost = 0
 
-    def level(self, taker: str) -> Level:
-        """How many are in memory."""
-        pending = sum(len(one.events.points) for one in self._pending)
+    def level(self, consumer: str) -> Level:
+        """Return the number of events in memory."""
+        pending = sum(len(item.events.points) for item in self._pending)
         depth = WINDOW - self._buffer.capacity(self._class) + pending
-        return EVENTS.at(depth, WINDOW, 0, taker)
+        return EVENTS.at(depth, WINDOW, 0, consumer)
 
     def load(self) -> None:
-        """Without a master: have the first events at hand for it, and leave all others on disk."""
+        """Preload the buffer while the master is offline, and leave the remaining events on disk."""
         self.fill()
         if self._pending or self._buffer.capacity(self._class) <= 0:
             self.feed.offline()
 
     def fill(self) -> None:
-        """Give the buffer as much as it has room for."""
+        """Move events from the journal into the buffer until it is full."""
         buffer, number = self._buffer, self._class
         if (lost := self.feed.lost) != self._lost:
             if lost > self._lost:
@@ -138,13 +149,13 @@ class Reporter:
                 self._begin(entry)
                 continue
             events, event_class, only_last = self._pending.popleft()
-            room = buffer.capacity(event_class)
-            if room < len(events.points):
-                self._pending.appendleft(_Told(events.part(max(0, room)), event_class, only_last))
-                if room <= 0:
+            free = buffer.capacity(event_class)
+            if free < len(events.points):
+                self._pending.appendleft(_Told(events.part(max(0, free)), event_class, only_last))
+                if free <= 0:
                     break
-                events = events.part(0, room)
-                _entry(events).waiting += 1  # for the rest
+                events = events.part(0, free)
+                _entry(events).waiting += 1  # for the remainder
             if only_last:
                 done(buffer.replace(event_class, events, now_ns))
             else:
@@ -155,90 +166,99 @@ class Reporter:
             buffer.elsewhere.discard(number)
 
     def _begin(self, entry: Entry) -> None:
-        """Its events are pending from now on. One that nobody wants any more is done with."""
-        told = list(self._told(entry))
-        self._pending += told
-        entry.waiting = len(told) + 1
+        """Queue the events of an entry. An entry that yields no events is acknowledged immediately."""
+        pending = list(self._told(entry))
+        self._pending += pending
+        entry.waiting = len(pending) + 1
         done((entry,))
 
     def _told(self, entry: Entry) -> Iterator[_Told]:
         batch = entry.batch
         if not batch.values:
             return
-        has_one_time = not isinstance(batch.source_time_ns, tuple) and not isinstance(
+        has_common_time = not isinstance(batch.source_time_ns, tuple) and not isinstance(
             batch.time_quality, tuple
         )
         time_ms, time_quality = self._time_of(batch, 0)
         for block in self._blocks_of(batch):
             flags, values = block.said(batch)
-            places = self._moved(batch, block, flags)
+            positions = self._moved(batch, block, flags)
             group, variation = block.first.family.events, block.first.event_variation
-            if not places:
+            if not positions:
                 continue
-            if has_one_time and variation:
+            if has_common_time and variation:
                 kind = _kind(group, variation, time_quality)
                 points: Sequence[int] = block.points
-                if len(places) < len(points):
-                    points, flags, values = ([one[at] for at in places] for one in (points, flags, values))
-                times = (time_ms,) * len(places)
-                found = [Events(group, kind[0], points, flags, values, times, entry, kind[1])]
+                if len(positions) < len(points):
+                    points, flags, values = (
+                        [column[at] for at in positions] for column in (points, flags, values)
+                    )
+                times = (time_ms,) * len(positions)
+                produced = [Events(group, kind[0], points, flags, values, times, entry, kind[1])]
             else:
-                found = list(self._each(entry, block, flags, values, places))
+                produced = list(self._each(entry, block, flags, values, positions))
             if block.first.only_last:
-                found = [events.part(at, at + 1) for events in found for at in range(len(events.points))]
-            for events in found:
+                produced = [
+                    events.part(at, at + 1) for events in produced for at in range(len(events.points))
+                ]
+            for events in produced:
                 yield _Told(events, block.event_class, block.first.only_last)
 
     def _moved(self, batch: Batch, block: Block, flags: Sequence[int]) -> Sequence[int]:
-        """Which of a block are worth an event: all, where none has a deadband."""
+        """Return the positions in a block that generate an event: all, except those within their deadband."""
         if block.deadbands is None:
             return range(len(block.rows))
         rows = enumerate(zip(block.shown, block.rows, flags, block.deadbands, strict=True))
         return [
-            place
-            for place, (one, row, own, deadband) in rows
-            if not deadband or self._has_moved(one, batch.values[row], own, deadband)
+            position
+            for position, (served, row, point_flags, deadband) in rows
+            if not deadband or self._has_moved(served, batch.values[row], point_flags, deadband)
         ]
 
     def _each(
-        self, entry: Entry, block: Block, flags: Sequence[int], values: Sequence[Any], places: Sequence[int]
+        self,
+        entry: Entry,
+        block: Block,
+        flags: Sequence[int],
+        values: Sequence[Any],
+        positions: Sequence[int],
     ) -> Iterator[Events]:
-        """Events that each have a time of their own, or are strings of any length."""
+        """Yield events that have individual timestamps, or are strings of varying length."""
         batch, group = entry.batch, block.first.family.events
-        found = []
-        for place in places:
-            one, value = block.shown[place], values[place]
-            variation = one.event_variation
+        produced = []
+        for position in positions:
+            served, value = block.shown[position], values[position]
+            variation = served.event_variation
             if not variation:
-                if not flags[place] & Flag.ONLINE:
-                    continue  # a string that is not there: it has no flags that could say so
+                if not flags[position] & Flag.ONLINE:
+                    continue  # skip: strings have no flags to mark them offline
                 variation = len(value)
-            time_ms, time_quality = self._time_of(batch, block.rows[place])
+            time_ms, time_quality = self._time_of(batch, block.rows[position])
             kind = _kind(group, variation, time_quality)
-            found.append((kind, one.index, flags[place], value, time_ms))
-        for (variation, is_synchronized), alike in groupby(found, key=itemgetter(0)):
+            produced.append((kind, served.index, flags[position], value, time_ms))
+        for (variation, is_synchronized), alike in groupby(produced, key=itemgetter(0)):
             _, points, own_flags, own_values, times = zip(*alike, strict=True)
             yield Events(group, variation, points, own_flags, own_values, times, entry, is_synchronized)
 
     def _blocks_of(self, batch: Batch) -> tuple[Block, ...]:
-        """Compiled once for as long as batches of a layout have the same points."""
+        """Return the blocks of a batch, cached while the layout's batches have the same columns."""
         if (changes := self._changes()) != self._seen:
             self._seen = changes
             self._blocks.clear()
-            self._last = {one: last for one, last in self._last.items() if self._deadband_of(one)}
-        columns, known = self._blocks.get(batch.layout, ((), ()))
+            self._last = {served: last for served, last in self._last.items() if self._deadband_of(served)}
+        columns, blocks = self._blocks.get(batch.layout, ((), ()))
         if columns != batch.columns:
-            known = blocks_of(
+            blocks = blocks_of(
                 self._events_of(batch.layout),
                 range(len(batch.values)) if batch.columns is None else batch.columns,
-                class_of=lambda one: self._class_of(one) if one.event_class == self._class else 0,
+                class_of=lambda served: self._class_of(served) if served.event_class == self._class else 0,
                 deadband_of=self._deadband_of,
             )
-            self._blocks[batch.layout] = (batch.columns, known)
-        return known
+            self._blocks[batch.layout] = (batch.columns, blocks)
+        return blocks
 
-    def _has_moved(self, one: ServedPoint, value: object, flags: int, deadband: float) -> bool:
-        last, last_flags = self._last.get(one, (None, -1))
+    def _has_moved(self, served: ServedPoint, value: object, flags: int, deadband: float) -> bool:
+        last, last_flags = self._last.get(served, (None, -1))
         if (
             flags == last_flags
             and isinstance(value, int | float)
@@ -246,27 +266,27 @@ class Reporter:
             and abs(value - last) <= deadband
         ):
             return False
-        self._last[one] = (value, flags)
+        self._last[served] = (value, flags)
         return True
 
     def _time_of(self, batch: Batch, row: int) -> tuple[int, Quality]:
-        """When it was so, in ms, and how good that is.
+        """Return a value's event time in ms and the quality of that time.
 
-        A value that was read has the time of reading, which is ours; an event whose device gave none has the
-        time at which it came in.
+        Without a source timestamp, a polled value gets the time it was read, and an event the time it was
+        received.
         """
         times, quality = batch.source_time_ns, batch.time_quality
-        own = times[row] if isinstance(times, tuple) else times
-        own_quality = quality[row] if isinstance(quality, tuple) else quality
-        if own is not None:
-            return time_ms(own), own_quality
+        source_ns = times[row] if isinstance(times, tuple) else times
+        time_quality = quality[row] if isinstance(quality, tuple) else quality
+        if source_ns is not None:
+            return time_ms(source_ns), time_quality
         if batch.dated_ns is not None:
-            return time_ms(batch.dated_ns), own_quality
-        if self.masters_time is not None and own_quality & q.CLOCK_NOT_SYNCHRONISED:
+            return time_ms(batch.dated_ns), time_quality
+        if self.masters_time is not None and time_quality & q.CLOCK_NOT_SYNCHRONISED:
             corrected = self.masters_time.corrected(batch.received_ns, batch.monotonic_ns)
             if corrected is not None:
                 return time_ms(corrected), q.GOOD
-        quality = own_quality if batch.kind is not Kind.EVENT else q.worst(own_quality, _CAME_IN)
+        quality = time_quality if batch.kind is not Kind.EVENT else q.worst(time_quality, _CAME_IN)
         return time_ms(batch.received_ns), quality
 
 
@@ -274,7 +294,7 @@ _CAME_IN: Final = q.UNCERTAIN | q.SUBSTITUTED
 
 
 def _kind(group: int, variation: int, time_quality: Quality) -> tuple[int, bool]:
-    """The variation that says how good a time is, and whether its clock was synchronised."""
+    """Return the variation that best conveys the time quality, and whether the clock was synchronised."""
     if q.is_good(time_quality):
         return variation, True
     if q.is_bad(time_quality):
@@ -285,7 +305,7 @@ def _kind(group: int, variation: int, time_quality: Quality) -> tuple[int, bool]
 
 
 def done(tokens: Iterable[object]) -> None:
-    """The master has these events, or needs them no more: entries are acknowledged with their last one."""
+    """Release events that were confirmed or superseded. An entry is acknowledged with its last event."""
     for entry in tokens:
         assert isinstance(entry, Entry)
         entry.waiting -= 1

@@ -1,4 +1,4 @@
-"""The outstation: masters connect, or are called, and each is told of every event and answered for itself."""
+"""The DNP3 outstation server. Each master has its own session and receives every event."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ from gateway.pipeline.flow.point_in_time import Look
 
 _log = logging.getLogger("gateway.dnp3")
 
-LOOK_S: Final = 1.0  # how often it is seen whether the time is needed
+LOOK_S: Final = 1.0  # interval for checking whether the time is needed
 COMMANDS: Final = Bound(
     noun="dnp3_outstation_controls",
     unit="points",
-    what="controls by masters that are in progress",
-    beyond="further ones are refused with status 11",
+    what="controls from masters in progress",
+    beyond="further controls are rejected with status 11",
     lost="refused",
     labels=("server",),
 )
@@ -43,7 +43,10 @@ MakeListener: TypeAlias = Callable[[Callable[[Connection], Line | str]], Listene
 
 
 class Dnp3Server:
-    """One outstation link. `run` until cancelled; `bind` gives it the last values, `feeds` the events."""
+    """One outstation link.
+
+    `run` serves until cancelled, `bind` supplies current values, and `feeds` supply events.
+    """
 
     def __init__(
         self,
@@ -57,63 +60,63 @@ class Dnp3Server:
         endpoint: Endpoint | None = None,
         notes: Sequence[OutstationEvents] = (),
     ) -> None:
-        """Masters connect to `listener(accept)`, or are at the other end of `endpoint`.
+        """Masters either connect to `listener(accept)` or are reached through `endpoint`.
 
-        `data`: of each outstation on the link, mostly one. `notes`: of the same ones, where they have any.
-        `is_stream`: a link layer that does not answer ends the connection, as over TCP.
+        `data` and `notes` have one item per outstation on the link. With `is_stream`, as over TCP, an
+        unresponsive link layer closes the connection.
         """
         self.name: Final = name
         self.data: Final = tuple(data)
         self.channel: Final = channel
         self.is_stream: Final = is_stream
         self.clock: Final = clock
-        self.frames: Final = FrameLog(channel_words)  # of all connections
+        self.frames: Final = FrameLog(channel_words)  # shared by all connections
         self.points: Final = sum(map(len, data))
-        self.exceptions: Final[Counter[str]] = Counter()  # requests that were refused, by reason
-        self.masters: Final[dict[tuple[int, int], Master]] = {}  # by our address, and its own
+        self.exceptions: Final[Counter[str]] = Counter()  # rejected requests, by reason
+        self.masters: Final[dict[tuple[int, int], Master]] = {}  # by (outstation address, master address)
         self.endpoint: Final = endpoint
         self.listener: Final = None if listener is None else listener(self._accept)
         self._notes: Final = tuple(notes)
         self._reading: Worker | None = None
 
     def admit(self, masters: Iterable[Master]) -> None:
-        """Who may ask, before it runs."""
-        self.masters.update({(one.local, one.remote): one for one in masters})
+        """Register the masters that may connect. Call this before `run`."""
+        self.masters.update({(master.local, master.remote): master for master in masters})
 
-    # For the status
+    # Status
 
     @property
     def feeds(self) -> Mapping[str, DeliveryQueue]:
-        """What each master is still to be told, class by class."""
+        """The delivery queue for each master and event class."""
         return {name: feed for master in self.masters.values() for name, feed in master.feeds().items()}
 
     @property
     def requests(self) -> int:
-        """Of all masters."""
-        return sum(one.session.counters.requests for one in self.masters.values())
+        """The number of requests from all masters."""
+        return sum(master.session.counters.requests for master in self.masters.values())
 
     @property
     def address(self) -> str:
-        """Where it listens, or whom it calls."""
+        """The address that the server listens on or connects to."""
         if self.listener is not None:
             return self.listener.address
         return "" if self.endpoint is None else self.endpoint.address
 
     @property
     def is_up(self) -> bool:
-        """Whether masters can ask."""
+        """Whether the server is listening or connected."""
         if self.listener is not None:
             return self.listener.bound is not None
         return self.endpoint is not None and self.endpoint.state is LinkState.UP
 
     @property
     def last_error(self) -> str:
-        """Why it is not up."""
+        """The reason why the server is down."""
         end = self.listener or self.endpoint
         return "" if end is None else end.last_error
 
-    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - as every server has it
-        """As `PointServer.report`."""
+    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - common server signature
+        """Return the server's status. See `PointServer.report`."""
         return server_report(
             is_up=self.is_up,
             address=self.address,
@@ -124,44 +127,46 @@ class Dnp3Server:
         )
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the depths of the server's bounded queues."""
         end = self.listener or self.endpoint
         masters = self.masters.values()
-        depth = sum(one.operator.under_way for one in masters)
+        depth = sum(master.operator.under_way for master in masters)
         return (
             *(() if end is None else end.levels()),
-            COMMANDS.at(depth, UNDER_WAY_MAX * len(masters), sum(one.operator.crowded for one in masters)),
-            *(level for one in masters for level in one.levels()),
+            COMMANDS.at(
+                depth, UNDER_WAY_MAX * len(masters), sum(master.operator.crowded for master in masters)
+            ),
+            *(level for master in masters for level in master.levels()),
         )
 
-    # Life
+    # Lifecycle
 
     def bind(self, look: Look) -> None:
-        """Where the last values are, from now on."""
+        """Set the source of current values."""
         for data in self.data:
             data.look = look
 
     def use_event_log(self, event_log: ServerEventLog) -> None:
-        """As `LogsEvents.use_event_log`."""
+        """Set the log for generated events, and restore the counters frozen before a restart."""
         for notes, data in zip(self._notes, self.data, strict=False):
             notes.event_log = event_log
             for row, at_ns in notes.frozen_before(data.points(COUNTER, None)):
                 data.keep_frozen([row], at_ns, is_news=False)
 
     def commanded(self, command: Command, result: CommandResult) -> None:
-        """As `LogsEvents.commanded`."""
+        """Record command events for a command from any source. See `LogsEvents.commanded`."""
         for notes in self._notes:
             notes.commanded(command, result)
 
     async def run(self) -> None:
         """Serve until cancelled."""
-        self._reading = Worker("dnp3-files")  # its thread begins with the first file
+        self._reading = Worker("dnp3-files")  # its thread starts with the first file request
         for master in self.masters.values():
             master.begin()
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._look_at_clock())
-                for freezer in {one.freezer for one in self.masters.values()}:
+                for freezer in {master.freezer for master in self.masters.values()}:
                     group.create_task(freezer.run())
                 if self.listener is not None:
                     group.create_task(self.listener.serve())
@@ -172,8 +177,8 @@ class Dnp3Server:
             self._reading.close()
 
     async def read(self, work: Callable[[], Any]) -> Any:
-        """Something of a file for a master, off the loop."""
-        assert self._reading is not None  # masters come only while it runs
+        """Run a blocking file operation in the worker thread."""
+        assert self._reading is not None  # masters connect only while it runs
         return await self._reading.run(work)
 
     async def _look_at_clock(self) -> None:
@@ -182,14 +187,19 @@ class Dnp3Server:
                 master.look_at_clock()
             await asyncio.sleep(LOOK_S)
 
-    # Who connects
+    # Incoming connections
 
     def _accept(self, connection: Connection) -> Line | str:
-        """A connection of the only master that may come from there is his at once, unless he has another."""
-        host, who = connection.peer.host, str(connection.peer)
-        known = [master for master in self.masters.values() if master.holds(host)]
-        if not known:
-            return "found in `allow` of none of `masters`"
-        if len({one.remote for one in known}) == 1 and all(one.line is None for one in known):
-            return Line(self, connection, who=who, host=host, masters=known)
-        return Line(self, connection, who=who, host=host, perhaps=known)
+        """Return the `Line` for a new connection, or the reason to reject it.
+
+        If only one master may connect from this host and it is not connected yet, it is attached immediately.
+        """
+        host, peer_name = connection.peer.host, str(connection.peer)
+        candidates = [master for master in self.masters.values() if master.holds(host)]
+        if not candidates:
+            return "not in the `allow` list of any master"
+        if len({master.remote for master in candidates}) == 1 and all(
+            master.line is None for master in candidates
+        ):
+            return Line(self, connection, who=peer_name, host=host, masters=candidates)
+        return Line(self, connection, who=peer_name, host=host, perhaps=candidates)

@@ -1,4 +1,4 @@
-"""What speaks with one outstation, and proves who asks where that is wanted."""
+"""Creates the master session for an outstation, with Secure Authentication if it has a key."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from gateway.core.errors import Problem
 
 
 def make_session(link: Dnp3Link, key: UserKey | None) -> MasterSession:
-    """`key`: of Secure Authentication; None for an outstation that wants no proof."""
+    """Create a master session. `key` is its Secure Authentication key, or None for no authentication."""
     settings = MasterSettings(
         response_s=link.timeout_ns / 1e9,
         acknowledge_s=link.confirm_within_ns / 1e9,
@@ -35,7 +35,7 @@ def make_session(link: Dnp3Link, key: UserKey | None) -> MasterSession:
     )
     if key is None:
         return MasterSession(settings)
-    from drivers.dnp3.cipher import CIPHER  # whoever needs no cipher loads none
+    from drivers.dnp3.cipher import CIPHER  # load the cryptography package only if needed
 
     return SecureMasterSession(
         key.user, key.credential, CIPHER, settings,
@@ -44,36 +44,36 @@ def make_session(link: Dnp3Link, key: UserKey | None) -> MasterSession:
 
 
 def open_keys(spec: LinkSpec, link: Dnp3Link, remotes: set[int]) -> tuple[dict[int, UserKey], list[Problem]]:
-    """The key of each outstation that has one, for the first of its users; or what is wrong with the file."""
+    """Return the first user's key for each outstation in the key file, and any problems with the file."""
     if link.security is None:
         return {}, []
     path = (*spec.path, "security")
     try:
         keys = read_keys(Path(link.security))
-    except KeyFault as fault:
-        return {}, [Problem(path, str(fault), EXPECTED)]
-    if strangers := sorted(keys.keys() - remotes):
-        found = f"a key for outstation {strangers[0]}, which no device is"
-        return {}, [Problem(path, found, "the remote of a device on this link")]
+    except KeyFault as error:
+        return {}, [Problem(path, str(error), EXPECTED)]
+    if unknown := sorted(keys.keys() - remotes):
+        found = f"a key for the unknown outstation {unknown[0]}"
+        return {}, [Problem(path, found, "the remote address of a device on this link")]
     return {remote: users[0] for remote, users in keys.items()}, []
 
 
 def open_authorities(
     spec: LinkSpec, link: Dnp3Link, keys: Mapping[int, UserKey]
 ) -> tuple[dict[int, Authority], list[Problem]]:
-    """Whose word changes keys, by outstation; or what is wrong with the file."""
+    """Return the key change authority for each outstation, and any problems with the file."""
     if link.authority is None or not keys:
         return {}, []
     path = (*spec.path, "authority")
     try:
-        found = read_authorities(Path(link.authority))
-    except KeyFault as fault:
-        return {}, [Problem(path, str(fault), AUTHORITY_EXPECTED)]
-    for remote in found:
+        authorities = read_authorities(Path(link.authority))
+    except KeyFault as error:
+        return {}, [Problem(path, str(error), AUTHORITY_EXPECTED)]
+    for remote in authorities:
         if remote not in keys or not keys[remote].credential.name:
-            missing = f"outstation {remote}, whose user has no name in the file of security"
-            return {}, [Problem(path, missing, "its line there, with name= behind the key")]
-    return found, []
+            missing = f"outstation {remote}, whose user has no name in the security file"
+            return {}, [Problem(path, missing, "a line for it there, with name= after the key")]
+    return authorities, []
 
 
 def make_renewals(
@@ -81,7 +81,10 @@ def make_renewals(
     sessions: Mapping[int, MasterSession], *, clock: Clock, tell: Callable[[list[StationEvent]], None],
     wake: Callable[[], None],
 ) -> Renewals | None:  # fmt: skip
-    """What keeps update keys young. `sessions`: by outstation."""
+    """Create the update key renewal for a link, or None without an authority.
+
+    `sessions` is keyed by outstation address.
+    """
     if link.security is None or not authorities:
         return None
     renewed = [

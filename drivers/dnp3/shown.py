@@ -1,4 +1,4 @@
-"""The gateway's points as points of an outstation: which there are, and what they look like."""
+"""Describes how a gateway point is served as an outstation point, and converts its values."""
 
 from __future__ import annotations
 
@@ -16,61 +16,61 @@ from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import Quality
 from gateway.pipeline.flow.resettable_counters import BEGAN_ANEW
 
-_all_flags: Final = lru_cache(maxsize=4096)(flags_of)  # a plant has few qualities, and many values
+_all_flags: Final = lru_cache(maxsize=4096)(flags_of)  # a plant has many values but few distinct qualities
 _ONLINE: Final = int(Flag.ONLINE)
 _DOES_NOT_FIT: Final = q.BAD | q.OVERFLOW
 _STATES: Final = frozenset(DoubleBit)
 
 
 class ServedPoint(msgspec.Struct, frozen=True, kw_only=True, eq=False):
-    """One point as one point of the outstation."""
+    """A gateway point served as one point of the outstation."""
 
     point: Point
     layout: Layout
     column: int
     family: Family
     index: int
-    variation: int  # of its value, where none is asked for; 0 for octet strings
+    variation: int  # default static variation; 0 for octet strings
     event_variation: int
     event_class: int = 0  # 0: no events
     deadband: float = 0.0
     only_last: bool = False
-    scale: float = 1.0  # what one on the wire is worth in the point's unit
-    has_native: bool = False  # its native flags are those of DNP3, of the same kind
-    is_tally: bool = False  # it counts from its last clear on
+    scale: float = 1.0  # value of one count on the wire, in the point's unit
+    has_native: bool = False  # its native flags are DNP3 flags of the same kind
+    is_tally: bool = False  # a resettable counter that counts from its last clear
     is_writable: bool = False
     needs_select: bool = False
     takes_pulse: bool = False
 
     def said(self, value: Value, quality: Quality, native: int | None) -> tuple[int, Any]:
-        """Flags with the state, and the value where it is not in them.
+        """Convert a value to (flags, value) for DNP3. For binary types, the state is in the flags.
 
-        What its kind cannot say is no value: not ONLINE, and never another number.
+        A value that the point type cannot represent is sent without ONLINE, never as a different number.
         """
         if not self.family.static:
             return self._commanded(value, native or 0)
         kind = self.family.flags
-        own = native if self.has_native else None
+        native_flags = native if self.has_native else None
         if kind is Flags.NONE:
-            return known_flags(quality, kind, own), _octets(value)
+            return known_flags(quality, kind, native_flags), _octets(value)
         if kind is Flags.BINARY or kind is Flags.OUTPUT:
-            return known_flags(quality, kind, own) | (STATE if value else 0), 0
+            return known_flags(quality, kind, native_flags) | (STATE if value else 0), 0
         if kind is Flags.DOUBLE:
             state = DoubleBit.ON if value is True else DoubleBit.OFF if value is False else value
             if state not in _STATES:
                 quality = q.worst(quality, _DOES_NOT_FIT) if q.is_good(quality) else quality
                 state = DoubleBit.INDETERMINATE
-            return known_flags(quality, kind, own) | int(state) << DOUBLE_SHIFT, 0
+            return known_flags(quality, kind, native_flags) | int(state) << DOUBLE_SHIFT, 0
         number = self._scaled(value)
-        if kind is Flags.COUNTER and number < 0:  # on the wire it would be some four thousand million
+        if kind is Flags.COUNTER and number < 0:  # it would wrap to about 4 billion on the wire
             return known_flags(_DOES_NOT_FIT, kind, None), 0
-        flags = known_flags(quality, kind, own)
+        flags = known_flags(quality, kind, native_flags)
         if self.is_tally and native == BEGAN_ANEW:
             flags |= Flag.DISCONTINUITY
         return flags, number
 
     def _commanded(self, value: Value, status: int) -> tuple[int, Any]:
-        """What became of a command stands in the place of flags."""
+        """Convert a command event, in which the control status takes the place of the flags."""
         if self.family.value_type is ValueType.BOOL:
             return status | (STATE if value else 0), 0
         return status, self._scaled(value)
@@ -81,12 +81,13 @@ class ServedPoint(msgspec.Struct, frozen=True, kw_only=True, eq=False):
 
 
 def _octets(value: Value) -> bytes:
-    """Of a string: cut where it is longer than an object can be; there is no empty one."""
+    """Encode a string value, truncated to the maximum object size. An empty one becomes a zero byte."""
     if isinstance(value, str):
-        return value.encode()[:OCTETS_MAX].decode(errors="ignore").encode() or b"\0"  # no half character
+        # do not split a character
+        return value.encode()[:OCTETS_MAX].decode(errors="ignore").encode() or b"\0"
     return value[:OCTETS_MAX] if isinstance(value, bytes) and value else b"\0"
 
 
-def known_flags(quality: Quality, kind: Flags, own: int | None) -> int:
-    """As `flags_of`, quickly."""
-    return _all_flags(quality, kind, own) if quality or own is not None else _ONLINE
+def known_flags(quality: Quality, kind: Flags, native_flags: int | None) -> int:
+    """Return the result of `flags_of`, with a cache and a fast path for good values."""
+    return _all_flags(quality, kind, native_flags) if quality or native_flags is not None else _ONLINE

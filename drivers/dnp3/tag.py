@@ -1,4 +1,4 @@
-"""What users write for a tag of a DNP3 outstation: one point, and how it is controlled."""
+"""The configuration model of a DNP3 tag: one point of an outstation, and how it is controlled."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from gateway.core.point import ValueType
 
 
 class Pulse(Model):
-    """What a binary output does for a value: a control relay output block (g12v1)."""
+    """The control relay output block (g12v1) that is sent to a binary output for a value."""
 
     op: Literal["latch_on", "latch_off", "pulse_on", "pulse_off"] = Field(description="Operation.")
     tcc: Literal["none", "close", "trip"] = Field(
@@ -26,12 +26,12 @@ class Pulse(Model):
     )
     count: int = Field(1, ge=1, le=255, description="Number of pulses.")
     on_ns: Annotated[int, Duration("0s", "1h")] = Field(
-        "100ms", validate_default=True, alias="on_time", description="Length of a pulse."
+        "100ms", validate_default=True, alias="on_time", description="On time of each pulse."
     )
     off_ns: Annotated[int, Duration("0s", "1h")] = Field(
-        "100ms", validate_default=True, alias="off_time", description="Pause after a pulse."
+        "100ms", validate_default=True, alias="off_time", description="Off time after each pulse."
     )
-    clear: bool = Field(False, description="Whether pending operations of the output are cancelled first.")
+    clear: bool = Field(False, description="Whether to cancel the output's pending operations first.")
 
 
 class Dnp3Write(Write):
@@ -39,24 +39,24 @@ class Dnp3Write(Write):
 
     mode: Literal["direct", "sbo", "direct_no_ack"] = Field(
         "direct",
-        description="direct: operate at once; sbo: select, then operate; direct_no_ack: operate without "
-        "an answer.",
+        description="direct: operate immediately; sbo: select, then operate; direct_no_ack: operate without "
+        "a response.",
     )
     on: Pulse | None = Field(
-        None, description="For a binary output: what true does. Default: `{op: latch_on}`."
+        None, description="For a binary output: the control sent for true. Default: `{op: latch_on}`."
     )
     off: Pulse | None = Field(
-        None, description="For a binary output: what false does. Default: `{op: latch_off}`."
+        None, description="For a binary output: the control sent for false. Default: `{op: latch_off}`."
     )
     size: Literal["int16", "int32", "float32", "float64"] | None = Field(
         None,
-        description="For an analog output: type that is sent. Default: float32, or int32 if the tag has "
-        "type: int.",
+        description="For an analog output: the data type that is sent. Default: float32, or int32 if the tag "
+        "has type: int.",
     )
     shown_by: Name | None = Field(
         None,
-        description="With verify: a tag of the same device that shows the result, such as the breaker's "
-        "state. Default: the output's own status.",
+        description="With verify: the feedback tag of the same device, such as the breaker's position. "
+        "Default: the output's own status.",
     )
 
     def problems(self) -> Iterable[Problem]:
@@ -69,28 +69,28 @@ class Dnp3Tag(Tag):
     """One point of an outstation."""
 
     at: PlaceField = Field(
-        description="Kind of point and its index, from 0: `bi:4` binary input, `dbi` double-bit input, "
-        "`bo` binary output, `ctr` counter, `fctr` frozen counter, `ai` analog input, `fai` "
-        "frozen analog input, `ao` analog output, `os` octet string; `boc` and `aoc`: the "
-        "last command to such an output, from any master."
+        description="Point type and 0-based index: `bi:4` binary input, `dbi` double-bit input, `bo` binary "
+        "output, `ctr` counter, `fctr` frozen counter, `ai` analog input, `fai` frozen analog input, `ao` "
+        "analog output, `os` octet string; `boc` and `aoc`: the last command to a binary or analog output, "
+        "from any master."
     )
     type: Literal["float", "int", "string", "bytes"] | None = Field(
         None,
-        description="int: an analog value as a whole number; bytes: an octet string as bytes. Default: "
-        "float and string.",
+        description="int: round an analog value to an integer; bytes: keep an octet string as bytes. "
+        "Default: float and string.",
     )
     event_class: int | None = Field(
         None,
         ge=0,
         le=3,
-        description="Event class that is assigned to the point, 0 for none. Default: as configured in the "
+        description="Event class to assign to the point, or 0 for none. Default: as configured in the "
         "outstation.",
     )
     event_deadband: float | None = Field(
         None,
         ge=0,
-        description="Deadband that is written for an analog input, in the outstation's counts. Default: "
-        "as configured there.",
+        description="Deadband to write for an analog input, in the outstation's counts. Default: as "
+        "configured in the outstation.",
     )
     write: Dnp3Write | None = Field(
         None, description="Makes the tag writable; without it the tag is read-only."
@@ -113,16 +113,18 @@ class Dnp3Tag(Tag):
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if "scan" in self.model_fields_set:
-            expected = "no scan: events are polled by class; read: at the device asks for ranges"
+            expected = "no scan: events are polled by class; use read: on the device to poll ranges"
             yield Problem(("scan",), f"scan {self.scan}", expected)
-        own, family = self.at.family.value_type, self.at.family
+        default_type, family = self.at.family.value_type, self.at.family
         of_text = {ValueType.STRING: ("string", "bytes"), ValueType.FLOAT: ("float", "int")}
-        if self.type is not None and self.type not in of_text.get(own, ()):
-            yield Problem(("type",), f"type {self.type} of {family.one}", f"no type: it is {own.value}")
+        if self.type is not None and self.type not in of_text.get(default_type, ()):
+            yield Problem(
+                ("type",), f"type {self.type} for {family.one}", f"no type: it is {default_type.value}"
+            )
         if self.event_class is not None and not family.static:
-            yield Problem(("event_class",), f"event_class of {family.one}", "one of a point that is read")
+            yield Problem(("event_class",), f"event_class for {family.one}", "a readable point")
         if self.event_deadband is not None and family.key != "ai":
-            yield Problem(("event_deadband",), f"event_deadband of {family.one}", "one of an analog input")
+            yield Problem(("event_deadband",), f"event_deadband for {family.one}", "an analog input")
         if self.write is not None:
             yield from self._write_problems(self.write)
 
@@ -134,11 +136,11 @@ class Dnp3Tag(Tag):
         misplaced = ("size",) if family.key == "bo" else ("on", "off")
         for key in misplaced:
             if getattr(write, key) is not None:
-                yield Problem(("write", key), f"{key} of {family.one}", f"no {key}")
+                yield Problem(("write", key), f"{key} for {family.one}", f"no {key}")
         if (
             write.mode == "direct_no_ack"
             and write.verify == "none"
             and "verify" not in write.model_fields_set
         ):
-            expected = "verify: readback, or verify: none if it shall be so"
-            yield Problem(("write", "mode"), "direct_no_ack, whose success nobody sees", expected)
+            expected = "verify: readback, or an explicit verify: none"
+            yield Problem(("write", "mode"), "direct_no_ack without any confirmation of success", expected)

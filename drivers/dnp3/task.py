@@ -1,4 +1,7 @@
-"""What an outstation is asked unbidden, one thing after the other. Each has a name, and waits once."""
+"""The queue of an outstation's automatic requests.
+
+Tasks are sent one at a time, and each name is queued only once.
+"""
 
 from __future__ import annotations
 
@@ -14,14 +17,14 @@ from gateway.core.batch import Cause
 from gateway.core.bounded import Bound
 
 Places: TypeAlias = Mapping[str, Collection[int]]
-"""Indexes of points, by the key of their family."""
+"""Point indexes by point type key."""
 
-TASKS_MAX: Final = 128  # of one outstation: as many names as there are
+TASKS_MAX: Final = 128  # per outstation; enough for all distinct task names
 TASKS: Final = Bound(
     noun="dnp3_tasks",
     unit="requests",
-    what="polls, settings and times that wait for their turn",
-    beyond="nothing is requested twice",
+    what="queued polls, settings and time syncs",
+    beyond="duplicate requests are not queued",
     lost="",
     labels=("link",),
     holds=("task.Tasks._waiting",),
@@ -29,35 +32,40 @@ TASKS: Final = Bound(
 
 
 class PointsToRead:
-    """What one read is to bring. `Task.points`."""
+    """The points that a read is expected to return. Stored in `Task.points`."""
 
     def __init__(self, places: Places, *, are_named: bool = False) -> None:
-        """`are_named`: the request names these points and no others."""
+        """`are_named` is true if the request lists exactly these points."""
         self.are_named: Final = are_named
-        self.is_readable = True  # all of the answer
+        self.is_readable = True  # the whole response could be parsed
         self._places: Final = {key: frozenset(places[key]) for key in places if FAMILIES[key].static}
         self._left: dict[str, set[int]] = {}
 
     def begin(self) -> None:
-        """The request goes out, for the first time or again."""
+        """Reset the expected points when the request is sent or resent."""
         self.is_readable = True
         self._left = {key: set(indexes) for key, indexes in self._places.items()}
 
     def take(self, received: Received) -> None:
-        """A part of the answer."""
+        """Record the points in one response fragment."""
         self.is_readable &= not received.fault
-        for one in received.objects:
-            family = FAMILY_OF.get(one.group)
-            if family is not None and one.group == family.static and one.columns and family.key in self._left:
-                self._left[family.key].difference_update(one.indexes)
+        for header in received.objects:
+            family = FAMILY_OF.get(header.group)
+            if (
+                family is not None
+                and header.group == family.static
+                and header.columns
+                and family.key in self._left
+            ):
+                self._left[family.key].difference_update(header.indexes)
 
     def left(self) -> dict[str, set[int]]:
-        """What did not come."""
+        """Return the points that have not been received."""
         return self._left
 
 
 class Task:
-    """One request. The token of the session, so that what comes with it can be told apart."""
+    """One automatic request. It is also the session's token, which links responses to it."""
 
     __slots__ = ("cause", "done", "is_optional", "make", "name", "points", "tell")
 
@@ -72,11 +80,12 @@ class Task:
         is_optional: bool = False,
         points: PointsToRead | None = None,
     ) -> None:
-        """`make()`: the request, when its turn comes; None: it is not needed any more.
+        """`make()` builds the request when it is due to be sent, or returns None if it is no longer needed.
 
-        `done(answered)`: it was carried out. `cause`: why static values come that it asks for.
-        `tell(objects)`: what came that is no value. `is_optional`: it does not matter whether the outstation
-        knows such a thing. `points`: that it is to bring.
+        `done(answered)` is called on success. `cause` is assigned to the static values in the response.
+        `tell(objects)` receives the response's objects, for data that are not point values. With
+        `is_optional`, the outstation need not support the request. `points` are the points that it should
+        return.
         """
         self.name: Final = name
         self.make: Final = make
@@ -88,29 +97,32 @@ class Task:
 
 
 class Tasks:
-    """Those of one outstation. One is under way, the others wait here and not in the session."""
+    """The task queue of one outstation.
+
+    One task is in flight; the others wait here rather than in the session.
+    """
 
     def __init__(self) -> None:
         self.current: Task | None = None
         self._waiting: deque[Task] = deque()
 
     def __len__(self) -> int:
-        """How many wait or are under way."""
+        """Return the number of tasks that are queued or in flight."""
         return len(self._waiting) + (self.current is not None)
 
     def add(self, *tasks: Task) -> None:
-        """Behind the others; what waits already is not asked for twice."""
+        """Append tasks to the queue, skipping those whose name is already queued."""
         names = {task.name for task in self._waiting}
-        wanted = [task for task in tasks if task.name not in names]
-        if len(self._waiting) + len(wanted) <= TASKS_MAX:
-            self._waiting += wanted
+        new = [task for task in tasks if task.name not in names]
+        if len(self._waiting) + len(new) <= TASKS_MAX:
+            self._waiting += new
 
     def put_first(self, task: Task) -> None:
-        """Before the others: the next step of something, or what has to be tried again."""
+        """Insert a task at the front, for a follow-up step or a retry."""
         self._waiting.appendleft(task)
 
     def next(self) -> tuple[Task, Request] | None:
-        """The next one that is still needed; from now on it is under way."""
+        """Start the next task that is still needed, and return it with its request."""
         while self.current is None and self._waiting:
             task = self._waiting.popleft()
             request = task.make()
@@ -120,7 +132,7 @@ class Tasks:
         return None
 
     def end(self, token: object) -> Task | None:
-        """The one under way has ended; None where it was another."""
+        """Finish the current task if it is `token` and return it, otherwise return None."""
         task = self.current
         if task is None or task is not token:
             return None
@@ -128,6 +140,6 @@ class Tasks:
         return task
 
     def clear(self) -> None:
-        """Nothing of it is needed any more."""
+        """Discard all tasks, including the one in flight."""
         self._waiting.clear()
         self.current = None

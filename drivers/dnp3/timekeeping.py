@@ -1,6 +1,6 @@
-"""Setting the clock of an outstation: over a network, over a line whose delay is measured, or plainly.
+"""Sets an outstation's clock with the LAN procedure, the serial delay measurement or a direct write.
 
-Never while our own clock is not synchronised: a wrong time is worse than none.
+The clock is never set while the gateway's own is not synchronised, because a wrong time is worse than none.
 """
 
 from __future__ import annotations
@@ -21,28 +21,28 @@ _log = logging.getLogger("drivers.dnp3")
 
 
 class Procedure(enum.Enum):
-    """How the time gets there."""
+    """The time synchronisation procedure."""
 
-    LAN = "lan"  # both note when a message passed, then it is told when that was
-    SERIAL = "serial"  # the delay is measured, and added
+    LAN = "lan"  # both record when a message passed; then that time is written
+    SERIAL = "serial"  # the line delay is measured and added
     PLAIN = "plain"
 
 
 class Timekeeper:
-    """Of one outstation. `go_on(task)` puts the second step before everything else."""
+    """Sets one outstation's clock. `go_on(task)` queues a procedure's second step ahead of other tasks."""
 
     def __init__(
         self, device: str, procedure: Procedure, *, clock: Clock, go_on: Callable[[Task], None]
     ) -> None:
-        self.told_ns = 0  # when it was told the time last, wall clock
+        self.told_ns = 0  # wall-clock time of the last time sync
         self._device: Final = device
-        self.procedure = procedure  # plain once the outstation knows no other
+        self.procedure = procedure  # falls back to PLAIN if the outstation rejects it
         self._clock: Final = clock
         self._go_on: Final = go_on
-        self._is_told = False  # that our clock is not good enough
+        self._is_told = False  # the unsynchronised clock warning was logged
 
     def begin(self) -> Task:
-        """What to ask first."""
+        """Return the first task of the time sync procedure."""
         if self.procedure is Procedure.LAN:
             return Task("time", lambda: self._if_synchronised(requests.record_time()), done=self._recorded)
         if self.procedure is Procedure.SERIAL:
@@ -50,19 +50,19 @@ class Timekeeper:
         return self._writing(0)
 
     def use_plain(self) -> bool:
-        """The outstation does not know the first step of the procedure; False where there is none."""
+        """Fall back to the plain procedure after a rejection. Return False if it is already in use."""
         if self.procedure is Procedure.PLAIN:
             return False
         self.procedure = Procedure.PLAIN
         _log.info(
-            "outstation's clock is set plainly, as it does not know the usual procedure: "
-            "time_procedure: plain does so from the start",
+            "outstation does not support the time sync procedure, writing the time directly: set "
+            "time_procedure: plain to skip the attempt",
             extra={"device": self._device},
         )
         return True
 
     def utc_ms(self, monotonic_ns: int) -> int:
-        """What time it was, or will be, then."""
+        """Convert a monotonic time to UTC milliseconds."""
         return time_ms(self._clock.wall_ns() - self._clock.monotonic_ns() + monotonic_ns)
 
     def _if_synchronised(self, request: Request) -> Request | None:
@@ -73,19 +73,19 @@ class Timekeeper:
         if not self._is_told:
             self._is_told = True
             _log.warning(
-                "outstation's clock is not set",
+                "cannot set the outstation's clock",
                 extra={"device": self._device, "reason": UNSYNCHRONISED},
             )
         return None
 
-    def _recorded(self, answered: Answered) -> None:
+    def _recorded(self, response: Answered) -> None:
         def make() -> Request | None:
-            return self._if_synchronised(requests.write_recorded_time(self.utc_ms(answered.sent_ns)))
+            return self._if_synchronised(requests.write_recorded_time(self.utc_ms(response.sent_ns)))
 
         self._go_on(Task("time written", make))
 
-    def _measured(self, answered: Answered) -> None:
-        self._go_on(self._writing(requests.propagation_ms(answered) or 0))
+    def _measured(self, response: Answered) -> None:
+        self._go_on(self._writing(requests.propagation_ms(response) or 0))
 
     def _writing(self, delay_ms: int) -> Task:
         def make() -> Request | None:

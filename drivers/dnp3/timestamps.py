@@ -1,7 +1,7 @@
-"""Times of DNP3 and ours: milliseconds since 1970, UTC, as Wireshark and opendnp3 count them.
+"""Converts DNP3 timestamps, which are UTC milliseconds since 1970, as in Wireshark and opendnp3.
 
-An absolute time has no mark that says how good it is. Who cannot vouch for a clock says so for the whole
-outstation (IIN1.4, NEED_TIME), or with a common time that was not synchronised (g51v2).
+An absolute time carries no quality. An unreliable clock is indicated for the whole outstation (IIN1.4,
+NEED_TIME), or by an unsynchronised common time of occurrence (g51v2).
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ _BEYOND_MS: Final = (1 << 63) // _MS_NS
 
 
 def time_ns(ms: int) -> int | None:
-    """ns since 1970 UTC; None for 0, which says that the outstation does not know the time.
+    """Convert a DNP3 time to ns since 1970 UTC. Return None for 0, which means that the time is unknown.
 
-    None also from the year 2262 on: nanoseconds have no room for it, and no clock that is right.
+    Also return None from the year 2262 on, which does not fit in 64-bit nanoseconds and cannot be correct.
     """
     return ms * _MS_NS if 0 < ms < _BEYOND_MS else None
 
 
 def times_ns(times_ms: Iterable[int]) -> list[int | None]:
-    """As `time_ns`, for a column."""
+    """Convert a column of times as `time_ns` does."""
     return [ms * _MS_NS if 0 < ms < _BEYOND_MS else None for ms in times_ms]
 
 
 def time_ms(ns: int) -> int:
-    """To the millisecond, as an object has room for it."""
+    """Convert ns since 1970 to a DNP3 time, clamped to its 48-bit range."""
     return min(max(ns // _MS_NS, 0), TIME_MS_MAX)

@@ -1,4 +1,4 @@
-"""What the frames of a link travel on, for either role: openers, endpoints, certificates."""
+"""Creates the transport of a master or outstation link: openers, endpoints and TLS contexts."""
 
 from __future__ import annotations
 
@@ -20,53 +20,54 @@ from gateway.config.site import LinkSpec
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
 
-FROM_OUTSTATIONS_MAX: Final = (
-    16_384  # octets of a fragment: some send more than the 2048 that all have to take
-)
-OPEN_S: Final = 10.0  # what a connection gets to open
-_CALLED_S: Final = 86_400.0  # a station that calls us may do so rarely: nothing is wrong meanwhile
+FROM_OUTSTATIONS_MAX: Final = 16_384  # fragment size in octets: some outstations exceed the standard's 2048
+OPEN_S: Final = 10.0  # connection timeout
+_CALLED_S: Final = 86_400.0  # a station that connects to us may do so rarely, which is not an error
 
 
 def open_tls(spec: LinkSpec, wiring: Wiring) -> tuple[ssl.SSLContext | None, list[Problem]]:
-    """As `link_keys.open_tls`: who is called is the server, whatever its role."""
+    """Load the link's TLS context with `link_keys.open_tls`.
+
+    The listening side is the TLS server in either role.
+    """
     return link_keys.open_tls(spec, wiring, is_server=wiring.is_called)
 
 
 def make_endpoint(name: str, wiring: Wiring, *, clock: Clock, tls: ssl.SSLContext | None) -> Endpoint:
-    """What opens the link, or waits for the other to; nothing is opened yet."""
+    """Create the endpoint that connects or waits for the peer. Nothing is opened yet."""
     return Endpoint(
         name,
         make_opener(wiring, clock, tls),
         clock=clock,
         open_timeout_s=_CALLED_S if wiring.is_called else OPEN_S,
         backoff=link_keys.backoff_of(wiring.reconnect),
-        back=RestoredWhen.HEARD,  # a device server takes connections whoever is behind it
+        back=RestoredWhen.HEARD,  # a device server accepts connections even with no device behind it
     )
 
 
 def make_opener(wiring: Wiring, clock: Clock, tls: ssl.SSLContext | None) -> Opener:
-    """What opens the link once; nothing is opened yet."""
+    """Create the opener for the link's transport. Nothing is opened yet."""
     host, listen = wiring.host, wiring.listen
     if wiring.port is not None and wiring.serial is not None:
         return SerialOpener(wiring.port, wiring.serial, clock=clock, rs485=make_rs485(wiring.rs485))
     if host is None:
-        assert listen is not None  # the model has one of them
+        assert listen is not None  # the model requires port, host or listen
         return IncomingOpener(listen.host, listen.port, allow=wiring.allow, tls=tls)
     if wiring.transport == "udp":
-        near = None if listen is None else (listen.host, listen.port)
-        return UdpOpener(host.host, host.port, near=near)
+        local_address = None if listen is None else (listen.host, listen.port)
+        return UdpOpener(host.host, host.port, near=local_address)
     return TcpOpener(host.host, host.port, tls=tls, server_name=wiring.server_name)
 
 
 def channel_settings(
     wiring: Wiring, *, is_shared: bool, fragment_size_max: int = FRAGMENT_SIZE_MAX
 ) -> ChannelSettings:
-    """For the channel of a link. `is_shared`: one outstation is asked at a time."""
-    is_line = wiring.transport == "serial"  # noise is what lines have: it ends nothing
-    noise_max = 0 if is_line else 65_536
+    """Return a link's channel settings. With `is_shared`, only one outstation is polled at a time."""
+    is_serial = wiring.transport == "serial"  # noise is normal on a serial line and must not close it
+    noise_max = 0 if is_serial else 65_536
     return ChannelSettings(is_shared=is_shared, noise_max=noise_max, fragment_size_max=fragment_size_max)
 
 
 def link_settings(wiring: Wiring) -> LinkSettings:
-    """For the link layer of each station."""
+    """Return the link layer settings for each station."""
     return LinkSettings(confirmed=wiring.confirmed_data, keep_alive_s=wiring.keep_alive_ns / 1e9)

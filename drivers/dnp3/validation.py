@@ -1,4 +1,4 @@
-"""Judges link frames of DNP3 that somebody wrote down, and the fragments in them."""
+"""Validates DNP3 link frames given as hex dumps, and the application fragments in them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _CRC_SIZE: Final = 2
 
 
 def validate(data: bytes) -> Verdict:
-    """As `gateway.core.validation.Validate`."""
+    """Validate a hex dump of link frames. Implements `gateway.core.validation.Validate`."""
     findings: list[Finding] = []
     frames: list[Frame] = []
     senders: dict[tuple[int, int], Reassembler] = {}
@@ -31,46 +31,50 @@ def validate(data: bytes) -> Verdict:
             continue
         at, octets = 0, line.octets
         while at < len(octets):
-            size, wrong = _size_of(line.number, octets[at:])
-            if wrong is not None:
-                findings.append(wrong)
+            size, finding = _size_of(line.number, octets[at:])
+            if finding is not None:
+                findings.append(finding)
                 break
-            found: list[Frame] = []
-            Deframer().feed(octets[at : at + size], found)
+            parsed: list[Frame] = []
+            Deframer().feed(octets[at : at + size], parsed)
             at += size
-            frames += found
-            for frame in found:
+            frames += parsed
+            for frame in parsed:
                 sender = senders.setdefault((frame.source, frame.destination), Reassembler(FRAGMENT_SIZE_MAX))
                 if frame.data and (fragment := sender.feed(frame.data)) is not None:
                     findings += _judged(line.number, fragment)
-    words = f": {describe_frame(frames[0])}" if len(frames) == 1 and not findings else ""
-    return Verdict(findings=tuple(findings), summary=f"{counted(len(frames), 'frame')}{words}")
+    description = f": {describe_frame(frames[0])}" if len(frames) == 1 and not findings else ""
+    return Verdict(findings=tuple(findings), summary=f"{counted(len(frames), 'frame')}{description}")
 
 
 def _size_of(line: int, octets: bytes) -> tuple[int, Finding | None]:
-    """Of the frame at the start, and what is wrong with its octets."""
+    """Return the size of the first frame in `octets`, or a finding if it is malformed."""
 
-    def wrong(place: str, found: str, expected: str) -> tuple[int, Finding]:
-        return 0, Finding(line=line, place=place, found=found, expected=expected)
+    def malformed(location: str, found: str, expected: str) -> tuple[int, Finding]:
+        return 0, Finding(line=line, place=location, found=found, expected=expected)
 
     if octets[:2] != START:
-        return wrong("link frame", octets[:2].hex(" "), f"{START.hex(' ')} at its start")
+        return malformed("link frame", octets[:2].hex(" "), f"{START.hex(' ')} at its start")
     if len(octets) < HEADER_SIZE:
-        return wrong("link frame", f"{len(octets)} octets", f"{HEADER_SIZE} at least")
+        return malformed("link frame", f"{len(octets)} octets", f"at least {HEADER_SIZE}")
     expected = header_crc(octets, 0).to_bytes(_CRC_SIZE, "little")
     if octets[HEADER_SIZE - _CRC_SIZE : HEADER_SIZE] != expected:
-        found = octets[HEADER_SIZE - _CRC_SIZE : HEADER_SIZE].hex(" ")
-        return wrong("checksum of the header", found, expected.hex(" "))
+        actual = octets[HEADER_SIZE - _CRC_SIZE : HEADER_SIZE].hex(" ")
+        return malformed("header checksum", actual, expected.hex(" "))
     length = octets[2]
     if length < LENGTH_MIN:
-        return wrong("length", str(length), f"{LENGTH_MIN} at least")
+        return malformed("length", str(length), f"at least {LENGTH_MIN}")
     data = length - LENGTH_MIN
     size = HEADER_SIZE + data + _CRC_SIZE * -(-data // (STRIDE - _CRC_SIZE))
     if len(octets) < size:
-        return wrong("link frame", f"{len(octets)} octets", f"{size}, as its length {length} says")
+        return malformed(
+            "link frame", f"{len(octets)} octets", f"{size}, according to its length field {length}"
+        )
     for number, at in enumerate(range(HEADER_SIZE, size, STRIDE), 1):
         if not are_blocks_good(octets[at : min(at + STRIDE, size)]):
-            return wrong(f"block {number}", "a wrong checksum", "that of its octets: some are lost")
+            return malformed(
+                f"block {number}", "a wrong checksum", "the checksum of its octets: some may be missing"
+            )
     return size, None
 
 

@@ -1,4 +1,4 @@
-"""What users write of the wire of a DNP3 link, in whichever role: we call, are called, or a serial port."""
+"""The connection settings of a DNP3 link in either role: outgoing, incoming or a serial port."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from gateway.core.errors import Problem
 PORT: Final = 20000  # IANA dnp
 PORT_TLS: Final = 19999  # IANA dnp-sec
 StationAddress = Annotated[int, Field(ge=0, le=ADDRESS_MAX)]
-"""Of a station, on the link layer."""
+"""A station's link layer address."""
 
 _NETWORK: Final = frozenset({"tcp", "tls", "udp"})
 _STREAM: Final = frozenset({"tcp", "tls"})
@@ -30,7 +30,7 @@ _KEYS: Final = {
     "rs485": _SERIAL, "ca": frozenset({"tls"}), "cert": frozenset({"tls"}), "key_file": frozenset({"tls"}),
     "server_name": frozenset({"tls"}),
 }  # fmt: skip
-"""Which keys belong to which transports. All others belong to every one."""
+"""The transports to which each key applies. Keys that are not listed apply to all."""
 
 
 def _address(value: object, info: ValidationInfo) -> HostPort | None:
@@ -62,23 +62,27 @@ Networks = Annotated[
 
 
 class Wiring(Model):
-    """Keys of the wire. A model with them calls `wiring_problems`, and has `driver` and `role` besides."""
+    """The connection keys of a link.
+
+    A subclass must call `wiring_problems` and define `driver` and `role`.
+    """
 
     transport: Literal["tcp", "tls", "udp", "serial"] = Field(
         "tcp", description="tcp, tls (IEC 62351-3), udp, or serial for a serial port."
     )
     host: AddressField = Field(
         None,
-        description="Address and port of the other station, if the gateway connects to it. Without a port "
-        f"{PORT}, with tls {PORT_TLS}. IPv6 in brackets.",
+        description="Address and port of the remote station, if the gateway connects to it. The default "
+        f"port is {PORT}, or {PORT_TLS} with tls. Put IPv6 addresses in brackets.",
     )
     listen: AddressField = Field(
         None,
-        description="Address and port to listen on, if the other station connects to the gateway: "
-        "`0.0.0.0` for all. With udp and host: the gateway's own address.",
+        description="Address and port to listen on, if the remote station connects to the gateway; `0.0.0.0` "
+        "for all interfaces. With udp and host: the gateway's local address.",
     )
     allow: Networks = Field(
-        default_factory=list, description="With listen: who may connect, `[10.0.0.5]`. Default: anybody."
+        default_factory=list,
+        description="With listen: addresses that may connect, `[10.0.0.5]`. Default: any.",
     )
     port: Annotated[Port | None, AfterValidator(_needed_on_a_line)] = Field(
         None, validate_default=True, description="Serial port, preferably as /dev/serial/by-id/…."
@@ -88,12 +92,13 @@ class Wiring(Model):
     )
     rs485: Rs485Mode | None = Field(
         None,
-        description="Direction control by the port's driver, if it supports this; `{}` for its defaults.",
+        description="RS-485 direction control by the port's driver, if it supports this; `{}` for its "
+        "defaults.",
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="File with the CA certificates that verify the other station (PEM). Default, if the "
-        "gateway connects: the system's. Only with tls, like the next three.",
+        description="File with the CA certificates that verify the remote station (PEM). Default, if the "
+        "gateway connects: the system's. This and the next three keys apply only to tls.",
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None, description="File with the gateway's certificate (PEM)."
@@ -104,30 +109,34 @@ class Wiring(Model):
     server_name: Text | None = Field(
         None,
         min_length=1,
-        description="Name in the other station's certificate, if the gateway connects. Default: the host.",
+        description="Expected name in the remote station's certificate, if the gateway connects. Default: "
+        "the host.",
     )
     reconnect: Reconnect = Field(
-        default_factory=defaults(Reconnect), description="Waits between attempts to connect."
+        default_factory=defaults(Reconnect), description="Delays between connection attempts."
     )
     confirmed_data: bool = Field(
         False,
-        description="Send link frames with acknowledgement and repetition. Only for old devices on noisy "
-        "lines.",
+        description="Send link frames with link layer confirmation and retries. Use only for old devices on "
+        "noisy lines.",
     )
     keep_alive_ns: Annotated[int, Duration("0s", "1d")] = Field(
         "1m",
         validate_default=True,
         alias="keep_alive",
-        description="After this silence the link layer asks for the other station's status; 0s: never.",
+        description="Idle time after which the link layer requests the remote station's status; 0s: never.",
     )
 
     @property
     def is_called(self) -> bool:
-        """Whether the other station connects to us."""
+        """Whether the remote station connects to the gateway."""
         return self.listen is not None and self.host is None
 
     def wire(self) -> str | None:
-        """As `gateway.config.models.Link`."""
+        """Return an identifier of the port or address that the link uses.
+
+        See `gateway.config.models.Link`.
+        """
         if self.port is not None:
             return wire_of(self.port)
         if self.host is not None:
@@ -136,26 +145,26 @@ class Wiring(Model):
         return f"listen {over} {self.listen}" if self.listen is not None and self.listen.port else None
 
     def wire_key(self) -> str:
-        """As `gateway.config.models.Link`."""
+        """Return the configuration key that determines `wire`."""
         return "port" if self.port is not None else "host" if self.host is not None else "listen"
 
     def peer(self) -> str:
-        """As `gateway.config.models.Link`."""
+        """Return a description of the remote end, for display."""
         if self.port is not None:
             return f"{self.port} {self.serial}"
-        return str(self.host) if self.host is not None else f"whoever connects to {self.listen}"
+        return str(self.host) if self.host is not None else f"any client of {self.listen}"
 
     def files(self) -> tuple[str, ...]:
-        """As `gateway.config.models.Link`."""
+        """Return the certificate and key files that the link uses."""
         return certificate_files(self)
 
     def wiring_problems(self) -> Iterable[Problem]:
-        """What single fields cannot show."""
+        """Yield the configuration errors that involve several keys."""
         for key, transports in _KEYS.items():
             if self.transport not in transports and key in self.model_fields_set:
-                expected = f"no {key}: it belongs to {one_of(sorted(transports))}"
+                expected = f"no {key}: it applies only to {one_of(sorted(transports))}"
                 if key == "port" and self.transport in _NETWORK:
-                    expected = "no port: that is a serial port; the one of a station stands behind its host"
+                    expected = "no port: that key is for serial ports; write a network port as host:port"
                 yield Problem((key,), f"{key} with transport: {self.transport}", expected)
         if self.transport in _NETWORK:
             yield from self._end_problems()
@@ -163,17 +172,25 @@ class Wiring(Model):
         if self.rs485 is not None:
             yield from (Problem(("rs485", *p.path), p.found, p.expected) for p in self.rs485.problems())
             if self.rs485.receive_during_send:
-                found, expected = "receive_during_send", "none: what is sent must not come back"
+                found, expected = "receive_during_send", "none: the gateway must not receive its own frames"
                 yield Problem(("rs485", "receive_during_send"), found, expected)
         yield from self.reconnect.problems()
 
     def _end_problems(self) -> Iterable[Problem]:
         if self.host is None and self.listen is None:
-            expected = "host: of the other station, or listen: where it calls us"
+            expected = "host: to connect to the remote station, or listen: to accept its connection"
             yield Problem((), "neither 'host' nor 'listen'", expected)
         if self.host is not None and self.listen is not None and self.transport in _STREAM:
-            yield Problem(("listen",), "host and listen", "one of them: we call, or are called")
+            yield Problem(
+                ("listen",),
+                "both host and listen",
+                "only one of them: the gateway either connects or listens",
+            )
         if self.allow and not self.is_called:
-            yield Problem(("allow",), "allow without being called", "listen: alone, or no allow")
+            yield Problem(
+                ("allow",),
+                "allow on a link that does not accept connections",
+                "listen: without host, or no allow",
+            )
         if self.transport == "tls" and self.is_called:
             yield from server_problems(self)

@@ -16,19 +16,19 @@ from gateway.core.poison import failure_reason
 
 
 def main() -> None:
-    """Work until the gateway closes its end."""
+    """Serve the gateway's requests until it closes the channel."""
     channel = Channel(socket.socket(fileno=int(sys.argv[1])))
     first = channel.read()
     if first is None:
         return
     settings, _ = first
-    logging.disable()  # the libraries would write what is in objects
+    logging.disable()  # the libraries would log the content of objects
     warnings.simplefilter("ignore")
     threading.excepthook = name_error
-    tempfile.tempdir = settings["folder"]  # where pynetdicom writes what comes in
+    tempfile.tempdir = settings["folder"]  # pynetdicom writes incoming objects here
     from pynetdicom import _config
 
-    _config.LOG_HANDLER_LEVEL = "none"  # it would make texts for its log all the same
+    _config.LOG_HANDLER_LEVEL = "none"  # otherwise it still formats its log messages
     from drivers.dicom.child.chinese import handle_gb2312_escapes
     from drivers.dicom.child.fetch_requests import FetchRequests
     from drivers.dicom.child.receiving import Receiving
@@ -42,33 +42,35 @@ def main() -> None:
     elif settings["role"] == "fetch":
         work = FetchRequests(channel, settings).fetch
     channel.tell({"tell": "ready"})
-    while (found := channel.read()) is not None:
-        message, sockets = found
+    while (received := channel.read()) is not None:
+        message, sockets = received
         if receiving is not None:
             receiving.take(socket.socket(fileno=sockets[0]), message)
         elif work is not None:
             threading.Thread(target=answer, args=(channel, work, message), daemon=True).start()
-    os._exit(0)  # threads of associations may wait for peers that never answer
+    os._exit(0)  # association threads may be blocked on unresponsive peers
 
 
 def name_error(failed: threading.ExceptHookArgs) -> None:
-    """Where a thread failed. What an error says may be text of an object."""
-    place = failed.exc_traceback
-    while place is not None and place.tb_next is not None:
-        place = place.tb_next
-    where = "" if place is None else f" at {place.tb_frame.f_code.co_filename}:{place.tb_lineno}"
-    sys.stderr.write(f"the DICOM process: {failed.exc_type.__name__}{where}\n")
+    """Report the type and location of a thread's exception, but not its message, which may
+    quote an object.
+    """
+    frame = failed.exc_traceback
+    while frame is not None and frame.tb_next is not None:
+        frame = frame.tb_next
+    location = "" if frame is None else f" at {frame.tb_frame.f_code.co_filename}:{frame.tb_lineno}"
+    sys.stderr.write(f"DICOM process: {failed.exc_type.__name__}{location}\n")
 
 
 def answer(channel: Channel, work: Callable[[Message], Message], message: Message) -> None:
-    """Do what a message asks for, and say what became of it."""
+    """Run `work` on a request and send the result or error back to the gateway."""
     try:
-        found = work(message)
-    except Exception as error:  # noqa: BLE001 - without an answer the gateway would wait for ever
-        found = {"error": f"the DICOM process failed: {type(error).__name__}"}
-        if not isinstance(error, OSError) or error.errno is None:  # pydicom raises those without a number
-            found["poison"] = failure_reason(error)
-    channel.tell({"answers": message["number"], **found})
+        response = work(message)
+    except Exception as error:  # noqa: BLE001 - the gateway always needs a response
+        response = {"error": f"the DICOM process failed: {type(error).__name__}"}
+        if not isinstance(error, OSError) or error.errno is None:  # pydicom raises OSError without an errno
+            response["poison"] = failure_reason(error)
+    channel.tell({"answers": message["number"], **response})
 
 
 if __name__ == "__main__":

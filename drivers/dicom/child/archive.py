@@ -1,4 +1,4 @@
-"""Answers queries, and sends objects back to who asks for them (PS3.4, annex C)."""
+"""The Query/Retrieve SCP: responds to queries and sends stored objects to the requester (PS3.4, annex C)."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ COUNTS: Final = {
 
 
 class Archive:
-    """The objects of one source."""
+    """The Query/Retrieve service for the stored objects of one source."""
 
     def __init__(self, channel: Channel, settings: Message, rights: Rights) -> None:
         self._rights: Final = rights
@@ -63,38 +63,40 @@ class Archive:
         self._title: Final = settings["title"] or "GATEWAY"
 
     def serve(self, ae: AE) -> list[Any]:
-        """The services that it adds besides C-FIND, and who handles them."""
+        """Add the Query/Retrieve contexts to `ae` and return the C-MOVE and C-GET event handlers."""
         for sop_class in (*FIND, *MOVE, *GET):
             ae.add_supported_context(sop_class)
         return [(evt.EVT_C_MOVE, self._move), (evt.EVT_C_GET, self._get)]
 
     def find(self, event: evt.Event) -> Iterator[tuple[int, Dataset | None]]:
-        """Answer C-FIND."""
-        asked = event.identifier
-        level = str(asked.get("QueryRetrieveLevel", ""))
+        """Handle a C-FIND request."""
+        query = event.identifier
+        level = str(query.get("QueryRetrieveLevel", ""))
         if not self._rights.may_search(caller_of(event)):
             yield NOT_AUTHORISED, None
             return
         if level not in LEVELS:
             yield DOES_NOT_FIT, None
             return
-        keys = _keys(asked)
+        keys = _keys(query)
         self._channel.tell(
             {"tell": "search", "by": str(caller_of(event)), "places": [*filter(keys.get, keys)]}
         )
         with self._open_index() as index:
-            for found in index.find(level, keys):
+            for entry in index.find(level, keys):
                 if event.is_cancelled:
                     yield CANCELLED, None
                     return
-                yield PENDING, _answer(asked, {**found, **_counts(index, asked, found)}, self._title)
+                yield PENDING, _answer(query, {**entry, **_counts(index, query, entry)}, self._title)
 
     def _open_index(self) -> contextlib.closing[ObjectIndex]:
-        """Open the index for one request: the gateway replaces a damaged file, and C-STORE needs none."""
+        """Open the index for one request, because the gateway may replace a corrupt file and C-STORE does not
+        need it.
+        """
         return contextlib.closing(ObjectIndex(self._index_path))
 
     def _move(self, event: evt.Event) -> Iterator[Any]:
-        """To configured destinations alone: nobody may have images sent anywhere."""
+        """Handle a C-MOVE request. Only configured destinations are allowed."""
         destination = self._destinations.get(str(event.move_destination).strip())
         if destination is None:
             yield None, None
@@ -121,11 +123,11 @@ class Archive:
         yield from self._objects(event, documents)
 
     def _matching(self, event: evt.Event) -> list[tuple[str, str]] | int:
-        """The objects, or the status that says why there are none."""
+        """Return the objects that match a retrieve request, or an error status."""
         if not self._rights.may_search(caller_of(event)):
             return NOT_AUTHORISED
-        asked = event.identifier
-        level, keys = str(asked.get("QueryRetrieveLevel", "")), _keys(asked)
+        query = event.identifier
+        level, keys = str(query.get("QueryRetrieveLevel", "")), _keys(query)
         if level not in LEVELS or missing(keys, level):
             return DOES_NOT_FIT
         with self._open_index() as index:
@@ -135,8 +137,8 @@ class Archive:
         kinds: dict[Context, None] = {}
         with self._open_index() as index:
             for _, instance in documents:
-                for found in index.find("IMAGE", {"SOPInstanceUID": instance}):
-                    kinds[Context(found["SOPClassUID"], found["TransferSyntaxUID"])] = None
+                for entry in index.find("IMAGE", {"SOPInstanceUID": instance}):
+                    kinds[Context(entry["SOPClassUID"], entry["TransferSyntaxUID"])] = None
         kinds |= dict.fromkeys(context for stored in kinds for context in proposals(stored))
         return [build_context(*context) for context in list(kinds)[:CONTEXTS_MAX]]
 
@@ -145,16 +147,16 @@ class Archive:
     ) -> Iterator[tuple[int, Dataset | None]]:
         by = str(caller_of(event))
         if isinstance(event.request, C_MOVE):
-            by = f"{str(event.move_destination).strip()}, asked by {by}"
+            by = f"{str(event.move_destination).strip()}, requested by {by}"
         for document, instance in documents:
             if event.is_cancelled:
                 yield CANCELLED, None
                 return
-            answer = self._channel.ask({"ask": "fetch", "document": document, "by": by})
-            if "path" not in answer:
-                yield PENDING, instance  # type: ignore[misc]  # no data set: counted as failed, and the next one follows
+            response = self._channel.ask({"ask": "fetch", "document": document, "by": by})
+            if "path" not in response:
+                yield PENDING, instance  # type: ignore[misc]  # counts as failed; continue with the next
                 continue
-            path = Path(answer["path"])
+            path = Path(response["path"])
             try:
                 yield PENDING, StoredObject(path, instance)
             finally:
@@ -162,32 +164,32 @@ class Archive:
                     path.unlink()
 
 
-def _counts(index: ObjectIndex, asked: Dataset, found: Mapping[str, str]) -> dict[str, str]:
+def _counts(index: ObjectIndex, query: Dataset, entry: Mapping[str, str]) -> dict[str, str]:
     """Return the requested counts. Each covers its own level, whatever the level of the query."""
-    wanted = {name: source for name, source in COUNTS.items() if name in asked}
-    levels = {level for level, _ in wanted.values()}
-    totals = {level: index.totals(level, found) for level in levels}
-    return {name: totals[level][total] for name, (level, total) in wanted.items()}
+    requested = {name: source for name, source in COUNTS.items() if name in query}
+    levels = {level for level, _ in requested.values()}
+    totals = {level: index.totals(level, entry) for level in levels}
+    return {name: totals[level][total] for name, (level, total) in requested.items()}
 
 
 class StoredObject(Dataset):
-    """Stands for a file that is sent as it is, piece by piece."""
+    """A placeholder data set for a file that is streamed from disk unchanged."""
 
     def __init__(self, path: Path, instance: str) -> None:
         super().__init__()
         self.path = path
-        self.SOPInstanceUID = instance  # by which the library names what failed
+        self.SOPInstanceUID = instance  # the library uses it to list failed instances
 
 
 class ArchiveAE(WaitingAE):
-    """Its associations send `StoredObject` from the disk, and are encrypted where those of callers are."""
+    """An AE whose outgoing associations stream `StoredObject` from disk, and use TLS if the source does."""
 
     def __init__(self, ae_title: str, tls: dict[str, str] | None) -> None:
         super().__init__(ae_title)
         self._tls: Final = tls
 
     def associate(self, addr: Any, port: int, *args: Any, **kwargs: Any) -> Association:
-        """As the library's."""
+        """Open an association with TLS if configured, TCP_NODELAY and `StoredObject` support."""
         kwargs["tls_args"] = tls_arguments(self._tls, str(addr))
         kwargs["evt_handlers"] = [SENDS_AT_ONCE, *(kwargs.get("evt_handlers") or ())]
         association = super().associate(addr, port, *args, **kwargs)
@@ -196,7 +198,7 @@ class ArchiveAE(WaitingAE):
 
 
 def _send_files(association: Association) -> None:
-    """Let `send_c_store` take a `StoredObject`."""
+    """Patch the association's `send_c_store` to accept a `StoredObject`."""
     send: Callable[..., Dataset] = type(association).send_c_store.__get__(association)
 
     def send_stored(dataset: Any, **options: Any) -> Dataset:
@@ -217,29 +219,29 @@ def _send_files(association: Association) -> None:
     vars(association)["send_c_store"] = send_stored
 
 
-def _keys(asked: Dataset) -> dict[str, str]:
-    """What the request names, by keyword."""
-    return {name: "\\".join(_texts(asked[name].value)) for name in KEYS if name in asked}
+def _keys(query: Dataset) -> dict[str, str]:
+    """Return the query's matching keys by keyword."""
+    return {name: "\\".join(_texts(query[name].value)) for name in KEYS if name in query}
 
 
 def _texts(value: Any) -> list[str]:
     if value is None or value == "":
         return []
     return (
-        [str(one) for one in value]
+        [str(item) for item in value]
         if isinstance(value, list | tuple) or hasattr(value, "append")
         else [str(value)]
     )
 
 
-def _answer(asked: Dataset, found: Any, title: str) -> Dataset:
-    """The attributes that were asked for, as far as they are known."""
-    answer = Dataset()
-    for element in asked:
+def _answer(query: Dataset, entry: Any, title: str) -> Dataset:
+    """Build a C-FIND response with those requested attributes that are known."""
+    response = Dataset()
+    for element in query:
         name = element.keyword
-        if name in found:
-            setattr(answer, name, found[name])
-    answer.QueryRetrieveLevel = asked.QueryRetrieveLevel
-    answer.RetrieveAETitle = title
-    answer.SpecificCharacterSet = "ISO_IR 192"
-    return answer
+        if name in entry:
+            setattr(response, name, entry[name])
+    response.QueryRetrieveLevel = query.QueryRetrieveLevel
+    response.RetrieveAETitle = title
+    response.SpecificCharacterSet = "ISO_IR 192"
+    return response

@@ -1,4 +1,4 @@
-"""What all associations need that we ask for."""
+"""Helpers for outgoing associations: socket options, TLS and error descriptions."""
 
 from __future__ import annotations
 
@@ -14,41 +14,50 @@ from gateway.aio.tls import TlsFiles, client_context
 
 
 def send_at_once(connection: socket.socket) -> None:
-    """Or the kernel keeps a short message back until the one before it is acknowledged: 40 ms for each."""
+    """Set TCP_NODELAY.
+
+    Otherwise each short message can be delayed by 40 ms until the previous one is acknowledged.
+    """
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
 
 
 def _connected(event: evt.Event) -> None:
     transport: Any = event.assoc.dul.socket
     send_at_once(transport.socket)
-    transport.socket.settimeout(event.assoc.network_timeout)  # else for ever, where the peer reads no more
+    transport.socket.settimeout(event.assoc.network_timeout)  # else a stalled peer blocks forever
 
 
 SENDS_AT_ONCE: Final[tuple[Any, Any]] = (evt.EVT_CONN_OPEN, _connected)
-"""Among the `evt_handlers` of an association that we ask for."""
+"""An entry for the `evt_handlers` of an outgoing association that sets TCP_NODELAY and the socket timeout."""
 
 
 def tls_arguments(files: Mapping[str, str | None] | None, host: str) -> tuple[Any, str] | None:
-    """For `AE.associate`; `files`: ca, cert and key_file. Raises `TlsFault`."""
+    """Return the `tls_args` for `AE.associate`, or None without TLS. Raises `TlsFault`.
+
+    `files` has the keys ca, cert and key_file.
+    """
     if files is None:
         return None
     return client_context(tls_files(files)), host
 
 
 def tls_files(files: Mapping[str, str | None]) -> TlsFiles:
-    """`files`: ca, cert and key_file."""
+    """Convert a mapping with the keys ca, cert and key_file to `TlsFiles`."""
     return TlsFiles(**{key: Path(name) if name else None for key, name in files.items()})
 
 
 def refusal(association: Association, calling: str, title: str, *, with_tls: bool = False) -> str:
-    """Why there is no association, with what to look at."""
-    answer = association.acceptor.primitive
-    if not association.is_rejected or answer is None:
-        more = ", or one side does not trust the certificate of the other" if with_tls else ""
-        return f"no association: nobody answers there in time, or it was aborted{more}"
-    reason = str(answer.reason_str)
+    """Return why an association was not established, with a hint on what to check."""
+    response = association.acceptor.primitive
+    if not association.is_rejected or response is None:
+        tls_hint = ", or one side does not trust the other's certificate" if with_tls else ""
+        return f"no association: the request timed out or was aborted{tls_hint}"
+    reason = str(response.reason_str)
     if "alling AE" in reason:
-        return f"it does not know {calling}: enter this AE title there, with the gateway's address"
+        return (
+            f"it does not know the calling AE title {calling}: register this title there with the "
+            "gateway's address"
+        )
     if "alled AE" in reason:
-        return f"it is not {title}: see which AE title it has"
-    return f"it refuses the association: {reason}"
+        return f"it rejected the called AE title {title}: check its AE title"
+    return f"it rejected the association: {reason}"

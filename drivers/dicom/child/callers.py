@@ -1,7 +1,7 @@
-"""Associations of callers, which cost little while something comes on them, and no thread while nothing does.
+"""Incoming associations that use little CPU while active and no threads while idle.
 
-The two threads of an association end once nothing has come for a while. A single thread waits at the sockets
-of all such associations.
+An association's two threads exit after a period without data. A single thread then watches the sockets of all
+idle associations.
 """
 
 from __future__ import annotations
@@ -25,36 +25,36 @@ from drivers.dicom.child.waiting import WaitingSocket, WaitingUpperLayer
 from drivers.dicom.rights import Caller
 from drivers.dicom.wire.association import Rejection
 
-THREADS_S: Final = 1.0  # how long the threads of an association outlast its last message
-LOOK_S: Final = 1.0  # how late a silent association may be ended
+THREADS_S: Final = 1.0  # idle time before an association's threads exit
+LOOK_S: Final = 1.0  # interval for checking idle timeouts
 ESTABLISHED: Final = "Sta6"  # PS3.8, 9.2.1
 
 
 class IdleAssociation(Exception):
-    """For the association's thread: it may end."""
+    """Raised in an association's thread when it is idle and may exit."""
 
 
 def caller_of(event: evt.Event) -> Caller:
-    """Who asks for something."""
+    """Return the identity of the caller that triggered an event."""
     association = cast("CallerAssociation", event.assoc)
     return Caller(association.requestor.ae_title, association.requestor.address, association.names)
 
 
 def _names_in_certificate(caller: socket.socket) -> frozenset[str]:
-    found: Any = caller.getpeercert() if isinstance(caller, ssl.SSLSocket) else None
-    names = (found or {}).get("subjectAltName", ())
+    certificate: Any = caller.getpeercert() if isinstance(caller, ssl.SSLSocket) else None
+    names = (certificate or {}).get("subjectAltName", ())
     return frozenset(name.lower() for kind, name in names if kind == "DNS")
 
 
 class RestartableUpperLayer(WaitingUpperLayer):
-    """Reads and writes the PDUs of an association, on one thread after another."""
+    """An upper layer service provider whose thread can be stopped and restarted."""
 
     def __init__(self, association: Association) -> None:
         super().__init__(association)
         self._thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Also again, after `pause`."""
+        """Start a new thread. May be called again after `pause`."""
         self._kill_thread = False
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
@@ -67,38 +67,41 @@ class RestartableUpperLayer(WaitingUpperLayer):
                 self.to_user_queue.put(cast("Any", None))
 
     def is_alive(self) -> bool:
-        """As of a thread."""
+        """Return whether the current thread is running."""
         return self._thread is not None and self._thread.is_alive()
 
     def idle_timer_expired(self) -> bool:
-        """The association's thread asks this once it has nothing to do. Raises `IdleAssociation`."""
+        """Raise `IdleAssociation` if the idle timer has expired.
+
+        The association's thread calls this when it has no work.
+        """
         if super().idle_timer_expired():
             raise IdleAssociation
         return False
 
     def send_pdu(self, primitive: Any) -> None:
-        """As the library's, also after `pause`."""
+        """Queue a PDU, and resume the association if it is paused."""
         super().send_pdu(primitive)
         cast("CallerAssociation", self.assoc).wake()
 
     def pause(self) -> bool:
-        """End the thread; False if there was something to do after all, and it goes on."""
+        """Stop the thread. Return False if there is still work to do or the association has ended."""
         if not self.to_provider_queue.empty() or not self.is_alive():
             return False
         self._kill_thread = True
         cast("threading.Thread", self._thread).join()
-        near = cast("AssociationSocket", self.socket)
+        transport = cast("AssociationSocket", self.socket)
         queues = (self.event_queue, self.to_provider_queue, self.to_user_queue, self.assoc.dimse.msg_queue)
         if self.state_machine.current_state != ESTABLISHED:
-            return False  # it has ended by itself
-        if near.ready or not all(queue.empty() for queue in queues):
+            return False  # the association has ended
+        if transport.ready or not all(queue.empty() for queue in queues):
             self.start()
             return False
         return True
 
 
 class CallerAssociation(Association):
-    """With somebody who called us."""
+    """An association that was requested by a remote caller."""
 
     dul: RestartableUpperLayer
 
@@ -111,12 +114,12 @@ class CallerAssociation(Association):
         idle: IdleAssociations,
         ended: Callable[[], None],
     ) -> None:
-        """`ended` is called once, however it ends."""
+        """`ended` is called exactly once when the association ends, for any reason."""
         super().__init__(ae, "acceptor")
         self._ended: Final = ended
         self._idle: Final = idle
         self._pausing: Final = threading.Lock()
-        self.is_one_too_many = False  # then it is refused
+        self.is_one_too_many = False  # if set, the request is rejected
         self.names: Final = _names_in_certificate(caller)
         self.dul = RestartableUpperLayer(self)
         self.network_timeout = THREADS_S
@@ -128,13 +131,13 @@ class CallerAssociation(Association):
         acceptor.implementation_class_uid = ae.implementation_class_uid
         acceptor.implementation_version_name = ae.implementation_version_name
         acceptor.supported_contexts = deepcopy(ae.supported_contexts)
-        acceptor.address_info = AddressInformation("127.0.0.1", 0)  # nobody asks for it
+        acceptor.address_info = AddressInformation("127.0.0.1", 0)  # never used
         self.requestor.address_info = AddressInformation.from_tuple(address)
         for event, handler in handlers:
             self.bind(event, handler)
 
     def run_reactor(self) -> None:
-        """Its first thread: agree on what is to be done, and do it."""
+        """Negotiate the association and then serve it. Runs in the association's first thread."""
         try:
             self.dul.start()
             request: object = self.dul.receive_pdu(wait=True, timeout=self.acse_timeout)
@@ -153,17 +156,17 @@ class CallerAssociation(Association):
         self._serve()
 
     def resume(self) -> None:
-        """Something has come."""
+        """Restart the threads of an idle association."""
         self.dul.start()
         threading.Thread(target=self._serve, daemon=True).start()
 
     def end(self) -> None:
-        """Nothing has come for too long."""
+        """Abort the association because it has been idle for too long."""
         self.dul.start()
         threading.Thread(target=self._abort, daemon=True).start()
 
     def wake(self) -> None:
-        """We want to send something."""
+        """Resume the association if it is idle, so that a PDU can be sent."""
         with self._pausing:
             if self._idle.remove(self):
                 self.resume()
@@ -187,11 +190,11 @@ class CallerAssociation(Association):
                 self._end()
 
     def _pause(self) -> bool:
-        """Whether it waits without threads now."""
+        """Try to stop the threads, and return whether the association is now idle."""
         with self._pausing:
             if not self.dul.pause():
                 return False
-            self._is_paused = True  # who wants to send something waits for that
+            self._is_paused = True  # senders wait for this flag
             self._idle.add(self)
             return True
 
@@ -201,7 +204,7 @@ class CallerAssociation(Association):
 
 
 class IdleAssociations:
-    """Waits for the next message of each, and ends those that stay silent."""
+    """Watches the sockets of idle associations, resuming them on data and ending them on timeout."""
 
     def __init__(self, timeout_s: float) -> None:
         self._timeout_s: Final = timeout_s
@@ -211,13 +214,16 @@ class IdleAssociations:
         threading.Thread(target=self._wait, daemon=True).start()
 
     def add(self, association: CallerAssociation) -> None:
-        """Its threads have ended."""
+        """Start watching an association whose threads have exited."""
         with self._lock:
             self._until[association] = time.monotonic() + self._timeout_s - THREADS_S
             self._selector.register(_socket_of(association), selectors.EVENT_READ, association)
 
     def remove(self, association: CallerAssociation) -> bool:
-        """Whether it was there: whoever removes it gives it threads again."""
+        """Stop watching an association and return whether it was idle.
+
+        If so, the caller must restart its threads.
+        """
         with self._lock:
             if self._until.pop(association, None) is None:
                 return False
@@ -230,7 +236,7 @@ class IdleAssociations:
                 if self.remove(key.data):
                     key.data.resume()
             now = time.monotonic()
-            for association in [one for one, until in list(self._until.items()) if until <= now]:
+            for association in [candidate for candidate, until in list(self._until.items()) if until <= now]:
                 if self.remove(association):
                     association.end()
 

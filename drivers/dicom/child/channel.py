@@ -1,7 +1,7 @@
-"""Messages between the gateway and its DICOM process, over a pair of sockets that keeps their bounds.
+"""Messages between the gateway and its DICOM process, over a socket pair that preserves message boundaries.
 
-A message is an object in JSON. `ask` has a number, and the answer has it again. A socket of a caller travels
-beside its message.
+Each message is a JSON object. A request has a number, which the response repeats. A caller's socket is passed
+as ancillary data with its message.
 """
 
 from __future__ import annotations
@@ -17,36 +17,41 @@ MESSAGE_BYTES_MAX: Final = 200_000
 
 
 def encode(message: Message) -> bytes:
-    """As it travels."""
+    """Encode a message as compact JSON."""
     return json.dumps(message, separators=(",", ":")).encode()
 
 
 class Channel:
-    """The end of the DICOM process: any thread may ask, one thread reads."""
+    """The DICOM process's end of the channel. Any thread may send; one thread reads."""
 
-    def __init__(self, near: socket.socket) -> None:
-        self._socket: Final = near
+    def __init__(self, connection: socket.socket) -> None:
+        self._socket: Final = connection
         self._numbers: Final = itertools.count(1)
         self._waiting: Final[dict[int, tuple[threading.Event, Message]]] = {}
         self._sending: Final = threading.Lock()
 
     def tell(self, message: Message) -> None:
-        """Say something that needs no answer. Raises `OSError` once the gateway is gone."""
+        """Send a message that needs no response. Raises `OSError` if the gateway has closed the channel."""
         with self._sending:
             self._socket.send(encode(message))
 
     def ask(self, message: Message) -> Message:
-        """The gateway's answer, which may take long. Raises `OSError` once the gateway is gone."""
-        number, event, answer = next(self._numbers), threading.Event(), dict[str, Any]()
-        self._waiting[number] = event, answer
+        """Send a request and block until the response arrives.
+
+        Raises `OSError` if the gateway has closed the channel.
+        """
+        number, event, response = next(self._numbers), threading.Event(), dict[str, Any]()
+        self._waiting[number] = event, response
         self.tell({**message, "number": number})
         event.wait()
-        if not answer:
-            raise ConnectionError("the gateway is gone")
-        return answer
+        if not response:
+            raise ConnectionError("the gateway closed the channel")
+        return response
 
     def read(self) -> tuple[Message, list[int]] | None:
-        """The next message that is no answer, with its sockets; None once the gateway is gone."""
+        """Return the next message that is not a response, with its file descriptors, or None when the channel
+        closes.
+        """
         while True:
             data, sockets, _flags, _address = socket.recv_fds(self._socket, MESSAGE_BYTES_MAX, 1)
             if not data:

@@ -6,9 +6,9 @@ from pydicom import charset
 
 
 def handle_gb2312_escapes() -> None:
-    """Make pydicom remove and write the escape sequence of GB 2312 (PS3.5, annex K), in this process.
+    """Make pydicom strip and write the GB 2312 escape sequence (PS3.5, annex K) in this process.
 
-    pydicom leaves that to the Python codec, which has no escape sequences.
+    By default pydicom leaves that to the Python codec, which does not handle escape sequences.
     """
     vars(charset)["handled_encodings"] = tuple(
         handled_encoding for handled_encoding in charset.handled_encodings if handled_encoding != "iso_ir_58"

@@ -1,4 +1,4 @@
-"""A copy of an object's file without the patient. Pixels are copied piece by piece and never read."""
+"""Writes a de-identified copy of a DICOM file. Pixel data is copied in chunks and never decoded."""
 
 from __future__ import annotations
 
@@ -19,38 +19,40 @@ from drivers.dicom.child.pseudonyms import Pseudonyms
 
 DEFLATED: Final = "1.2.840.10008.1.2.1.99"
 PIXELS: Final = frozenset({0x7FE00008, 0x7FE00009, 0x7FE00010})
-ATTRIBUTES_BYTES_MAX: Final = 128 << 20  # in front of the pixels; they are in memory
+ATTRIBUTES_BYTES_MAX: Final = 128 << 20  # attributes before the pixel data are held in memory
 INFLATED_BYTES_MAX: Final = 4 << 30
 CHUNK_BYTES: Final = 1 << 18
 UNDEFINED: Final = 0xFFFFFFFF
 ITEM: Final = (0xFFFE, 0xE000)
 END_OF_ITEMS: Final = (0xFFFE, 0xE0DD)
-CUT_OFF: Final = "it ends in the middle of an attribute"
+CUT_OFF: Final = "it is truncated in the middle of an attribute"
 
 
 class CannotDeidentifyError(Exception):
-    """Says why, without patients' data."""
+    """The object cannot be de-identified. The message contains no patient data."""
 
 
 class Encoding(NamedTuple):
-    """How attributes are written."""
+    """The VR encoding and byte order of a data set."""
 
     is_implicit: bool
     is_little: bool
 
     @property
     def order(self) -> str:
-        """For `struct`."""
+        """The byte order prefix for `struct`."""
         return "<" if self.is_little else ">"
 
     @classmethod
     def of(cls, syntax: str) -> Encoding:
-        """PS3.5, annex A."""
+        """Return the encoding of a transfer syntax (PS3.5, annex A)."""
         return cls(syntax == ImplicitVRLittleEndian, syntax != ExplicitVRBigEndian)
 
 
 def write_clean_copy(source: Path, target: Path, pseudonyms: Pseudonyms) -> None:
-    """Blocks. A deflated object is written as explicit VR little endian.
+    """Write a de-identified copy of `source`.
+
+    Blocks. A deflated object is written as explicit VR little endian.
 
     Raises `CannotDeidentifyError` for an object that must not be sent, and `OSError`.
     """
@@ -58,7 +60,7 @@ def write_clean_copy(source: Path, target: Path, pseudonyms: Pseudonyms) -> None
     try:
         syntax = UID(read_file_meta_info(source).TransferSyntaxUID)
         if syntax.is_private or not syntax.is_transfer_syntax:
-            raise CannotDeidentifyError("its transfer syntax is not one of the standard")
+            raise CannotDeidentifyError("its transfer syntax is not a standard one")
         _, start = split_dataset(source)
         if syntax == DEFLATED:
             _inflate(source, start, inflated)
@@ -70,7 +72,7 @@ def write_clean_copy(source: Path, target: Path, pseudonyms: Pseudonyms) -> None
         raise
     except (
         Exception
-    ) as error:  # pydicom raises anything for what it cannot read, also OSError without a number
+    ) as error:  # pydicom raises any exception for unreadable data, including OSError without an errno
         if isinstance(error, OSError) and error.errno is not None:
             raise
         raise CannotDeidentifyError(f"its attributes cannot be read ({type(error).__name__})") from None
@@ -80,18 +82,21 @@ def write_clean_copy(source: Path, target: Path, pseudonyms: Pseudonyms) -> None
 
 def _copy(file: BinaryIO, out: BinaryIO, syntax: UID, pseudonyms: Pseudonyms) -> None:
     encoding = Encoding.of(syntax)
-    found, pixels = _read_attributes(file, encoding)
-    reason = reason_to_refuse(found)
+    data_set, pixels = _read_attributes(file, encoding)
+    reason = reason_to_refuse(data_set)
     if reason is not None:
         raise CannotDeidentifyError(reason)
-    deidentify(found, pseudonyms)
+    deidentify(data_set, pseudonyms)
     meta = FileMetaDataset()
     meta.TransferSyntaxUID = syntax
-    meta.MediaStorageSOPClassUID, meta.MediaStorageSOPInstanceUID = found.SOPClassUID, found.SOPInstanceUID
-    found.file_meta = meta  # where the library looks for it
+    meta.MediaStorageSOPClassUID, meta.MediaStorageSOPInstanceUID = (
+        data_set.SOPClassUID,
+        data_set.SOPInstanceUID,
+    )
+    data_set.file_meta = meta  # where dcmwrite expects it
     dcmwrite(
         out,
-        found,
+        data_set,
         implicit_vr=encoding.is_implicit,
         little_endian=encoding.is_little,
         enforce_file_format=True,
@@ -101,32 +106,35 @@ def _copy(file: BinaryIO, out: BinaryIO, syntax: UID, pseudonyms: Pseudonyms) ->
 
 
 def _read_attributes(file: BinaryIO, encoding: Encoding) -> tuple[Dataset, bool]:
-    """Those in front of the pixels, and whether there are any; the file then stands in front of them."""
-    size, begin = Path(file.name).stat().st_size, file.tell()
-    end, is_at_pixels = begin, False  # of the last attribute, as far as its length is known
+    """Return the attributes before the pixel data, and whether there is pixel data.
 
-    def is_over(tag: BaseTag, _vr: str | None, length: int) -> bool:
+    The file is left at its start.
+    """
+    size, start = Path(file.name).stat().st_size, file.tell()
+    end, is_at_pixels = start, False  # end of the last attribute, if its length is known
+
+    def should_stop(tag: BaseTag, _vr: str | None, length: int) -> bool:
         nonlocal end, is_at_pixels
         is_at_pixels = tag in PIXELS
         end = file.tell() + (0 if is_at_pixels or length == UNDEFINED else length)
-        if end - begin > ATTRIBUTES_BYTES_MAX:
+        if end - start > ATTRIBUTES_BYTES_MAX:
             raise CannotDeidentifyError(
-                f"found {(end - begin) >> 20} MB of attributes, expected at most {ATTRIBUTES_BYTES_MAX >> 20}"
+                f"found {(end - start) >> 20} MB of attributes, expected at most {ATTRIBUTES_BYTES_MAX >> 20}"
             )
         return is_at_pixels
 
-    found = read_dataset(file, encoding.is_implicit, encoding.is_little, stop_when=is_over)
-    if found.original_encoding != encoding:
-        raise CannotDeidentifyError("its attributes are not written as its transfer syntax says")
-    if not is_at_pixels and end != size:  # where it is cut off, pydicom only warns
+    data_set = read_dataset(file, encoding.is_implicit, encoding.is_little, stop_when=should_stop)
+    if data_set.original_encoding != encoding:
+        raise CannotDeidentifyError("its attributes are not encoded as its transfer syntax specifies")
+    if not is_at_pixels and end != size:  # pydicom only warns about truncated data
         file.seek(size - 8)
         if struct.unpack(f"{encoding.order}HHI", file.read(8)) != (*END_OF_ITEMS, 0):
             raise CannotDeidentifyError(CUT_OFF)
-    return found, is_at_pixels
+    return data_set, is_at_pixels
 
 
 def _copy_pixels(file: BinaryIO, out: BinaryIO, encoding: Encoding) -> None:
-    """The one attribute; what follows it is padding, signatures and private data."""
+    """Copy the pixel data element. What follows it (padding, signatures, private data) is dropped."""
     header = file.read(8 if encoding.is_implicit else 12)
     (length,) = struct.unpack(f"{encoding.order}I", header[-4:])
     out.write(header)
@@ -142,7 +150,7 @@ def _copy_pixels(file: BinaryIO, out: BinaryIO, encoding: Encoding) -> None:
         if (group, element) == END_OF_ITEMS:
             return
         if (group, element) != ITEM:
-            raise CannotDeidentifyError("its pixels are not written in items")
+            raise CannotDeidentifyError("its encapsulated pixel data does not consist of items")
         _copy_bytes(file, out, length)
 
 
@@ -156,7 +164,7 @@ def _copy_bytes(file: BinaryIO, out: BinaryIO, length: int) -> None:
 
 
 def _inflate(source: Path, start: int, target: Path) -> None:
-    """What stands behind the header."""
+    """Decompress the data set that starts at offset `start` into `target`."""
     inflater, size = zlib.decompressobj(-zlib.MAX_WBITS), 0
     with source.open("rb") as file, target.open("wb") as out:
         file.seek(start)
@@ -170,5 +178,5 @@ def _inflate(source: Path, start: int, target: Path) -> None:
                 raise CannotDeidentifyError("its deflated attributes cannot be read") from None
             size += len(data)
             if size > INFLATED_BYTES_MAX:
-                raise CannotDeidentifyError(f"inflated it has more than {INFLATED_BYTES_MAX >> 30} GB")
+                raise CannotDeidentifyError(f"it inflates to more than {INFLATED_BYTES_MAX >> 30} GB")
             out.write(data)

@@ -1,4 +1,6 @@
-"""Commits to modalities once an archive has committed to the gateway (PS3.4, annex J)."""
+"""Sends storage commitment reports to modalities once an archive has committed to the gateway (PS3.4, annex
+J).
+"""
 
 from __future__ import annotations
 
@@ -21,21 +23,23 @@ from drivers.dicom.rights import Rights
 from drivers.dicom.wire.terms import COMMITMENT, NOT_AUTHORISED
 
 NO_SUCH_OBJECT: Final = 0x0112
-ALL, SOME_FAILED = 1, 2  # kinds of reports
-ANSWER_S: Final = 0.2  # the answer to the request goes first
+ALL, SOME_FAILED = 1, 2  # event type IDs of reports
+ANSWER_S: Final = 0.2  # delay so that the N-ACTION response is sent first
 LOOK_S: Final = 0.5
-LOOK_MAX_S: Final = 60.0  # who has waited for hours can wait a little longer
+LOOK_MAX_S: Final = 60.0  # maximum poll interval for long-pending requests
 AGAIN_S: Final = 10.0
 
 
 class _Request:
-    """What a modality asked for."""
+    """A modality's pending storage commitment request."""
 
     def __init__(self, association: Association, title: str, request: Any, within_s: float) -> None:
         self.association: Final = association
         self.title: Final = title
         self.transaction: Final = request.TransactionUID
-        self.items: Final = {str(one.ReferencedSOPInstanceUID): one for one in request.ReferencedSOPSequence}
+        self.items: Final = {
+            str(item.ReferencedSOPInstanceUID): item for item in request.ReferencedSOPSequence
+        }
         self.missing = list(self.items)
         self.began: Final = time.monotonic()
         self.until: Final = self.began + within_s
@@ -43,11 +47,11 @@ class _Request:
         self.give_up_at: Final = self.until + within_s
 
     def report(self) -> Dataset:
-        """As far as an archive has committed."""
+        """Build the report, listing the instances that no archive has committed to as failed."""
         report = Dataset()
         report.TransactionUID = self.transaction
-        if kept := [one for instance, one in self.items.items() if instance not in self.missing]:
-            report.ReferencedSOPSequence = kept
+        if committed := [item for instance, item in self.items.items() if instance not in self.missing]:
+            report.ReferencedSOPSequence = committed
         if self.missing:
             for instance in self.missing:
                 self.items[instance].FailureReason = NO_SUCH_OBJECT
@@ -56,16 +60,16 @@ class _Request:
 
 
 class CommitmentReports:
-    """For the modalities of one source. One thread looks after all requests."""
+    """Handles the storage commitment requests of one source. One thread polls all pending requests."""
 
     def __init__(
         self, ae: AE, rights: Rights, settings: Mapping[str, Any], pending: Callable[[int], None]
     ) -> None:
-        """`pending(count)`: how many reports are still to be given."""
+        """`pending(count)` is called whenever the number of outstanding reports changes."""
         self._ae: Final = ae
         self._rights: Final = rights
         self._folder: Final = Path(settings["state"]) / "dicom"
-        self.has_archive = False  # that commits to keep objects
+        self.has_archive = False  # whether any destination uses storage commitment
         self._within_s: Final[float] = settings["commit_within_s"]
         self._addresses: Final = {title: (host, port) for title, host, port in settings["report_to"]}
         self._pending: Final = pending
@@ -74,7 +78,7 @@ class CommitmentReports:
         self._is_looking = False
 
     def asked(self, event: evt.Event) -> tuple[int, None]:
-        """The report follows."""
+        """Accept an N-ACTION commitment request. The report is sent later."""
         caller = caller_of(event)
         if not self._rights.may_send(caller):
             return NOT_AUTHORISED, None
@@ -89,7 +93,7 @@ class CommitmentReports:
         return 0, None
 
     def _look(self) -> None:
-        """See what archives have committed to, while there are requests."""
+        """Poll the database of committed objects while requests are pending."""
         committed = CommittedObjects(self._folder)
         try:
             while True:
@@ -99,12 +103,12 @@ class CommitmentReports:
                 if not requests:
                     return
                 now = time.monotonic()
-                for request in (one for one in requests if one.look_at <= now):
+                for request in (candidate for candidate in requests if candidate.look_at <= now):
                     request.look_at = now + min(max(LOOK_S, (now - request.began) / 10), LOOK_MAX_S)
                     try:
                         request.missing = committed.missing(request.missing)
                     except sqlite3.Error:
-                        continue  # what is not known to be committed is reported as failed, in the end
+                        continue  # unconfirmed objects are eventually reported as failed
                     if not request.missing or now >= request.until:
                         request.look_at = float("inf")
                         threading.Thread(target=self._report, args=(request,), daemon=True).start()
@@ -113,7 +117,7 @@ class CommitmentReports:
             committed.close()
 
     def _report(self, request: _Request) -> None:
-        """A modality that cannot be reached gets its report later."""
+        """Send a request's report, and retry later if the modality is unreachable."""
         if self._tell(request) or time.monotonic() >= request.give_up_at:
             with self._lock:
                 self._requests.discard(request)
@@ -128,15 +132,15 @@ class CommitmentReports:
             status, _ = association.send_n_event_report(report, kind, COMMITMENT, INSTANCE)
             return "Status" in status
         if request.title not in self._addresses:
-            return True  # it has gone, and nobody knows where it listens
-        own = self._ae.associate(
+            return True  # disconnected, and no report address is configured
+        outgoing = self._ae.associate(
             *self._addresses[request.title],
             contexts=[build_context(COMMITMENT)],
             ae_title=request.title,
             ext_neg=[build_role(COMMITMENT, scp_role=True)],
         )
-        if not own.is_established:
+        if not outgoing.is_established:
             return False
-        status, _ = own.send_n_event_report(report, kind, COMMITMENT, INSTANCE)
-        own.release()
+        status, _ = outgoing.send_n_event_report(report, kind, COMMITMENT, INSTANCE)
+        outgoing.release()
         return "Status" in status

@@ -1,4 +1,4 @@
-"""Asks archives to take responsibility for what they have stored (PS3.4, annex J)."""
+"""Requests storage commitment from archives and parses their reports (PS3.4, annex J)."""
 
 from __future__ import annotations
 
@@ -16,26 +16,31 @@ PROCESSING_FAILURE: Final = 0x0110
 
 
 def ask_to_commit(association: Association, transaction: str, sop_class: str, instance: str) -> Message:
-    """Return once the archive has taken the request. Its report follows, see `read_report`."""
+    """Send a storage commitment request and return the outcome.
+
+    The report arrives later; see `read_report`.
+    """
     item, request = Dataset(), Dataset()
     item.ReferencedSOPClassUID, item.ReferencedSOPInstanceUID = sop_class, instance
     request.TransactionUID, request.ReferencedSOPSequence = transaction, [item]
     try:
         status, _ = association.send_n_action(request, 1, COMMITMENT, INSTANCE)
     except ValueError:
-        return {"lost": "the archive has no storage commitment"}
+        return {"lost": "the archive does not support storage commitment"}
     if "Status" not in status:
-        return {"unanswered": "the request to commit to the object"}
+        return {"unanswered": "the storage commitment request"}
     if status.Status:
-        return {"lost": f"the archive takes no request to commit ({status.Status:04X})"}
+        return {"lost": f"the archive rejected the storage commitment request ({status.Status:04X})"}
     return {"asked": instance}
 
 
 def read_report(event: evt.Event) -> Message:
-    """What an archive says: the `transaction`, and reasons of `failures`."""
-    found: Any = event.event_information
-    failed = found.get("FailedSOPSequence") or []
+    """Convert an archive's report into a message with the `transaction` UID and the `failures`
+    reason codes.
+    """
+    information: Any = event.event_information
+    failed = information.get("FailedSOPSequence") or []
     return {
-        "transaction": str(found.TransactionUID),
-        "failures": [int(one.get("FailureReason", PROCESSING_FAILURE)) for one in failed],
+        "transaction": str(information.TransactionUID),
+        "failures": [int(item.get("FailureReason", PROCESSING_FAILURE)) for item in failed],
     }

@@ -154,9 +154,9 @@ def _value(reader: _Reader, scope: _Scope, tag: int, vr: str, length: int) -> It
     for offset in range(0, length, CHUNK_BYTES):
         chunk = reader.read(min(CHUNK_BYTES, length - offset))
         if code:
-            words = array(code, chunk)
-            words.byteswap()
-            chunk = words.tobytes()
+            units = array(code, chunk)
+            units.byteswap()
+            chunk = units.tobytes()
         if tag == _BITS_ALLOCATED:
             scope.bits_allocated = int.from_bytes(chunk[:2], "little")
         elif tag == _PIXEL_REPRESENTATION:
@@ -173,7 +173,7 @@ def _read_header(reader: _Reader, encoding: Encoding) -> tuple[int, str, int]:
         return tag, "", length
     vr = data[4:6].decode("latin-1")
     if vr not in STANDARD_VR:
-        raise ConversionError("its attributes are not encoded as its transfer syntax says")
+        raise ConversionError("its attributes are not encoded as its transfer syntax specifies")
     if vr in EXPLICIT_VR_LENGTH_32:
         return tag, vr, struct.unpack(f"{order}I", reader.read(4))[0]
     return tag, vr, struct.unpack(f"{order}H", data[6:])[0]
@@ -216,7 +216,7 @@ def _inflate(file: BinaryIO) -> Iterator[bytes]:
         try:
             data = inflater.decompress(chunk, CHUNK_BYTES)
         except zlib.error:
-            raise ConversionError("its deflated data is damaged") from None
+            raise ConversionError("its deflated data is corrupt") from None
         size += len(data)
         if size > INFLATED_BYTES_MAX:
             raise ConversionError(f"it inflates to more than {INFLATED_BYTES_MAX >> 30} GB")

@@ -1,4 +1,7 @@
-"""An object comes in on standard input, its attributes without pixels go out: see `description.py`."""
+"""Reads a DICOM object from standard input and writes its attributes to standard output.
+
+See `description.py`.
+"""
 
 from __future__ import annotations
 
@@ -17,39 +20,39 @@ from gateway.core.document import ShownField, ShownPart
 from gateway.core.figures import shortened
 
 NICE: Final = 10
-TEXT_MAX: Final = 2000  # characters of one value
+TEXT_MAX: Final = 2000  # characters per value
 NESTED_MAX: Final = 8
 _BYTES: Final = frozenset({"OB", "OD", "OF", "OL", "OV", "OW", "UN"})
 
 
 def parts(data: bytes) -> tuple[ShownPart, ...]:
-    """What stands in front of the pixels: the file's own header first."""
-    found = dcmread(io.BytesIO(data), stop_before_pixels=True)
-    header = getattr(found, "file_meta", Dataset())
+    """Return the file meta information and the attributes that precede the pixel data."""
+    data_set = dcmread(io.BytesIO(data), stop_before_pixels=True)
+    header = getattr(data_set, "file_meta", Dataset())
     return (
         ShownPart(tuple(_fields(header, "")), name="File"),
-        ShownPart(tuple(_fields(found, "")), name="Object"),
+        ShownPart(tuple(_fields(data_set, "")), name="Object"),
     )
 
 
-def _fields(found: Dataset, inside: str, depth: int = 0) -> Iterator[ShownField]:
-    for element in found:
+def _fields(data_set: Dataset, prefix: str, depth: int = 0) -> Iterator[ShownField]:
+    for element in data_set:
         tag = f"({element.tag.group:04X},{element.tag.element:04X})"
-        place, name = f"{inside}{element.keyword or tag}", element.name
+        path, name = f"{prefix}{element.keyword or tag}", element.name
         if element.VR == "SQ":
-            yield ShownField(place, f"{len(element.value)} items", name)
+            yield ShownField(path, f"{len(element.value)} items", name)
             if depth < NESTED_MAX:
                 for number, item in enumerate(element.value, 1):
-                    yield from _fields(item, f"{place}[{number}].", depth + 1)
+                    yield from _fields(item, f"{path}[{number}].", depth + 1)
         elif element.VR in _BYTES:
-            yield ShownField(place, f"{len(element.value or b'')} bytes", name)
+            yield ShownField(path, f"{len(element.value or b'')} bytes", name)
         else:
-            yield ShownField(place, _text(element.value), name)
+            yield ShownField(path, _text(element.value), name)
 
 
 def _text(value: Any) -> str:
-    several = value if isinstance(value, list | tuple) or hasattr(value, "append") else [value]
-    text = "\\".join("" if one is None else str(one) for one in several)
+    items = value if isinstance(value, list | tuple) or hasattr(value, "append") else [value]
+    text = "\\".join("" if item is None else str(item) for item in items)
     return shortened(text, TEXT_MAX)
 
 

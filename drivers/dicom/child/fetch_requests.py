@@ -1,4 +1,4 @@
-"""Fetches what a request asks for, and hands to the gateway what comes here."""
+"""Fetches the requested studies from an archive and passes the received objects to the gateway."""
 
 from __future__ import annotations
 
@@ -16,11 +16,14 @@ from drivers.dicom.child.waiting import WaitingAE
 from drivers.dicom.wire.terms import OUT_OF_RESOURCES
 
 SAME_PATIENT: Final = ("IssuerOfPatientID", "PatientBirthDate")
-"""Not searched for, because many archives do not have them; but where both sides have one it is the same."""
+"""Attributes left out of the query because many archives lack them.
+
+If both sides have a value, it must match.
+"""
 
 
 class FetchRequests:
-    """To one archive."""
+    """Handles the gateway's fetch requests for one archive."""
 
     def __init__(self, channel: Channel, settings: Message) -> None:
         _config.STORE_RECV_CHUNKED_DATASET = True
@@ -40,14 +43,17 @@ class FetchRequests:
         self._ae.connection_timeout = settings["timeout_s"]
 
     def fetch(self, message: Message) -> Message:
-        """`keys` → how many objects were `sent` and `failed`, or an `error`."""
+        """Fetch the studies that match the message's `keys`.
+
+        Return the `sent` and `failed` counts, or an `error`.
+        """
         keys: dict[str, str] = message["keys"]
         searched = {name: text for name, text in keys.items() if name not in SAME_PATIENT}
         sent = failed = 0
         try:
-            found = find_studies(self._ae, self._archive, searched)
-            wanted = [one for one in found if self._is_wanted(one, keys)]
-            for study in wanted[: self._studies_max]:
+            studies = find_studies(self._ae, self._archive, searched)
+            selected = [candidate for candidate in studies if self._is_wanted(candidate, keys)]
+            for study in selected[: self._studies_max]:
                 uids = {"StudyInstanceUID": str(study.StudyInstanceUID)}
                 progress = fetch(self._ae, self._archive, uids, to=self._move_to or self._store)
                 sent, failed = sent + progress.sent, failed + progress.failed
@@ -56,27 +62,29 @@ class FetchRequests:
         return {"sent": sent, "failed": failed}
 
     def _is_wanted(self, study: Dataset, keys: Mapping[str, str]) -> bool:
-        """Not that of another patient who has the same number at another hospital."""
+        """Return whether a study has a configured modality and is not that of another patient with the same
+        ID.
+        """
         for name in SAME_PATIENT:
-            asked, found = keys.get(name, ""), str(study.get(name) or "")
-            if asked and found and asked != found:
+            requested, actual = keys.get(name, ""), str(study.get(name) or "")
+            if requested and actual and requested != actual:
                 return False
         modalities = study.get("ModalitiesInStudy") or []
-        there = {modalities} if isinstance(modalities, str) else {str(one) for one in modalities}
-        return not self._modalities or not there or not self._modalities.isdisjoint(there)
+        present = {modalities} if isinstance(modalities, str) else {str(modality) for modality in modalities}
+        return not self._modalities or not present or not self._modalities.isdisjoint(present)
 
     def _store(self, event: evt.Event) -> int:
-        """The status that the archive gets for an object."""
+        """Pass a received object to the gateway and return the C-STORE status for the archive."""
         path: Any = event.dataset_path
-        if not path.stat().st_size:  # it could not be written
+        if not path.stat().st_size:  # writing the file failed
             path.unlink()
             return OUT_OF_RESOURCES
         acceptor = event.assoc.acceptor
         by = f"{acceptor.ae_title} at {acceptor.address}, on request"
         try:
-            answer = self._channel.ask({"ask": "store", "path": str(path), "by": by})
+            response = self._channel.ask({"ask": "store", "path": str(path), "by": by})
         except OSError:
             return OUT_OF_RESOURCES
         finally:
             path.unlink(missing_ok=True)
-        return int(answer["status"])
+        return int(response["status"])

@@ -1,6 +1,6 @@
-"""Searches an archive for studies, and has it send them: here (C-GET), or to somebody else (C-MOVE).
+"""Queries an archive for studies and retrieves them to the gateway (C-GET) or to a third party (C-MOVE).
 
-PS3.4, annex C.
+See PS3.4, annex C.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from drivers.dicom.wire.terms import (
 )
 
 LEVELS: Final = {"SOPInstanceUID": "IMAGE", "SeriesInstanceUID": "SERIES", "StudyInstanceUID": "STUDY"}
-"""What is fetched, by the most exact key that a request has."""
+"""The retrieve level for each unique key, most specific first."""
 ASKED: Final = (
     "StudyInstanceUID", "StudyDate", "StudyTime", "StudyDescription", "ModalitiesInStudy",
     "PatientID", "IssuerOfPatientID", "PatientBirthDate",
@@ -35,27 +35,27 @@ CONTEXTS_MAX: Final = 126
 # Limit (DICOM): Studies that an archive returns for one search before a retrieval.
 # Beyond: The association is aborted and the retrieval fails.
 STUDIES_MAX: Final = 10_000
-_IMAGES_MAX: Final = 1_000_000  # in one study; they are not kept
+_IMAGES_MAX: Final = 1_000_000  # per study; the responses are not kept
 # Limit (DICOM): Time for which an archive may report a retrieval as pending without finishing an object.
 # Beyond: The association is aborted and the retrieval fails.
 STALLED_S_MAX: Final = 4 * 3600
 FAILURES: Final = {
-    0xA701: "it cannot count what matches",
+    0xA701: "it cannot calculate the number of matches",
     0xA702: "it could not send the objects",
-    0xA801: "it does not know to whom the objects are to go",
+    0xA801: "it does not know the move destination",
     0xA900: "it does not understand the request",
-    0x0122: "it does not offer this",
-    0x0124: "it does not allow this",
+    0x0122: "it does not support this service",
+    0x0124: "it did not authorise the request",
 }
-"""PS3.4, C.4.2.1.5 and C.4.3.1.4."""
+"""Descriptions of the failure statuses in PS3.4, C.4.2.1.5 and C.4.3.1.4."""
 
 
 class FetchError(Exception):
-    """Why an archive gave nothing, for people; without patients' data."""
+    """A query or retrieval failed. The message is for users and contains no patient data."""
 
 
 class Archive(NamedTuple):
-    """Where to ask."""
+    """The address, AE title and TLS arguments of an archive."""
 
     host: str
     port: int
@@ -64,7 +64,7 @@ class Archive(NamedTuple):
 
 
 class Progress(NamedTuple):
-    """How many objects of a study were sent."""
+    """The numbers of sent, failed and remaining objects in a retrieval."""
 
     sent: int
     failed: int
@@ -72,23 +72,25 @@ class Progress(NamedTuple):
 
 
 Proceed = Callable[[Progress], bool]
-"""Asked after each object; False: no more (C-CANCEL)."""
+"""A callback that is called after each object. Returning False cancels the retrieval (C-CANCEL)."""
 
 
 def find_studies(ae: AE, archive: Archive, keys: Mapping[str, str]) -> list[Dataset]:
-    """All that match, the newest first. Raises `FetchError`."""
-    asked = Dataset()
-    asked.QueryRetrieveLevel = "STUDY"
+    """Return all matching studies, newest first. Raises `FetchError`."""
+    query = Dataset()
+    query.QueryRetrieveLevel = "STUDY"
     for name in dict.fromkeys((*ASKED, *keys)):
-        setattr(asked, name, keys.get(name, ""))
+        setattr(query, name, keys.get(name, ""))
     with _associated(ae, archive, [build_context(STUDY_ROOT_FIND)]) as association:
-        found = []
-        for status, study in _find(association, asked, STUDIES_MAX):
+        studies = []
+        for status, study in _find(association, query, STUDIES_MAX):
             if status.get("Status") in MORE_FOLLOWS and study is not None:
-                found.append(study)
+                studies.append(study)
             else:
                 _check(status)
-    return sorted(found, key=lambda one: f"{one.get('StudyDate')}{one.get('StudyTime')}", reverse=True)
+    return sorted(
+        studies, key=lambda result: f"{result.get('StudyDate')}{result.get('StudyTime')}", reverse=True
+    )
 
 
 def _find(association: Association, query: Dataset, matches_max: int) -> Iterator[tuple[Dataset, Any]]:
@@ -108,34 +110,35 @@ def fetch(
     to: str | Callable[[evt.Event], int],
     proceed: Proceed = lambda _progress: True,
 ) -> Progress:
-    """A study, or a part of it: `keys` has its UIDs. Raises `FetchError`.
+    """Retrieve the study, series or instance whose UIDs are in `keys`. Raises `FetchError`.
 
-    `to`: the AE title that gets it, or who stores what comes here, and returns the status of each object.
+    `to` is the destination AE title for C-MOVE, or a C-STORE handler for C-GET that returns each object's
+    status.
     """
-    asked = Dataset()
-    asked.QueryRetrieveLevel = next(level for name, level in LEVELS.items() if keys.get(name))
+    query = Dataset()
+    query.QueryRetrieveLevel = next(level for name, level in LEVELS.items() if keys.get(name))
     for name in LEVELS:
         if keys.get(name):
-            setattr(asked, name, keys[name])
+            setattr(query, name, keys[name])
     if isinstance(to, str):
         with _associated(ae, archive, [build_context(STUDY_ROOT_MOVE)]) as association:
             try:
                 return _follow(
-                    association, association.send_c_move(asked, to, STUDY_ROOT_MOVE), STUDY_ROOT_MOVE, proceed
+                    association, association.send_c_move(query, to, STUDY_ROOT_MOVE), STUDY_ROOT_MOVE, proceed
                 )
             except FetchError as error:
-                raise FetchError(f"{error}: see whether it knows {to}, and its address") from None
+                raise FetchError(f"{error}: check that it knows {to} and its address") from None
     classes = _classes(ae, archive, keys)
     with _associated(ae, archive, [build_context(STUDY_ROOT_GET), *classes], to) as association:
-        return _follow(association, association.send_c_get(asked, STUDY_ROOT_GET), STUDY_ROOT_GET, proceed)
+        return _follow(association, association.send_c_get(query, STUDY_ROOT_GET), STUDY_ROOT_GET, proceed)
 
 
 def _follow(
-    association: Association, answers: Iterator[tuple[Dataset, Any]], model: str, proceed: Proceed
+    association: Association, responses: Iterator[tuple[Dataset, Any]], model: str, proceed: Proceed
 ) -> Progress:
     progress, is_cancelled = Progress(0, 0, 0), False
     finished, finished_s = 0, time.monotonic()
-    for status, _ in answers:
+    for status, _ in responses:
         count = [
             int(status.get(f"NumberOf{name}Suboperations") or 0)
             for name in ("Completed", "Warning", "Failed", "Remaining")
@@ -145,11 +148,11 @@ def _follow(
         if progress.sent + progress.failed > finished:
             finished, finished_s = progress.sent + progress.failed, time.monotonic()
         if status.get("Status") not in MORE_FOLLOWS:
-            if not progress.failed:  # else it says how many, and that is no reason to give up the others
+            if not progress.failed:  # partial failures are reported as a count, not as an error
                 _check(status)
         elif time.monotonic() - finished_s > STALLED_S_MAX:
             association.abort()
-            raise FetchError(f"it finished no object in {STALLED_S_MAX / 3600:g} h")
+            raise FetchError(f"it completed no object in {STALLED_S_MAX / 3600:g} h")
         elif not proceed(progress) and not is_cancelled:
             association.send_c_cancel(1, query_model=model)
             is_cancelled = True
@@ -157,22 +160,29 @@ def _follow(
 
 
 def _classes(ae: AE, archive: Archive, keys: Mapping[str, str]) -> list[PresentationContext]:
-    """In which form objects may come. Of few classes each syntax is offered alone: nothing is converted."""
-    asked = Dataset()
-    asked.QueryRetrieveLevel, asked.SOPClassUID, asked.SOPInstanceUID = "IMAGE", "", ""
+    """Return the storage contexts to propose for a C-GET.
+
+    If the SOP classes are known, each transfer syntax gets its own context so that nothing has to be
+    converted.
+    """
+    query = Dataset()
+    query.QueryRetrieveLevel, query.SOPClassUID, query.SOPInstanceUID = "IMAGE", "", ""
     for name in LEVELS:
-        setattr(asked, name, keys.get(name, ""))
-    found: dict[str, None] = {}
+        setattr(query, name, keys.get(name, ""))
+    sop_classes: dict[str, None] = {}
     with _associated(ae, archive, [build_context(STUDY_ROOT_FIND)]) as association:
-        for status, image in _find(association, asked, _IMAGES_MAX):
+        for status, image in _find(association, query, _IMAGES_MAX):
             if status.get("Status") in MORE_FOLLOWS and image is not None and image.get("SOPClassUID"):
-                found[str(image.SOPClassUID)] = None
-    plain: list[str | UID] = [ExplicitVRLittleEndian, ImplicitVRLittleEndian]
-    if not found:
-        return [build_context(str(one.abstract_syntax), plain) for one in StoragePresentationContexts]
-    others = [one for one in AllTransferSyntaxes if one not in plain]
-    contexts = [build_context(one, plain) for one in found]
-    contexts += [build_context(one, syntax) for syntax in others for one in found]
+                sop_classes[str(image.SOPClassUID)] = None
+    uncompressed: list[str | UID] = [ExplicitVRLittleEndian, ImplicitVRLittleEndian]
+    if not sop_classes:
+        return [
+            build_context(str(context.abstract_syntax), uncompressed)
+            for context in StoragePresentationContexts
+        ]
+    others = [candidate for candidate in AllTransferSyntaxes if candidate not in uncompressed]
+    contexts = [build_context(sop_class, uncompressed) for sop_class in sop_classes]
+    contexts += [build_context(sop_class, syntax) for syntax in others for sop_class in sop_classes]
     return contexts[:CONTEXTS_MAX]
 
 
@@ -183,13 +193,13 @@ def _associated(
     contexts: list[PresentationContext],
     store: Callable[[evt.Event], int] | None = None,
 ) -> Iterator[Association]:
-    roles = {str(one.abstract_syntax): None for one in contexts[1:]}
+    roles = {str(context.abstract_syntax): None for context in contexts[1:]}
     association = ae.associate(
         archive.host,
         archive.port,
         contexts=contexts,
         ae_title=archive.title,
-        ext_neg=[build_role(one, scp_role=True) for one in roles],
+        ext_neg=[build_role(sop_class, scp_role=True) for sop_class in roles],
         evt_handlers=[SENDS_AT_ONCE, *([(evt.EVT_C_STORE, store)] if store is not None else [])],
         tls_args=archive.tls,
     )
@@ -197,7 +207,8 @@ def _associated(
         raise FetchError(refusal(association, ae.ae_title, archive.title, with_tls=archive.tls is not None))
     try:
         if not any(
-            one.abstract_syntax == contexts[0].abstract_syntax for one in association.accepted_contexts
+            context.abstract_syntax == contexts[0].abstract_syntax
+            for context in association.accepted_contexts
         ):
             raise FetchError(FAILURES[0x0122])
         yield association
@@ -206,10 +217,10 @@ def _associated(
 
 
 def _check(status: Dataset) -> None:
-    found = status.get("Status")
-    if found is None:
-        raise FetchError("no answer in time")
-    if found is not None and found >> 12 == 0xC:
-        raise FetchError(f"it could not do this ({found:04X})")
-    if found and found != CANCELLED and found >> 12 != 0xB:
-        raise FetchError(FAILURES.get(found, f"it answered {found:04X}"))
+    code = status.get("Status")
+    if code is None:
+        raise FetchError("timed out waiting for a response")
+    if code is not None and code >> 12 == 0xC:
+        raise FetchError(f"it was unable to process the request ({code:04X})")
+    if code and code != CANCELLED and code >> 12 != 0xB:
+        raise FetchError(FAILURES.get(code, f"it responded with status {code:04X}"))

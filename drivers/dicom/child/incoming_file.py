@@ -1,6 +1,6 @@
-"""Where pynetdicom writes an object that comes in.
+"""The temporary file to which pynetdicom writes an incoming object.
 
-If the file cannot be created or written, the library would abort the association. Instead the rest of the
+If the file cannot be created or written, the library would abort the association. Instead, the rest of the
 object is discarded and `failure` is set, so that the sender gets the status "out of resources".
 """
 
@@ -15,7 +15,7 @@ from pynetdicom import dimse_messages
 
 
 class IncomingFile:
-    """Stands for `NamedTemporaryFile`, as far as the library uses it."""
+    """A replacement for `NamedTemporaryFile`, with the parts of its interface that pynetdicom uses."""
 
     def __init__(self, *, suffix: str, **_options: object) -> None:
         self.failure = ""  # why the file is missing or incomplete
@@ -30,11 +30,11 @@ class IncomingFile:
 
     @property
     def file(self) -> Self:
-        """As of the library's."""
+        """The underlying file, which is this object itself."""
         return self
 
     def write(self, data: bytes) -> int:
-        """Nothing stays in a buffer, so that a full disk shows here."""
+        """Write without buffering, so that a full disk is detected here."""
         rest = memoryview(data)
         try:
             while not self.failure and rest:
@@ -46,15 +46,15 @@ class IncomingFile:
         return len(data)
 
     def flush(self) -> None:
-        """It is written."""
+        """Do nothing, because writes are unbuffered."""
 
     def close(self) -> None:
-        """May be called again."""
+        """Close the file. May be called more than once."""
         file, self._file = self._file, -1
         if file >= 0:
             os.close(file)
 
 
 def use_incoming_files() -> None:
-    """For all objects that come to this process."""
-    vars(dimse_messages)["NamedTemporaryFile"] = IncomingFile  # the library has no other way
+    """Make pynetdicom use `IncomingFile` for all objects that this process receives."""
+    vars(dimse_messages)["NamedTemporaryFile"] = IncomingFile  # the library has no hook for this

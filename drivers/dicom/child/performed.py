@@ -1,4 +1,6 @@
-"""Takes note of what modalities perform (PS3.4, annex F), which moves entries of the worklist on."""
+"""The MPPS SCP: records performed procedure steps (PS3.4, annex F) and updates the worklist
+entries' states.
+"""
 
 from __future__ import annotations
 
@@ -15,14 +17,14 @@ from drivers.dicom.rights import Rights
 from drivers.dicom.wire.terms import NOT_AUTHORISED, PROCEDURE_STEP, SUCCESS
 from drivers.dicom.worklist.store import COMPLETED, DISCONTINUED, ENDED, Worklist
 
-KEEP_S: Final = 30 * 86400.0  # a step that nobody ends
+KEEP_S: Final = 30 * 86400.0  # retention of a step that is never finished
 INVALID_VALUE: Final = 0x0106
 PROCESSING_FAILURE: Final = 0x0110
 DUPLICATE: Final = 0x0111
 NO_SUCH_INSTANCE: Final = 0x0112
 MISSING_ATTRIBUTE: Final = 0x0120
 OUT_OF_RESOURCES: Final = 0x0213
-NO_LONGER: Final = 0xA710  # PS3.4, F.7.2.2: a step that has ended is not changed any more
+NO_LONGER: Final = 0xA710  # PS3.4, F.7.2.2: a finished step may no longer be updated
 BEGUN: Final = "IN PROGRESS"
 STATES: Final = {"COMPLETED": COMPLETED, "DISCONTINUED": DISCONTINUED}
 
@@ -30,16 +32,19 @@ PassOn: TypeAlias = Callable[[evt.Event, str, Dataset], bool]
 
 
 class PerformedSteps:
-    """N-CREATE and N-SET, each on the disk before it is confirmed."""
+    """Handles N-CREATE and N-SET. Each request is written to disk before it is confirmed."""
 
     def __init__(self, worklist: Worklist, rights: Rights, pass_on: PassOn) -> None:
-        """`pass_on` stores a step if somebody else wants to know of it; False: there is no room."""
+        """`pass_on` queues a step for any destination that receives steps.
+
+        It returns False if there is no space.
+        """
         self._worklist: Final = worklist
         self._rights: Final = rights
         self._pass_on: Final = pass_on
 
     def serve(self, ae: AE) -> list[Any]:
-        """The services that it adds, and who handles them."""
+        """Add the MPPS context to `ae` and return its event handlers."""
         ae.add_supported_context(PROCEDURE_STEP)
         return [(evt.EVT_N_CREATE, self._create), (evt.EVT_N_SET, self._set)]
 
@@ -47,21 +52,21 @@ class PerformedSteps:
         if not self._rights.may_work(caller_of(event)):
             return NOT_AUTHORISED, None
         request: Any = event.request
-        instance, said = request.AffectedSOPInstanceUID, event.attribute_list
-        if not instance or "PerformedProcedureStepStatus" not in said:
+        instance, attributes = request.AffectedSOPInstanceUID, event.attribute_list
+        if not instance or "PerformedProcedureStepStatus" not in attributes:
             return MISSING_ATTRIBUTE, None
-        if said.PerformedProcedureStepStatus != BEGUN:
+        if attributes.PerformedProcedureStepStatus != BEGUN:
             return INVALID_VALUE, None
-        if SCHEDULED not in said:
-            setattr(said, SCHEDULED, [])
+        if SCHEDULED not in attributes:
+            setattr(attributes, SCHEDULED, [])
         steps = [
-            (str(one.get("StudyInstanceUID", "")), str(one.get("ScheduledProcedureStepID") or ""))
-            for one in said[SCHEDULED].value
+            (str(item.get("StudyInstanceUID", "")), str(item.get("ScheduledProcedureStepID") or ""))
+            for item in attributes[SCHEDULED].value
         ]
         try:
             if self._worklist.state_of(str(instance)) is not None:
                 return DUPLICATE, None
-            if not self._pass_on(event, str(instance), said):
+            if not self._pass_on(event, str(instance), attributes):
                 return OUT_OF_RESOURCES, None
             self._worklist.begin(str(instance), steps, keep_s=KEEP_S)
         except sqlite3.Error:
@@ -72,8 +77,8 @@ class PerformedSteps:
         if not self._rights.may_work(caller_of(event)):
             return NOT_AUTHORISED, None
         request: Any = event.request
-        instance, said = str(request.RequestedSOPInstanceUID), event.modification_list
-        status = str(said.get("PerformedProcedureStepStatus") or BEGUN)
+        instance, attributes = str(request.RequestedSOPInstanceUID), event.modification_list
+        status = str(attributes.get("PerformedProcedureStepStatus") or BEGUN)
         if status != BEGUN and status not in STATES:
             return INVALID_VALUE, None
         try:
@@ -81,11 +86,11 @@ class PerformedSteps:
             if state is None:
                 return NO_SUCH_INSTANCE, None
             if state in ENDED:
-                refusal = Dataset()
-                refusal.Status, refusal.ErrorID = PROCESSING_FAILURE, NO_LONGER
-                refusal.ErrorComment = "Performed Procedure Step Object may no longer be updated"
-                return refusal, None
-            if not self._pass_on(event, instance, said):
+                failure = Dataset()
+                failure.Status, failure.ErrorID = PROCESSING_FAILURE, NO_LONGER
+                failure.ErrorComment = "Performed Procedure Step Object may no longer be updated"
+                return failure, None
+            if not self._pass_on(event, instance, attributes):
                 return OUT_OF_RESOURCES, None
             if status in STATES:
                 self._worklist.finish(instance, STATES[status])

@@ -1,4 +1,4 @@
-"""Other identifiers for those of a patient: always the same ones, and nobody gets back to the first."""
+"""Stable, irreversible pseudonyms for patient IDs and UIDs."""
 
 from __future__ import annotations
 
@@ -16,32 +16,32 @@ from gateway.disk.filesystem import RealFileSystem
 
 KEY_FILE: Final = "pseudonyms.key"
 KEY_BYTES: Final = 32
-WELL_KNOWN: Final = "1.2.840.10008."  # the standard's own UIDs, which identify nobody
+WELL_KNOWN: Final = "1.2.840.10008."  # UIDs defined by the standard, which identify no patient
 UUID_ROOT: Final = "2.25."  # PS3.5, B.2
 
 
 class Pseudonyms:
-    """Made with the secret in a directory, which is there from the first time on."""
+    """Derives pseudonyms from a secret key in a directory. The key is created on first use."""
 
     def __init__(self, folder: Path) -> None:
-        """Blocks. Raises `OSError`, and `ValueError` if the file is damaged."""
+        """Load or create the key. Blocks. Raises `OSError`, or `ValueError` if the key file is corrupt."""
         self._key: Final = _key_in(folder)
 
     def uid(self, uid: str) -> str:
-        """Another UID, also valid; the standard's own ones and none at all stay."""
+        """Return a valid pseudonymous UID. Empty UIDs and those defined by the standard are unchanged."""
         if not uid or uid.startswith(WELL_KNOWN):
             return uid
         number = int.from_bytes(self._digest("uid", uid)[:16])
-        # the bits of a UUID of version 8, RFC 9562, 5.8
+        # set the version and variant bits of a version 8 UUID (RFC 9562, 5.8)
         number = number & ~(0xF << 76) & ~(0b11 << 62) | 8 << 76 | 0b10 << 62
         return f"{UUID_ROOT}{number}"
 
     def patient(self, issuer: str, patient_id: str) -> str:
-        """An identifier for who has this one, or none for none."""
+        """Return the pseudonym for a patient ID, or an empty string if the ID is empty."""
         return self._digest("patient", issuer, patient_id).hex()[:16].upper() if patient_id else ""
 
-    def _digest(self, *words: str) -> bytes:
-        return hmac.digest(self._key, "\0".join(words).encode(), hashlib.sha256)
+    def _digest(self, *parts: str) -> bytes:
+        return hmac.digest(self._key, "\0".join(parts).encode(), hashlib.sha256)
 
 
 def _key_in(folder: Path) -> bytes:
@@ -53,7 +53,8 @@ def _key_in(folder: Path) -> bytes:
             with os.fdopen(descriptor, "w") as file:
                 file.write(f"{secrets.token_hex(KEY_BYTES)}\n")
                 sync_file(file)
-            with contextlib.suppress(FileExistsError):  # another destination was quicker: its key counts
+            # another destination created the key first: use that one
+            with contextlib.suppress(FileExistsError):
                 os.link(new, path)
         finally:
             Path(new).unlink()
@@ -65,7 +66,7 @@ def _key_in(folder: Path) -> bytes:
         key = b""
     if len(key) != KEY_BYTES:
         raise ValueError(
-            f"{path}: found {len(text)} characters, expected {2 * KEY_BYTES} hexadecimal digits: take it "
-            "from a backup, or delete it, and patients get other identifiers than before"
+            f"{path}: found {len(text)} characters, expected {2 * KEY_BYTES} hexadecimal digits: restore it "
+            "from a backup, or delete it, which gives all patients new pseudonyms"
         )
     return key

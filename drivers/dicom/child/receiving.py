@@ -1,4 +1,4 @@
-"""Serves associations whose sockets the gateway hands over, and lets it store what comes."""
+"""Serves the associations whose sockets the gateway passes in, and hands received objects to the gateway."""
 
 from __future__ import annotations
 
@@ -38,18 +38,18 @@ from drivers.dicom.wire.terms import (
 from drivers.dicom.worklist.store import Worklist
 from gateway.aio.tls import server_context
 
-HEAD_BYTES: Final = 64 << 10  # class and instance stand near the beginning
+HEAD_BYTES: Final = 64 << 10  # the SOP class and instance UIDs are near the start
 SOP_CLASS, SOP_INSTANCE = 0x0008_0016, 0x0008_0018
-PDU_BYTES: Final = 1 << 17  # the most that dcmtk sends; with the library's 16 KB an image costs more
+PDU_BYTES: Final = 1 << 17  # dcmtk's maximum; the library's 16 KB costs more per image
 
 
 class Receiving:
-    """All associations of one source."""
+    """Serves all incoming associations of one source."""
 
     def __init__(self, channel: Channel, settings: Message) -> None:
         _config.STORE_RECV_CHUNKED_DATASET = _config.STORE_SEND_CHUNKED_DATASET = True
         use_incoming_files()
-        _config.UNRESTRICTED_STORAGE_SERVICE = True  # every class, in every transfer syntax
+        _config.UNRESTRICTED_STORAGE_SERVICE = True  # accept every SOP class and transfer syntax
         self._channel: Final = channel
         self._folder: Final = Path(settings["folder"])
         self._callers: Final[dict[tuple[str, int], int]] = {}
@@ -66,13 +66,13 @@ class Receiving:
         ae.maximum_pdu_size = PDU_BYTES
         ae.add_supported_context(VERIFICATION)
         handlers: list[Any] = [(evt.EVT_C_STORE, self._store)]
-        ae.add_supported_context(COMMITMENT, scu_role=True, scp_role=True)  # archives report there
+        ae.add_supported_context(COMMITMENT, scu_role=True, scp_role=True)  # for reports from archives
         handlers.append((evt.EVT_N_EVENT_REPORT, self._reported))
         self._reports: Final = CommitmentReports(
             ae, self._rights, settings, lambda count: channel.tell({"tell": "pending", "count": count})
         )
         handlers.append((evt.EVT_N_ACTION, self._reports.asked))
-        searches: dict[str, Any] = {}  # class → who answers C-FIND
+        searches: dict[str, Any] = {}  # C-FIND handler by SOP class
         if settings["index"]:
             archive = Archive(channel, settings, self._rights)
             handlers += archive.serve(ae)
@@ -90,13 +90,13 @@ class Receiving:
         self._idle: Final = IdleAssociations(self._timeout_s)
 
     def take(self, caller: socket.socket, message: Message) -> None:
-        """A caller whom the gateway let in."""
+        """Start serving a connection that the gateway has accepted."""
         address = (message["host"], message["port"])
         self._callers[address] = message["caller"]
         self._reports.has_archive = message["has_committing_archive"]
         if self._tls is None:
             self._serve(caller, address)
-        else:  # who is slow there must not hold up the others
+        else:  # a slow TLS handshake must not block other callers
             arguments = self._tls, caller, address, message["handshake_s"], message["is_one_too_many"]
             threading.Thread(target=self._encrypt, args=arguments, daemon=True).start()
 
@@ -106,7 +106,7 @@ class Receiving:
         caller: socket.socket,
         address: tuple[str, int],
         within_s: float,
-        is_one_too_many: bool,  # noqa: FBT001 - a thread gets its arguments by place
+        is_one_too_many: bool,  # noqa: FBT001 - thread arguments are positional
     ) -> None:
         caller.settimeout(within_s)
         try:
@@ -120,14 +120,17 @@ class Receiving:
     def _serve(
         self, caller: socket.socket, address: tuple[str, int], *, is_one_too_many: bool = False
     ) -> None:
-        caller.settimeout(self._timeout_s)  # in the middle of a PDU
+        caller.settimeout(self._timeout_s)  # applies within a PDU
         ended = partial(self._gone, address, "")
         association = CallerAssociation(self._ae, caller, address, self._handlers, self._idle, ended)
         association.is_one_too_many = is_one_too_many
         association.start()
 
     def _store(self, event: evt.Event) -> int:
-        """The status that the sender gets: success once the gateway has the object on its disk."""
+        """Handle a C-STORE request.
+
+        The status is success only once the gateway has stored the object on disk.
+        """
         path = event.dataset_path  # the library deletes the file when this returns
         if not self._rights.may_send(caller_of(event)):
             return NOT_AUTHORISED
@@ -141,34 +144,37 @@ class Receiving:
             return DOES_NOT_FIT
         return self._hand_in("store", path, event)
 
-    def _hand_in(self, what: str, path: Path, event: evt.Event) -> int:
-        """Let the gateway store a file: the status."""
+    def _hand_in(self, operation: str, path: Path, event: evt.Event) -> int:
+        """Pass a file to the gateway for storage and return the resulting status."""
         try:
-            answer = self._channel.ask({"ask": what, "path": str(path), "by": str(caller_of(event))})
+            response = self._channel.ask({"ask": operation, "path": str(path), "by": str(caller_of(event))})
         except OSError:
             return OUT_OF_RESOURCES
         finally:
             path.unlink(missing_ok=True)
-        return int(answer["status"])
+        return int(response["status"])
 
-    def _pass_on(self, event: evt.Event, instance: str, said: Dataset) -> bool:
-        """A performed procedure step, for those who also want to know of it."""
+    def _pass_on(self, event: evt.Event, instance: str, attributes: Dataset) -> bool:
+        """Pass a performed procedure step to the gateway for its destinations.
+
+        Return whether that succeeded.
+        """
         path = self._folder / f"{next(self._numbers)}.step"
         try:
-            write_step(path, instance, said)
+            write_step(path, instance, attributes)
         except OSError:
             path.unlink(missing_ok=True)
             return False
         return self._hand_in("step", path, event) == SUCCESS
 
     def _reported(self, event: evt.Event) -> tuple[int, None]:
-        """Of what destinations asked an archive."""
+        """Forward an archive's storage commitment report to the gateway."""
         self._channel.tell({"tell": "report", **read_report(event)})
         return 0, None
 
     def _gone(self, address: tuple[str, int], reason: str) -> None:
         caller = self._callers.pop(address, None)
-        if not self._callers:  # nobody sends: what is left was aborted in the middle
+        if not self._callers:  # with no callers, remaining files are from aborted transfers
             with contextlib.suppress(OSError):  # the next C-STORE reports what is wrong with the folder
                 for path in self._folder.iterdir():
                     path.unlink(missing_ok=True)
@@ -178,8 +184,11 @@ class Receiving:
 
 
 def _identity(path: Path) -> tuple[str, str]:
-    """(class, instance) of the object itself, which senders have been seen to name wrongly."""
+    """Return the SOP class and instance UIDs in the object itself.
+
+    Some senders put wrong ones in the request.
+    """
     with path.open("rb") as file:
-        found = read(file.read(HEAD_BYTES), below=SOP_INSTANCE + 1)
-    sop_class, instance = (found.values(tag, "UI") for tag in (SOP_CLASS, SOP_INSTANCE))
+        data_set = read(file.read(HEAD_BYTES), below=SOP_INSTANCE + 1)
+    sop_class, instance = (data_set.values(tag, "UI") for tag in (SOP_CLASS, SOP_INSTANCE))
     return "".join(map(str, sop_class)), "".join(map(str, instance))

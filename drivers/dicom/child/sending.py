@@ -1,4 +1,4 @@
-"""Sends objects to one archive, over an association that is kept while there are more."""
+"""Sends objects to one archive, reusing the association while more objects follow."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ from drivers.dicom.child.steps import send_step
 from drivers.dicom.child.waiting import SLOWEST_BYTES_PER_S, WaitingAE, uploading
 from drivers.dicom.wire.terms import COMMITMENT, PROCEDURE_STEP, VERIFICATION
 
-WARNING: Final = 0xB  # B000 to BFFF: the archive has the object
+WARNING: Final = 0xB  # B000 to BFFF: stored with a warning
 
 
 class Sending:
-    """To one archive."""
+    """The storage SCU for one archive."""
 
-    def __init__(self, settings: Message, tell: Callable[[Message], None]) -> None:
-        """`tell` hears what the archive reports about commitments."""
-        self._tell: Final = tell
+    def __init__(self, settings: Message, notify: Callable[[Message], None]) -> None:
+        """`notify` is called with the archive's storage commitment reports."""
+        self._tell: Final = notify
         _config.STORE_SEND_CHUNKED_DATASET = True
         self._settings: Final = settings
         self._ae: Final = WaitingAE(ae_title=settings["calling"])
@@ -47,7 +47,7 @@ class Sending:
         self._idle: threading.Timer | None = None
 
     def send(self, message: Message) -> Message:
-        """Return the archive's `status`, or the reason why there is none under a key such as `error`."""
+        """Send an object. Return the archive's `status`, or a failure reason under a key such as `error`."""
         with self._lock:
             if self._idle is not None:
                 self._idle.cancel()
@@ -64,7 +64,7 @@ class Sending:
         try:
             try:
                 pseudonyms = Pseudonyms(path.parent)
-            except ValueError as error:  # the secret is damaged
+            except ValueError as error:  # the pseudonym key is corrupt
                 return {"unprepared": str(error)}
             write_clean_copy(path, copy, pseudonyms)
             return self._send(copy, message)
@@ -80,7 +80,7 @@ class Sending:
             meta = read_file_meta_info(path)
             kind = Context(str(meta.MediaStorageSOPClassUID), str(meta.TransferSyntaxUID))
             instance = str(meta.MediaStorageSOPInstanceUID)
-        except Exception as error:  # noqa: BLE001 - pydicom raises anything for a file that is none of its
+        except Exception as error:  # noqa: BLE001 - pydicom can raise any exception
             return {"refused": f"found no DICOM file ({type(error).__name__}), expected its meta information"}
         if not all(0 < len(uid) <= 64 and uid.isascii() for uid in (*kind, instance)):
             return {"refused": "its class, instance or transfer syntax is not a UID of 1 to 64 characters"}
@@ -89,23 +89,28 @@ class Sending:
             return {"error": reason}
         syntax = choose_syntax(association, kind)
         if syntax is None:
-            return {"refused": f"the archive takes no {UID(kind.sop_class).name} as {UID(kind.syntax).name}"}
+            return {
+                "refused": f"the archive does not accept {UID(kind.sop_class).name} "
+                f"as {UID(kind.syntax).name}"
+            }
         if syntax == kind.syntax:
             started_s = time.monotonic()
-            answer = self._store(association, path, kind, instance, message)
-            if "unanswered" in answer:
-                answer = self._explain_no_answer(answer["unanswered"], time.monotonic() - started_s)
-            return {**answer, "is_step": True} if kind.sop_class == PROCEDURE_STEP else answer
+            result = self._store(association, path, kind, instance, message)
+            if "unanswered" in result:
+                result = self._explain_no_answer(result["unanswered"], time.monotonic() - started_s)
+            return {**result, "is_step": True} if kind.sop_class == PROCEDURE_STEP else result
         if not may_convert:
             return {"error": "the archive changed its transfer syntaxes during the conversion"}
         return self._send_converted(path, syntax, message)
 
     def _explain_no_answer(self, request: str, waited_s: float) -> Message:
-        """The library reports a timeout and an abort alike, so only the elapsed time distinguishes them."""
+        """Classify a missing response by the elapsed time, because the library reports timeouts and aborts
+        alike.
+        """
         timeout_s = self._settings["timeout_s"]
         if waited_s >= timeout_s:
-            return {"timeout": f"the archive did not answer {request} within {timeout_s:g} s"}
-        return {"aborted": f"the association was lost before the archive answered {request}"}
+            return {"timeout": f"the archive did not respond to {request} within {timeout_s:g} s"}
+        return {"aborted": f"the association was lost before the archive responded to {request}"}
 
     def _send_converted(self, path: Path, syntax: str, message: Message) -> Message:
         copy = path.with_suffix(".converted")
@@ -115,7 +120,7 @@ class Sending:
         except ConversionError as error:
             return {"refused": f"it cannot be converted to {UID(syntax).name} for the archive: {error}"}
         except OSError as error:
-            if error.errno is None:  # pydicom's way to report a malformed file
+            if error.errno is None:  # pydicom reports a malformed file this way
                 raise
             return {"unprepared": f"{path.parent}: {error.strerror}"}
         finally:
@@ -143,7 +148,7 @@ class Sending:
             return {"lost": f"the request cannot be encoded ({type(error).__name__})"}
         if upload.is_late and "Status" not in status:
             self._association = None
-            return {"timeout": f"the archive took less than {SLOWEST_BYTES_PER_S} bytes per second"}
+            return {"timeout": f"the archive accepted less than {SLOWEST_BYTES_PER_S} bytes per second"}
         if "Status" not in status:
             self._association = None
             return {"unanswered": "the storage request"}
@@ -154,7 +159,7 @@ class Sending:
         return ask_to_commit(association, transaction, kind.sop_class, instance)
 
     def _reported(self, event: evt.Event) -> tuple[int, None]:
-        """The archive reports on the association of the request."""
+        """Forward a storage commitment report that arrives on the request's association."""
         self._tell({"tell": "report", **read_report(event)})
         return 0, None
 
@@ -173,7 +178,7 @@ class Sending:
         # Some archives reject the whole association unless they support at least one context.
         more = [build_context(VERIFICATION), *([build_context(COMMITMENT)] if settings["commit"] else [])]
         handlers: Any = [SENDS_AT_ONCE, (evt.EVT_N_EVENT_REPORT, self._reported)]
-        found: Association = self._ae.associate(
+        opened: Association = self._ae.associate(
             settings["host"],
             settings["port"],
             contexts=[build_context(sop_class, syntax) for sop_class, syntax in self._wanted] + more,
@@ -181,14 +186,14 @@ class Sending:
             ae_title=settings["called"],
             tls_args=tls_arguments(settings["tls"], settings["host"]),
         )
-        if found.is_established:
-            self._association = found
-            return found, ""
+        if opened.is_established:
+            self._association = opened
+            return opened, ""
         self._association = None
-        if found.rejected_contexts and not found.accepted_contexts:
-            return found, ""
+        if opened.rejected_contexts and not opened.accepted_contexts:
+            return opened, ""
         with_tls = settings["tls"] is not None
-        return None, refusal(found, settings["calling"], settings["called"], with_tls=with_tls)
+        return None, refusal(opened, settings["calling"], settings["called"], with_tls=with_tls)
 
     def _release(self) -> None:
         with self._lock:
@@ -198,9 +203,9 @@ class Sending:
 
 
 def _make_even(path: Path) -> None:
-    """Deflated data has an even length on the network (PS3.5, A.5); archives hang up at any other.
+    """Pad deflated data to an even length (PS3.5, A.5), or archives drop the connection. Raises `OSError`.
 
-    The file may be the stored object itself by another name, so a copy takes its place. Raises `OSError`.
+    The file may be a hard link to the stored object, so it is replaced by a padded copy.
     """
     _, start = split_dataset(path)
     if (path.stat().st_size - start) % 2:

@@ -1,4 +1,4 @@
-"""Performed procedure steps as files, and their way to who keeps the worklist (PS3.4, annex F)."""
+"""Writes performed procedure steps to files and forwards them to an MPPS SCP (PS3.4, annex F)."""
 
 from __future__ import annotations
 
@@ -15,15 +15,20 @@ from drivers.dicom.child.channel import Message
 from drivers.dicom.wire.terms import PROCEDURE_STEP
 
 SCHEDULED: Final = "ScheduledStepAttributesSequence"
-"""N-CREATE must have it and N-SET must not (PS3.4, F.7.2): so a file tells which one it is."""
+"""The attribute that distinguishes stored requests: N-CREATE must have it and N-SET must not
+(PS3.4, F.7.2).
+"""
 DUPLICATE: Final = 0x0111
 ENDED: Final = 0xA710
 
 
-def write_step(path: Path, instance: str, said: Dataset) -> None:
-    """What a modality said, in the syntax that everybody takes. Raises `OSError`."""
+def write_step(path: Path, instance: str, attributes: Dataset) -> None:
+    """Write a modality's N-CREATE or N-SET attributes to a file in the default transfer syntax.
+
+    Raises `OSError`.
+    """
     step = Dataset()
-    step.update(said)
+    step.update(attributes)
     step.SOPClassUID, step.SOPInstanceUID = PROCEDURE_STEP, instance
     step.file_meta = FileMetaDataset()
     step.file_meta.TransferSyntaxUID = ImplicitVRLittleEndian
@@ -31,7 +36,10 @@ def write_step(path: Path, instance: str, said: Dataset) -> None:
 
 
 def send_step(association: Association, path: Path, *, may_be_repeated: bool) -> Message:
-    """Say it again to somebody else. One that he knows already is no fault where it may be repeated."""
+    """Forward a stored step.
+
+    If `may_be_repeated` is set, a step that the peer already has counts as success.
+    """
     step = dcmread(path)
     instance, is_new = step.SOPInstanceUID, SCHEDULED in step
     del step.SOPClassUID, step.SOPInstanceUID

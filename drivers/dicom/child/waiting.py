@@ -1,7 +1,7 @@
-"""Threads of an association that wait for work.
+"""Makes pynetdicom's association threads block instead of polling.
 
-pynetdicom has two for each association, which look for work a thousand times a second. Here one waits at
-the socket, and the other one at its checkpoint.
+The library runs two threads per association, each polling a thousand times a second. With these subclasses,
+one blocks on the socket and the other on its checkpoint.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from pynetdicom.dul import DULServiceProvider
 from pynetdicom.pdu_primitives import P_DATA
 from pynetdicom.transport import AddressInformation, AssociationSocket
 
-WAIT_S: Final = 0.1  # then a thread looks whether the association is over
-# Limit (DICOM): One PDU of a peer.
+WAIT_S: Final = 0.1  # maximum wait before checking whether the association has ended
+# Limit (DICOM): Size of one PDU from a peer.
 # Beyond: The association is aborted.
-PDU_BYTES_MAX: Final = 4 << 20  # much more than we ask for
+PDU_BYTES_MAX: Final = 4 << 20  # far above the negotiated maximum
 # Limit (DICOM): One response of an archive that is held in memory. Retrieved objects go to disk instead.
 # Beyond: The association is aborted and the request fails.
 RESPONSE_BYTES_MAX: Final = 16 << 20
-QUEUED_BYTES_MAX: Final = 1 << 20  # of an object that is sent; the library would read all of it ahead
+QUEUED_BYTES_MAX: Final = 1 << 20  # per outgoing object; the library would read it all ahead
 SLOWEST_BYTES_PER_S: Final = 1000
 # Limit (DICOM): Time by which sending an object may fall behind 1,000 bytes per second.
 # Beyond: The connection is closed. The object is retried as after any other timeout.
@@ -40,7 +40,7 @@ BEHIND_TIMEOUTS_MAX: Final = 5
 
 
 class Upload:
-    """The progress of one outgoing object. Each byte that the peer takes extends its deadline."""
+    """The progress of one outgoing object. Each byte that the peer accepts extends its deadline."""
 
     def __init__(self, timeout_s: float, *, now_s: float) -> None:
         self.sent_bytes = 0
@@ -58,102 +58,107 @@ class Upload:
 
 
 class Checkpoint(threading.Event):
-    """Where the association's thread stops while another one sends, and waits for what is to be done."""
+    """The event on which an association's thread waits for work, or pauses while another thread sends."""
 
     def __init__(self) -> None:
         super().__init__()
         self._news: Final = threading.Event()
 
     def tell(self) -> None:
-        """Something is to be done."""
+        """Wake the association's thread because there is work to do."""
         if not self._news.is_set():
             self._news.set()
 
     def set(self) -> None:
-        """It may go on."""
+        """Let the association's thread continue."""
         super().set()
         self._news.set()
 
     def wait(self, timeout: float | None = None) -> bool:
-        """As of an event."""
+        """Wait briefly for work, then wait for the event as usual."""
         self._news.wait(WAIT_S)
         self._news.clear()
         return super().wait(timeout)
 
 
 class WaitingSocket(AssociationSocket):
-    """Waits for data instead of looking for it, and reads more at once than the library does."""
+    """An association socket that blocks instead of polling, and reads larger chunks than the library does."""
 
     def __init__(self, association: Association, **where: Any) -> None:
-        """`where`: `client_socket` of a caller, or the `address` from which we call."""
+        """`where` is either the `client_socket` of an incoming connection or the local `address` of an
+        outgoing one.
+        """
         super().__init__(association, **where)
         self._waker, self._woken = socket.socketpair()
-        for one in (self._waker, self._woken):
-            one.setblocking(False)
+        for end in (self._waker, self._woken):
+            end.setblocking(False)
 
     def wake(self) -> None:
-        """We want to send something."""
-        with contextlib.suppress(OSError):  # it is over, or has been told often enough
+        """Interrupt the wait in `ready` so that a queued PDU is sent."""
+        with contextlib.suppress(OSError):  # closed, or a wake-up is already pending
             self._waker.send(b"w")
 
     @property
     def ready(self) -> bool:
-        """Whether there is something to read; waits for a while, or until `wake`."""
-        near = self.socket
-        if near is None or not self._is_connected:
+        """Whether data can be read. Blocks for a short time or until `wake` is called."""
+        connection = self.socket
+        if connection is None or not self._is_connected:
             return False
-        if isinstance(near, ssl.SSLSocket) and near.pending():
+        if isinstance(connection, ssl.SSLSocket) and connection.pending():
             return True
         wait_s = WAIT_S if self.event_queue.empty() else 0.0
         try:
-            found, _, _ = select.select([near, self._woken], [], [], wait_s)
-            if self._woken in found:
+            readable, _, _ = select.select([connection, self._woken], [], [], wait_s)
+            if self._woken in readable:
                 self._woken.recv(64)
         except (OSError, ValueError):
             self.event_queue.put("Evt17")  # the connection was closed
             return False
-        return near in found
+        return connection in readable
 
     def recv(self, nr_bytes: int) -> bytearray:
-        """As the library's: less than that if the peer has hung up. Raises `OSError`."""
+        """Read `nr_bytes` bytes, or fewer if the peer has disconnected. Raises `OSError`."""
         if nr_bytes > PDU_BYTES_MAX:
             raise ConnectionAbortedError(f"found a PDU of {nr_bytes} bytes, expected at most {PDU_BYTES_MAX}")
-        found, size, near = bytearray(nr_bytes), 0, cast("socket.socket", self.socket)
-        near.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)  # some send the rest only then
-        with memoryview(found) as room:
-            while size < nr_bytes and (more := self._receive_into(near, room[size:])):
+        data, size, connection = bytearray(nr_bytes), 0, cast("socket.socket", self.socket)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)  # some peers wait for the ACK
+        with memoryview(data) as view:
+            while size < nr_bytes and (more := self._receive_into(connection, view[size:])):
                 size += more
-        del found[size:]
-        return found
+        del data[size:]
+        return data
 
-    def _receive_into(self, near: socket.socket, room: memoryview) -> int:
-        return near.recv_into(room)
+    def _receive_into(self, connection: socket.socket, view: memoryview) -> int:
+        return connection.recv_into(view)
 
     def end(self) -> None:
-        """Give everything back."""
-        for one in (self.socket, self._waker, self._woken):
-            if one is not None:
+        """Shut down and close all sockets."""
+        for end in (self.socket, self._waker, self._woken):
+            if end is not None:
                 with contextlib.suppress(OSError):
-                    one.shutdown(socket.SHUT_RDWR)
-                one.close()
+                    end.shutdown(socket.SHUT_RDWR)
+                end.close()
 
 
 class _RequestorSocket(WaitingSocket):
-    """Bounds what a called peer sends. The library cannot abort an association while it reads a PDU."""
+    """The socket of an outgoing association, with size and time limits.
+
+    The limits are enforced here because the library cannot abort an association while it reads a PDU.
+    """
 
     _deadline_s: float | None = None
     upload: Upload | None = None
 
     def send(self, bytestream: bytes) -> None:
         """Send a PDU. As in the library, a failure closes the association instead of raising."""
-        upload, near = self.upload, self.socket
-        if upload is None or near is None:
+        upload, connection = self.upload, self.socket
+        if upload is None or connection is None:
             super().send(bytestream)
             return
         rest = memoryview(bytestream)
         try:
             while rest and not upload.is_late:
-                size = near.send(rest)
+                size = connection.send(rest)
                 rest = rest[size:]
                 upload.count(size, now_s=time.monotonic())
         except (OSError, ValueError):
@@ -169,35 +174,38 @@ class _RequestorSocket(WaitingSocket):
         self._deadline_s = None if timeout_s is None else time.monotonic() + timeout_s
         return super().recv(nr_bytes)
 
-    def _receive_into(self, near: socket.socket, room: memoryview) -> int:
+    def _receive_into(self, connection: socket.socket, view: memoryview) -> int:
         if self._deadline_s is not None and time.monotonic() > self._deadline_s:
-            raise TimeoutError("the PDU is still incomplete")
-        return super()._receive_into(near, room)
+            raise TimeoutError("timed out reading a PDU")
+        return super()._receive_into(connection, view)
 
 
 @contextlib.contextmanager
 def uploading(association: Association, timeout_s: float) -> Iterator[Upload]:
     """Apply the deadline of an `Upload` to what an association of a `WaitingAE` sends within the block."""
-    near = cast("_RequestorSocket", association.dul.socket)
-    upload = near.upload = Upload(timeout_s, now_s=time.monotonic())
+    connection = cast("_RequestorSocket", association.dul.socket)
+    upload = connection.upload = Upload(timeout_s, now_s=time.monotonic())
     try:
         yield upload
     finally:
-        near.upload = None
+        connection.upload = None
 
 
 class _MessageService(DIMSEServiceProvider):
-    """Makes PDUs of messages, and hands out those that came."""
+    """A DIMSE provider that limits the PDU size and extends the response timeout during uploads."""
 
-    def get_msg(self, block: bool = False) -> Any:  # noqa: FBT001, FBT002 - as the library's
-        """The association's thread may pass its checkpoint late: it must not take a sender's answer."""
+    def get_msg(self, block: bool = False) -> Any:  # noqa: FBT001, FBT002 - library signature
+        """Return the next message.
+
+        The association's thread may reach its checkpoint late, so keep it from taking a sender's response.
+        """
         is_sending = not self.assoc._reactor_checkpoint.is_set()  # noqa: SLF001
         if is_sending and not block:
             return None, None
         upload: Upload | None = getattr(self.dul.socket, "upload", None)
         if not block or upload is None or self.dimse_timeout is None:
             return super().get_msg(block)
-        # The end of the object is still queued, so the timeout starts only when no more bytes leave.
+        # The end of the object may still be queued, so the timeout counts from the last byte sent.
         left_s = self.dimse_timeout
         while left_s > 0:
             with contextlib.suppress(queue.Empty):
@@ -207,38 +215,41 @@ class _MessageService(DIMSEServiceProvider):
 
     @property
     def maximum_pdu_size(self) -> int:
-        """For a peer that takes any length (0), the library would make one of the whole object."""
+        """The PDU size limit.
+
+        If the peer sets none (0), the library would put the whole object in one PDU.
+        """
         return min(super().maximum_pdu_size or QUEUED_BYTES_MAX, QUEUED_BYTES_MAX)
 
 
 class WaitingUpperLayer(DULServiceProvider):
-    """Reads and writes the PDUs of an association, and wakes whoever has something to do then."""
+    """An upper layer service provider that wakes the association's threads when there is work for them."""
 
     def __init__(self, association: Association) -> None:
-        """It takes the place of the library's."""
+        """Install this provider in the association, replacing the library's."""
         super().__init__(association)
         self._checkpoint: Final = Checkpoint()
         self._checkpoint.set()
         association.dul, association._reactor_checkpoint = self, self._checkpoint  # noqa: SLF001
         association.dimse = _MessageService(association)
-        association.acse_timeout = association.ae.acse_timeout  # these set its timers
+        association.acse_timeout = association.ae.acse_timeout  # the setters start its timers
         association.network_timeout = association.ae.network_timeout
 
     def send_pdu(self, primitive: Any) -> None:
-        """As the library's. Data waits until the peer has taken what went before."""
+        """Queue a PDU. Data PDUs block while too much earlier data is still unsent."""
         if isinstance(primitive, P_DATA):
             size = sum(len(value) for _, value in primitive.presentation_data_value_list)
             waiting = self.to_provider_queue
             with waiting.not_full:
                 while len(waiting.queue) * size > QUEUED_BYTES_MAX:
                     if not self.is_alive():
-                        return  # the association is lost, which the sender hears instead of an answer
+                        return  # association lost: the sender gets no response
                     waiting.not_full.wait(WAIT_S)
         super().send_pdu(primitive)
         cast("WaitingSocket", self.socket).wake()
 
     def kill_dul(self) -> None:
-        """The association is over."""
+        """Stop the provider and wake the association's thread."""
         super().kill_dul()
         self._checkpoint.tell()
 
@@ -257,12 +268,12 @@ class _RequestorUpperLayer(WaitingUpperLayer):
 
 
 class WaitingAE(AE):
-    """Associations that it asks for cost little while nothing is sent."""
+    """An AE whose outgoing associations use little CPU while idle."""
 
     def _create_socket(
         self, assoc: Association, address: AddressInformation, tls_args: tuple[ssl.SSLContext, str] | None
     ) -> AssociationSocket:
-        _RequestorUpperLayer(assoc)  # `associate` has just made the association, and started nothing yet
-        near = _RequestorSocket(assoc, address=address)
-        near.tls_args = tls_args
-        return near
+        _RequestorUpperLayer(assoc)  # `associate` has created the association but not yet started it
+        connection = _RequestorSocket(assoc, address=address)
+        connection.tls_args = tls_args
+        return connection

@@ -1,4 +1,4 @@
-"""Answers modalities that ask what is to be done (PS3.4, annex K)."""
+"""The Modality Worklist SCP: responds to worklist queries from modalities (PS3.4, annex K)."""
 
 from __future__ import annotations
 
@@ -30,11 +30,13 @@ UNICODE: Final = "ISO_IR 192"
 WILDCARDS: Final = frozenset("*?")
 ASCII_SETS: Final = ("", "ISO_IR 6", "ISO 2022 IR 6")
 IN_STEP: Final = (*STEP_ATTRIBUTES, "ScheduledProcedureStepStartTime", STATE)
-CODES: Final = {name for name, one in {**ATTRIBUTES, **STEP_ATTRIBUTES}.items() if one.form is Form.CODE}
+CODES: Final = {
+    name for name, attribute in {**ATTRIBUTES, **STEP_ATTRIBUTES}.items() if attribute.form is Form.CODE
+}
 
 
 class WorklistSearch:
-    """C-FIND for those who may."""
+    """Handles worklist C-FIND requests from authorised callers."""
 
     def __init__(self, worklist: Worklist, rights: Rights, channel: Channel) -> None:
         config.settings.reading_validation_mode = config.settings.writing_validation_mode = config.IGNORE
@@ -43,113 +45,121 @@ class WorklistSearch:
         self._channel: Final = channel
 
     def find(self, event: evt.Event) -> Iterator[tuple[int, Dataset | None]]:
-        """Answer one request."""
+        """Yield the responses to one C-FIND request."""
         if not self._rights.may_work(caller_of(event)):
             yield NOT_AUTHORISED, None
             return
-        asked = event.identifier
-        items = asked.get(STEPS) or [Dataset()]
-        keys, step_keys = _keys(asked, ATTRIBUTES), _keys(items[0], IN_STEP)
+        query = event.identifier
+        items = query.get(STEPS) or [Dataset()]
+        keys, step_keys = _keys(query, ATTRIBUTES), _keys(items[0], IN_STEP)
         station = step_keys.get(STATION, "")
         self._channel.tell({"tell": "search", "by": str(caller_of(event)), "places": [*keys, *step_keys]})
-        has_answered, skipped, failure = False, 0, ""
+        has_responded, skipped, failure = False, 0, ""
         for entry in self._worklist.entries():
             if event.is_cancelled:
                 yield CANCELLED, None
                 return
             if entry[STATE] in ENDED and not step_keys.get(STATE):
                 continue
-            wanted = {**keys, **step_keys}
-            if not entry.get(STATION):  # any station may do it: who asks for its own gets it back
+            criteria = {**keys, **step_keys}
+            if not entry.get(STATION):  # no station assigned: match any, and echo the requested one
                 entry[STATION] = "" if WILDCARDS.intersection(station) else station
-                wanted.pop(STATION, None)
+                criteria.pop(STATION, None)
             try:
                 with isolated():
-                    if not all(is_match(name, text, entry.get(name, "")) for name, text in wanted.items()):
+                    if not all(is_match(name, text, entry.get(name, "")) for name, text in criteria.items()):
                         continue
-                    answer = _answer(asked, items[0], entry)
-                    _check_encoding(answer, event.context.transfer_syntax)
+                    response = _answer(query, items[0], entry)
+                    _check_encoding(response, event.context.transfer_syntax)
             except PoisonInput as error:
                 skipped, failure = skipped + 1, str(error)
                 continue
-            has_answered = True
-            yield PENDING, answer
+            has_responded = True
+            yield PENDING, response
         # A count of 0 clears the warning about this caller's previous query.
         self._channel.tell(
             {"tell": "skipped", "by": str(caller_of(event)), "count": skipped, "reason": failure}
         )
-        if skipped and not has_answered:  # success would claim that nothing matches
+        if skipped and not has_responded:  # success would claim that nothing matches
             yield UNABLE_TO_PROCESS, None
 
 
-def _check_encoding(answer: Dataset, syntax: UID) -> None:
-    """Raise if `answer` cannot be encoded. The library would end the whole query at that point."""
+def _check_encoding(response: Dataset, syntax: UID) -> None:
+    """Raise if `response` cannot be encoded.
+
+    The library would otherwise end the whole query at that point.
+    """
     out = DicomBytesIO()
     out.is_implicit_VR, out.is_little_endian = syntax.is_implicit_VR, syntax.is_little_endian
-    write_dataset(out, answer)
+    write_dataset(out, response)
 
 
-def _keys(asked: Dataset, names: Any) -> dict[str, str]:
-    """What the request names, by keyword."""
-    found = {name: asked[name].value for name in names if name in asked and name not in CODES}
-    return {name: _text(value) for name, value in found.items() if value}
+def _keys(query: Dataset, names: Any) -> dict[str, str]:
+    """Return the query's non-empty matching keys by keyword."""
+    values = {name: query[name].value for name in names if name in query and name not in CODES}
+    return {name: _text(value) for name, value in values.items() if value}
 
 
 def _text(value: Any) -> str:
     return "\\".join(map(str, value)) if hasattr(value, "append") else str(value)
 
 
-def _answer(asked: Dataset, item: Dataset, entry: Mapping[str, Any]) -> Dataset:
-    """The attributes that were asked for; those that nobody knows are empty."""
-    answer = _filled(asked, entry)
-    if STEPS in asked:
+def _answer(query: Dataset, item: Dataset, entry: Mapping[str, Any]) -> Dataset:
+    """Build the response with the requested attributes. Unknown ones are left empty."""
+    response = _filled(query, entry)
+    if STEPS in query:
         step = _filled(item, entry)
-        if not len(item):  # all of them
+        if not len(item):  # an empty item requests all attributes
             for name in IN_STEP:
                 _set(step, name, entry.get(name, ""))
-        setattr(answer, STEPS, [step])
-    texts = [_text(element.value) for element in answer.iterall() if element.VR != "SQ"]
-    answer.SpecificCharacterSet = _character_set(asked.get("SpecificCharacterSet"), texts)
-    return answer
+        setattr(response, STEPS, [step])
+    texts = [_text(element.value) for element in response.iterall() if element.VR != "SQ"]
+    response.SpecificCharacterSet = _character_set(query.get("SpecificCharacterSet"), texts)
+    return response
 
 
-def _filled(asked: Dataset, entry: Mapping[str, Any]) -> Dataset:
-    answer = Dataset()
-    for element in asked:
+def _filled(query: Dataset, entry: Mapping[str, Any]) -> Dataset:
+    response = Dataset()
+    for element in query:
         if element.keyword in entry:
-            _set(answer, element.keyword, entry[element.keyword])
-        elif element.tag.element and element.keyword != "SpecificCharacterSet":  # no length of a group
-            answer.add_new(element.tag, element.VR, [] if element.VR == "SQ" else None)
-    return answer
+            _set(response, element.keyword, entry[element.keyword])
+        elif element.tag.element and element.keyword != "SpecificCharacterSet":  # skip group lengths
+            response.add_new(element.tag, element.VR, [] if element.VR == "SQ" else None)
+    return response
 
 
-def _set(answer: Dataset, name: str, value: Any) -> None:
+def _set(response: Dataset, name: str, value: Any) -> None:
     if name not in CODES:
-        setattr(answer, name, value)
+        setattr(response, name, value)
         return
     codes = []
-    for one in value or ():
+    for code_parts in value or ():
         code = Dataset()
-        code.CodeValue, code.CodingSchemeDesignator, code.CodeMeaning = one
+        code.CodeValue, code.CodingSchemeDesignator, code.CodeMeaning = code_parts
         codes.append(code)
-    setattr(answer, name, codes)
+    setattr(response, name, codes)
 
 
-def _character_set(asked: Any, texts: Sequence[str]) -> Any:
-    """That of the request if it has every character, else Unicode: nothing becomes a question mark."""
+def _character_set(requested: Any, texts: Sequence[str]) -> Any:
+    """Return the requested character set if it can encode all texts, otherwise Unicode."""
     others = [text for text in texts if not text.isascii()]
-    names = [str(one) for one in asked] if hasattr(asked, "append") else [str(asked or "")]
+    names = [str(name) for name in requested] if hasattr(requested, "append") else [str(requested or "")]
     if not python_encoding.keys() >= {*names}:
         return UNICODE
-    if others and names[0] in ASCII_SETS and any("\x80" <= one <= "\xff" for one in "".join(others)):
+    if (
+        others
+        and names[0] in ASCII_SETS
+        and any("\x80" <= character <= "\xff" for character in "".join(others))
+    ):
         return UNICODE  # the library would write them in Latin-1
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")
         try:
             encodings = convert_encodings(names)
-            is_whole = all(
-                decode_bytes(encode_string(one, encodings), encodings, set()) == one for one in others
+            is_lossless = all(
+                decode_bytes(encode_string(original, encodings), encodings, set()) == original
+                for original in others
             )
         except (LookupError, UnicodeError, ValueError):
             return UNICODE
-    return (asked or None) if is_whole else UNICODE
+    return (requested or None) if is_lossless else UNICODE

@@ -1,4 +1,4 @@
-"""`gateway probe dicom`, `gateway simulate dicom` and `gateway dicom …`."""
+"""The commands `gateway probe dicom`, `gateway simulate dicom` and `gateway dicom …`."""
 
 from __future__ import annotations
 
@@ -11,19 +11,27 @@ from drivers.dicom.config import PORT
 from gateway.aio.tls import TlsFiles
 from gateway.terminal.options import DURATION, FILE, address
 
-TITLES = "AE title, by which the other end knows the gateway."
+TITLES = "Calling AE title, as configured at the peer."
 
 
 def tls_options(command: Any) -> Any:
-    """`--ca`, `--cert` and `--key`, as `ca`, `cert` and `key_file`."""
+    """Add the options `--ca`, `--cert` and `--key` to a command, as the parameters `ca`, `cert` and
+    `key_file`.
+    """
     for option in (
-        click.option("--key", "key_file", type=FILE, metavar="FILE", help="With TLS: its private key."),
+        click.option(
+            "--key",
+            "key_file",
+            type=FILE,
+            metavar="FILE",
+            help="With TLS: private key of the client certificate.",
+        ),
         click.option("--cert", type=FILE, metavar="FILE", help="With TLS: client certificate (PEM)."),
         click.option(
             "--ca",
             type=FILE,
             metavar="FILE",
-            help="Use TLS: CA certificates that verify the other end (PEM).",
+            help="Use TLS, and verify the peer with these CA certificates (PEM).",
         ),
     ):
         command = option(command)
@@ -43,16 +51,18 @@ def _tls(ca: Path | None, cert: Path | None, key_file: Path | None) -> TlsFiles 
 @click.argument("host", type=address(PORT), metavar="HOST[:PORT]")
 @click.argument("title")
 @click.option("--calling", default="GATEWAY", help=TITLES)
-@click.option("--timeout", "timeout_ns", type=DURATION, default="10s", help="Longest wait for an answer.")
+@click.option("--timeout", "timeout_ns", type=DURATION, default="10s", help="Response timeout.")
 @tls_options
 @STATE
-@click.option("--find", "keys", multiple=True, metavar="KEY=VALUE", help="Search: PatientName='DOE*'.")
+@click.option(
+    "--find", "keys", multiple=True, metavar="KEY=VALUE", help="Search by attribute: PatientName='DOE*'."
+)
 @click.option(
     "--level",
     type=click.Choice(("patient", "study", "series", "image", "worklist")),
     default="study",
     show_default=True,
-    help="What is searched.",
+    help="Query level for --find.",
 )
 def probe(
     host: Any,
@@ -66,10 +76,11 @@ def probe(
     keys: tuple[str, ...],
     level: str,
 ) -> None:
-    """Ask an archive or a modality with this AE TITLE what it takes.
+    """Test the connection to an archive or modality.
 
-    It is greeted (C-ECHO), and says which services and kinds of images it accepts. Nothing is sent. With
-    --find it is searched, which is in the audit of the gateway on this machine.
+    Sends a C-ECHO to the AE TITLE at HOST and lists the services and image types that it accepts. No images
+    are sent. With --find, runs a query instead, which is recorded in the audit log of the gateway on this
+    machine.
     """
     from drivers.dicom.tools.peer import Peer
     from drivers.dicom.tools.probe import probe_peer
@@ -89,10 +100,16 @@ def probe(
 @click.option("--calling", default="CT1", help=TITLES)
 @tls_options
 @STATE
-@click.option("--every", "every_ns", type=DURATION, default="5s", help="How often an image is sent.")
-@click.option("--patient", default="SIM-1", help="Number of the patient, who does not exist.")
-@click.option("--images", type=click.IntRange(1), help="End after so many. Default: with Ctrl-C.")
-@click.option("--file", type=click.Path(path_type=Path, exists=True, dir_okay=False), help="Send this one.")
+@click.option("--every", "every_ns", type=DURATION, default="5s", help="Interval between images.")
+@click.option("--patient", default="SIM-1", help="ID of the simulated patient.")
+@click.option(
+    "--images", type=click.IntRange(1), help="Stop after this many images. Default: run until Ctrl-C."
+)
+@click.option(
+    "--file",
+    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    help="Send this DICOM file instead.",
+)
 def simulate(
     host: Any,
     title: str,
@@ -106,10 +123,10 @@ def simulate(
     images: int | None,
     file: Path | None,
 ) -> None:
-    """Simulate a CT scanner that sends images to the AE TITLE at HOST.
+    """Simulate a CT scanner that sends images.
 
-    An image that is not taken is sent again until it is, as a scanner would. One of your own (--file) is in
-    the audit of the gateway on this machine.
+    The images go to the AE TITLE at HOST. Like a real scanner, it resends an image until it is accepted.
+    Sending your own file (--file) is recorded in the audit log of the gateway on this machine.
     """
     from drivers.dicom.tools.peer import Peer
     from drivers.dicom.tools.simulation import send_images
@@ -125,7 +142,7 @@ def simulate(
 
 @click.group()
 def dicom() -> None:
-    """Fetch studies from archives, and say what the gateway supports."""
+    """Fetch studies and show DICOM conformance."""
 
 
 @dicom.command()
@@ -141,14 +158,16 @@ def conformance() -> None:
 @click.argument("host", type=address(PORT), metavar="HOST[:PORT]")
 @click.argument("title")
 @click.argument("keys", nargs=-1, required=True, metavar="KEY=VALUE...")
-@click.option("--to", "move_to", help="AE title that gets the images (C-MOVE), as the archive knows it.")
+@click.option(
+    "--to", "move_to", help="AE title that receives the images (C-MOVE), as configured in the archive."
+)
 @click.option(
     "--into",
     type=click.Path(path_type=Path, exists=True, file_okay=False, writable=True),
     help="Folder for the images (C-GET).",
 )
 @click.option("--calling", default="GATEWAY", help=TITLES)
-@click.option("--timeout", "timeout_ns", type=DURATION, default="60s", help="Longest wait for an answer.")
+@click.option("--timeout", "timeout_ns", type=DURATION, default="60s", help="Response timeout.")
 @tls_options
 @STATE
 def fetch(
@@ -164,13 +183,15 @@ def fetch(
     key_file: Path | None,
     state: Path | None,
 ) -> None:
-    """Fetch studies from the archive with this AE TITLE: all that match, such as PatientID=4711.
+    """Fetch studies from an archive.
 
-    With --to GATEWAY they come to a running gateway with this title, which sends them on by its routes.
-    Ctrl-C tells the archive to stop. The audit of the gateway on this machine says who fetched what.
+    Retrieves all studies that match the keys, such as PatientID=4711, from the archive with this AE TITLE.
+    With --to GATEWAY they are sent to a running gateway with that title, which forwards them according to its
+    routes. Ctrl-C cancels the retrieval. The audit log of the gateway on this machine records who fetched
+    what.
     """
     if (move_to is None) == (into is None):
-        raise click.UsageError("found neither or both of --to and --into, expected one of them")
+        raise click.UsageError("found neither or both of --to and --into, expected exactly one")
     from drivers.dicom.tools.fetch import fetch_studies
     from drivers.dicom.tools.peer import Peer
     from gateway.terminal.document_audit import TerminalDocuments

@@ -1,6 +1,6 @@
-"""Writes the DICOM conformance statement, in the outline of PS3.2, annex A.
+"""Generates the DICOM conformance statement, following the outline of PS3.2, annex A.
 
-Each service stands here beside the entry of `quality.yaml` that proves it: what is not proven is not stated.
+Each service is linked to an entry in `quality.yaml`, and is claimed only if that entry is done.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ QUALITY: Final = Path(__file__).parents[1] / "quality.yaml"
 
 
 class Service(NamedTuple):
-    """Classes, and what proves that they are served (SCP) and used (SCU)."""
+    """A service's SOP classes, and the `quality.yaml` entries that verify its SCP and SCU roles."""
 
     name: str
     classes: tuple[str, ...]
@@ -80,25 +80,31 @@ SERVICES: Final = (
 
 
 def statement() -> str:
-    """All of it, as Markdown."""
+    """Return the conformance statement as Markdown."""
     quality: Mapping[str, Any] = yaml.safe_load(QUALITY.read_text())
     roles = {
-        one.name: (_stated(quality["as a caller"], one.caller), _stated(quality["as a server"], one.server))
-        for one in SERVICES
+        service.name: (
+            _stated(quality["as a caller"], service.caller),
+            _stated(quality["as a server"], service.server),
+        )
+        for service in SERVICES
     }
     gaps = [
-        f"- {found['why'][0].upper()}{found['why'][1:]}."
+        f"- {entry['why'][0].upper()}{entry['why'][1:]}."
         for entries in quality.values()
-        for found in (entries.values() if isinstance(entries, dict) else ())
-        if isinstance(found, dict) and found["status"] == "todo"
+        for entry in (entries.values() if isinstance(entries, dict) else ())
+        if isinstance(entry, dict) and entry["status"] == "todo"
     ]
-    classes = [(_name(uid), f"`{uid}`", *roles[one.name]) for one in SERVICES for uid in one.classes]
-    storage = {str(one.abstract_syntax) for one in AllStoragePresentationContexts}
+    classes = [
+        (_name(uid), f"`{uid}`", *roles[service.name]) for service in SERVICES for uid in service.classes
+    ]
+    storage = {str(context.abstract_syntax) for context in AllStoragePresentationContexts}
     return TEMPLATE.read_text().format(
         overview=_table(
-            "service|as a caller (SCU)|as a server (SCP)", [(name, *found) for name, found in roles.items()]
+            "service|as a caller (SCU)|as a server (SCP)",
+            [(name, *support) for name, support in roles.items()],
         ),
-        gaps="\n".join(gaps) or "- Nothing is known to be missing.",
+        gaps="\n".join(gaps) or "- No known gaps.",
         associations=DicomSource.model_fields["associations"].default,
         per_caller=DicomSource.model_fields["per_caller"].default,
         pdu_bytes=PDU_BYTES,
@@ -110,7 +116,7 @@ def statement() -> str:
         classes=_table("SOP class|UID|SCU|SCP", classes),
         syntaxes=", ".join(map(_name, DEFAULT_TRANSFER_SYNTAXES)),
         keys=", ".join(f"`{name}`" for name in KEYS),
-        character_sets=", ".join(f"`{one}`" for one in CHARACTER_SETS),
+        character_sets=", ".join(f"`{character_set}`" for character_set in CHARACTER_SETS),
         storage=_table("SOP class|UID", sorted((_name(uid), f"`{uid}`") for uid in storage)),
         peers="\n".join(_peers(quality["peers"])),
         storage_syntaxes=_table(
@@ -120,17 +126,20 @@ def statement() -> str:
 
 
 def _stated(quality: Mapping[str, Any], entry: str) -> str:
-    """Raises KeyError for an entry that is not there."""
+    """Return "yes" if the `quality.yaml` entry is done, otherwise "no".
+
+    Raises KeyError for an unknown entry.
+    """
     return "yes" if entry and quality[entry]["status"] == "done" else "no"
 
 
 def _peers(entries: Mapping[str, Any]) -> Iterable[str]:
-    """Who was tested, and what somebody lacks."""
-    for name, found in entries.items():
-        if found["status"] == "done":
+    """Yield a Markdown list item for each tested peer, and the reason for each exempt one."""
+    for name, entry in entries.items():
+        if entry["status"] == "done":
             yield f"- {name}."
-        elif found["status"] == "exempt":
-            yield f"- {found['why']}."
+        elif entry["status"] == "exempt":
+            yield f"- {entry['why']}."
 
 
 def _table(head: str, rows: Iterable[tuple[str, ...]]) -> str:
@@ -140,7 +149,7 @@ def _table(head: str, rows: Iterable[tuple[str, ...]]) -> str:
 
 
 def _name(uid: str) -> str:
-    """As the standard calls it; of the newest classes only the keyword is known here."""
+    """Return the standard's name for a UID. For the newest classes it is derived from the keyword."""
     name = UID(uid).name
-    keyword = next((word for word, found in vars(sop_class).items() if found == uid), name)
+    keyword = next((attribute for attribute, value in vars(sop_class).items() if value == uid), name)
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])", " ", keyword) if name == uid else name

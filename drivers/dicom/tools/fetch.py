@@ -1,4 +1,4 @@
-"""Fetches studies from an archive into a folder, or has them sent to somebody else."""
+"""Fetches studies from an archive into a folder, or has the archive send them to another AE."""
 
 from __future__ import annotations
 
@@ -22,24 +22,27 @@ from gateway.terminal.text import echo
 
 
 def fetch_studies(peer: Peer, keys: tuple[str, ...], audit: TerminalDocuments, *, to: str | Path) -> int:
-    """`to`: an AE title, or a folder. The exit code: 1 where something is missing. Raises `GatewayError`."""
-    asked = read_keys(keys)
-    if isinstance(to, str):  # the archive sends them
-        audit.write("send", destination=f"{to}, from {peer.place}", places=list(asked))
+    """Fetch studies to an AE title or a folder. Return the exit code, which is 1 if any object is missing.
+
+    Raises `GatewayError`.
+    """
+    criteria = read_keys(keys)
+    if isinstance(to, str):  # C-MOVE: the archive sends them
+        audit.write("send", destination=f"{to}, from {peer.place}", places=list(criteria))
     else:
-        audit.write("read", destination=str(peer.place), places=list(asked))
+        audit.write("read", destination=str(peer.place), places=list(criteria))
     ae = peer.entity()
     archive = Archive(peer.place.host, peer.place.port, peer.title, peer.context())
     stopped = threading.Event()
-    signal.signal(signal.SIGINT, lambda *_: stopped.set())  # the archive is told to stop, too
+    signal.signal(signal.SIGINT, lambda *_: stopped.set())  # also cancels the retrieval at the archive
     _config.STORE_RECV_CHUNKED_DATASET = True
     use_incoming_files()
     missing = 0
     try:
-        studies = [asked]
-        if not LEVELS.keys() & asked.keys():
-            found = find_studies(ae, archive, asked)
-            studies = [{"StudyInstanceUID": str(one.StudyInstanceUID)} for one in found]
+        studies = [criteria]
+        if not LEVELS.keys() & criteria.keys():
+            matches = find_studies(ae, archive, criteria)
+            studies = [{"StudyInstanceUID": str(result.StudyInstanceUID)} for result in matches]
         for study in studies:
             if stopped.is_set():
                 break
@@ -63,7 +66,7 @@ def _fetch(
     if isinstance(to, str):
         return fetch(ae, archive, study, to=to, proceed=proceed)
     with tempfile.TemporaryDirectory(dir=to, prefix=".") as folder:
-        tempfile.tempdir = folder  # where the library writes what comes in
+        tempfile.tempdir = folder  # the library writes incoming objects here
         try:
             return fetch(ae, archive, study, to=_storing(to), proceed=proceed)
         finally:
@@ -74,7 +77,7 @@ def _storing(folder: Path) -> Callable[[evt.Event], int]:
     def store(event: evt.Event) -> int:
         path: Any = event.dataset_path
         if not path.stat().st_size:
-            echo(f"{folder}: an image cannot be written: is the disk full?")
+            echo(f"{folder}: cannot write an image: is the disk full?")
             return OUT_OF_RESOURCES
         try:
             instance = read_file_meta_info(path).MediaStorageSOPInstanceUID
@@ -88,6 +91,6 @@ def _storing(folder: Path) -> Callable[[evt.Event], int]:
 
 
 def _shown(study: dict[str, str], progress: Progress) -> str:
-    counts = (("not sent", progress.failed), ("left out", progress.left))
-    more = "".join(f", {count} {what}" for what, count in counts if count)
+    counts = (("not sent", progress.failed), ("skipped", progress.left))
+    more = "".join(f", {count} {label}" for label, count in counts if count)
     return f"{study.get('StudyInstanceUID', '')}: {progress.sent} sent{more}"

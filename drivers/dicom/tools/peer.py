@@ -1,4 +1,4 @@
-"""Whom a command calls, and as whom."""
+"""The remote application entity that a command calls, and the connection settings."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from gateway.terminal.text import echo
 
 
 class Peer(NamedTuple):
-    """An archive, a modality or a gateway."""
+    """A remote archive, modality or gateway, with the settings for calling it."""
 
     place: HostPort
     title: str
@@ -28,17 +28,17 @@ class Peer(NamedTuple):
     say: Callable[[str], None] = echo
 
     def context(self) -> tuple[ssl.SSLContext, str] | None:
-        """For `AE.associate`. Raises `TlsFault`."""
+        """Return the `tls_args` for `AE.associate`. Raises `TlsFault`."""
         return None if self.tls is None else (client_context(self.tls), self.place.host)
 
     def entity(self) -> AE:
-        """Who calls."""
+        """Create the local application entity."""
         ae = WaitingAE(ae_title=self.calling)
         ae.connection_timeout = ae.acse_timeout = ae.dimse_timeout = ae.network_timeout = self.timeout_s
         return ae
 
     def associate(self, contexts: Iterable[PresentationContext]) -> Association | None:
-        """None: it has said why there is none."""
+        """Open an association, or print why that failed and return None."""
         association: Association = self.entity().associate(
             self.place.host,
             self.place.port,
@@ -49,6 +49,6 @@ class Peer(NamedTuple):
         )
         if association.is_established:
             return association
-        why = refusal(association, self.calling, self.title, with_tls=self.tls is not None)
-        self.say(f"{self.place}: {why}")
+        reason = refusal(association, self.calling, self.title, with_tls=self.tls is not None)
+        self.say(f"{self.place}: {reason}")
         return None

@@ -1,4 +1,4 @@
-"""Tries a peer: whether it takes the association, and for what."""
+"""Tests whether a peer accepts an association, and which services and image types it supports."""
 
 from __future__ import annotations
 
@@ -42,27 +42,30 @@ IMAGES: Final = {
 
 
 def probe_peer(peer: Peer) -> int:
-    """The exit code: 1 where it takes no association or gives no answer."""
-    asked = (VERIFICATION, *SERVICES.values(), *IMAGES.values())
-    begun = time.monotonic()
-    association = peer.associate(map(build_context, asked))
+    """Probe a peer and return the exit code, which is 1 if the association or the C-ECHO fails."""
+    sop_classes = (VERIFICATION, *SERVICES.values(), *IMAGES.values())
+    started = time.monotonic()
+    association = peer.associate(map(build_context, sop_classes))
     if association is None:
         return 1
-    echo(f"{peer.place} takes the association of {peer.calling} with {peer.title}: {_ms(begun)}")
-    accepted = {str(one.abstract_syntax) for one in association.accepted_contexts}
+    echo(f"{peer.place} accepted the association from {peer.calling} to {peer.title}: {_ms(started)}")
+    accepted = {str(context.abstract_syntax) for context in association.accepted_contexts}
     code = 0
     if VERIFICATION in accepted:
-        begun = time.monotonic()
+        started = time.monotonic()
         status = association.send_c_echo()
         code = int(status.get("Status", 1) != 0)
-        echo(f"C-ECHO: {'no answer' if code else _ms(begun)}")
-    for what, kinds in (("services", SERVICES), ("images", IMAGES)):
-        taken = [name for name, uid in kinds.items() if uid in accepted]
-        refused = [name for name, uid in kinds.items() if uid not in accepted]
-        echo(f"{what}: {', '.join(taken) or 'none'}" + (f"; not {', '.join(refused)}" if refused else ""))
+        echo(f"C-ECHO: {'no answer' if code else _ms(started)}")
+    for heading, kinds in (("services", SERVICES), ("images", IMAGES)):
+        supported = [name for name, uid in kinds.items() if uid in accepted]
+        unsupported = [name for name, uid in kinds.items() if uid not in accepted]
+        echo(
+            f"{heading}: {', '.join(supported) or 'none'}"
+            + (f"; not {', '.join(unsupported)}" if unsupported else "")
+        )
     association.release()
     return code
 
 
-def _ms(begun: float) -> str:
-    return f"{(time.monotonic() - begun) * 1000:.0f} ms"
+def _ms(started: float) -> str:
+    return f"{(time.monotonic() - started) * 1000:.0f} ms"

@@ -1,4 +1,4 @@
-"""Searches an archive or a worklist (C-FIND), and shows what it answers."""
+"""Queries an archive or a worklist (C-FIND) and prints the matches."""
 
 from __future__ import annotations
 
@@ -25,57 +25,55 @@ ASKED: Final = {
     "image": ("SeriesInstanceUID", "SOPInstanceUID", "InstanceNumber"),
     "worklist": (*PATIENT, "AccessionNumber", "RequestedProcedureDescription"),
 }
-"""What is shown of each match."""
+"""The attributes that are requested and printed at each query level."""
 STEP: Final = ("Modality", "ScheduledStationAETitle", "ScheduledProcedureStepStartDate")
 
 
 def search_peer(peer: Peer, keys: Iterable[str], audit: TerminalDocuments, *, level: str) -> int:
-    """The exit code: 1 where it does not answer the search. Raises `GatewayError`."""
+    """Run a query and return the exit code, which is 1 if it fails. Raises `GatewayError`."""
     service = {"patient": PATIENT_ROOT_FIND, "worklist": SERVICES["worklist"]}.get(level, SERVICES["C-FIND"])
-    asked = read_keys(keys)
-    request = _request(level, dict(asked))
+    criteria = read_keys(keys)
+    request = _request(level, dict(criteria))
     association = peer.associate([build_context(service)])
     if association is None:
         return 1
     try:
         if not association.accepted_contexts:
-            echo(f"{peer.place}: {peer.title} takes no such search")
+            echo(f"{peer.place}: {peer.title} does not support this query")
             return 1
-        audit.write("search", destination=str(peer.place), places=list(asked))
+        audit.write("search", destination=str(peer.place), places=list(criteria))
         matches, status = 0, None
-        for answer, found in association.send_c_find(request, service):
-            status = answer.get("Status")
-            if status in MORE_FOLLOWS and found is not None:
+        for response, result in association.send_c_find(request, service):
+            status = response.get("Status")
+            if status in MORE_FOLLOWS and result is not None:
                 matches += 1
                 if matches <= SHOWN_MAX:
-                    echo("  ".join(_shown(found, level)))
+                    echo("  ".join(_shown(result, level)))
                 elif matches == SHOWN_MAX + 1:
                     association.send_c_cancel(1, query_model=service)
     finally:
         association.release()
     if matches > SHOWN_MAX and status is not None:
-        echo(f"and more: only {SHOWN_MAX} are shown")
+        echo(f"more matches exist: only the first {SHOWN_MAX} are shown")
         return 0
     if status:
         echo(f"{peer.place}: the search failed ({status:04X})")
     elif status is None:
-        echo(f"{peer.place}: no answer")
+        echo(f"{peer.place}: no response")
     else:
         echo(f"{matches} found")
     return 0 if status == 0 else 1
 
 
 def read_keys(texts: Iterable[str]) -> dict[str, str]:
-    """`KEY=VALUE`, by keyword. Raises `GatewayError`."""
+    """Parse `KEY=VALUE` arguments into a dict by keyword. Raises `GatewayError`."""
     return dict(_key(text) for text in texts)
 
 
 def _key(text: str) -> tuple[str, str]:
     keyword, equals, value = text.partition("=")
     if not equals or tag_for_keyword(keyword) is None:
-        raise GatewayError(
-            f"found {text!r}, expected KEY=VALUE with a keyword of DICOM, such as PatientID=123"
-        )
+        raise GatewayError(f"found {text!r}, expected KEY=VALUE with a DICOM keyword, such as PatientID=123")
     return keyword, value
 
 
@@ -93,8 +91,8 @@ def _request(level: str, keys: dict[str, str]) -> Dataset:
     return request
 
 
-def _shown(found: Dataset, level: str) -> Iterable[str]:
+def _shown(result: Dataset, level: str) -> Iterable[str]:
     for keyword in ASKED[level]:
-        yield str(found.get(keyword, "") or "-")
-    for step in found.get("ScheduledProcedureStepSequence") or []:
+        yield str(result.get(keyword, "") or "-")
+    for step in result.get("ScheduledProcedureStepSequence") or []:
         yield from (str(step.get(keyword, "") or "-") for keyword in STEP)

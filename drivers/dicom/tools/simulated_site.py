@@ -18,12 +18,16 @@ from drivers.dicom.tools.simulation import CT, scan, send_image
 from gateway.client.simulate.site import SimulatedSite
 
 IMAGES_PER_STUDY: Final = 5
-TRIES_PER_IMAGE: Final = 15  # in the time between two images
+TRIES_PER_IMAGE: Final = 15  # retries within one image interval
 
 
 async def simulate_site(plant: SimulatedSite) -> None:
-    """A `SiteSimulator`. An item is the UID of an image, its content a digest of patient and pixels."""
-    logging.getLogger("pynetdicom").setLevel(logging.CRITICAL)  # a gateway that still starts is no error
+    """Simulate the site's scanners and archives. Implements `SiteSimulator`.
+
+    Each tracked item is an image's UID, with a digest of its patient ID and pixel data as content.
+    """
+    # failures are expected while the gateway starts
+    logging.getLogger("pynetdicom").setLevel(logging.CRITICAL)
     async with contextlib.AsyncExitStack() as ending, asyncio.TaskGroup() as group:
         for name, destination in plant.destinations(DicomDestination).items():
             ending.push_async_callback(asyncio.to_thread, _start_archive(plant, name, destination).shutdown)
@@ -56,7 +60,7 @@ async def _scanner(plant: SimulatedSite, name: str, source: DicomSource) -> None
         for number in range(1, IMAGES_PER_STUDY + 1):
             image = scan("SIM-2", study, series, number)
             plant.witness.sent(name, str(image.SOPInstanceUID), _digest(image))
-            while not await asyncio.to_thread(send_image, peer, image):  # noqa: ASYNC110 - each turn sends
+            while not await asyncio.to_thread(send_image, peer, image):  # noqa: ASYNC110 - retry loop
                 await asyncio.sleep(plant.image_every_ns / 1e9 / TRIES_PER_IMAGE)
             await asyncio.sleep(plant.image_every_ns / 1e9)
 

@@ -1,4 +1,4 @@
-"""A CT scanner that does not exist, with a patient who does not either."""
+"""A simulated CT scanner with a fictitious patient."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ SIZE: Final = 512
 
 
 def send_images(peer: Peer, *, every_s: float, patient: str, images: int | None, file: Path | None) -> None:
-    """One after the other, each until it is taken."""
+    """Send images one at a time, retrying each until it is accepted."""
     study, series = generate_uid(), generate_uid()
     for number in count(1):
         image = scan(patient, study, series, number) if file is None else dcmread(file)
@@ -34,7 +34,7 @@ def send_images(peer: Peer, *, every_s: float, patient: str, images: int | None,
 
 
 def label_of(file: Path) -> str:
-    """What it is, without a patient's data. Raises `GatewayError`."""
+    """Return a title for a DICOM file that contains no patient data. Raises `GatewayError`."""
     try:
         with file.open("rb") as opened:
             return KIND.title(KIND.look(opened.read(KIND.head_bytes)))
@@ -45,8 +45,8 @@ def label_of(file: Path) -> str:
 
 
 def scan(patient: str, study: str, series: str, number: int) -> Dataset:
-    """An image of 512 KB: a disc that grows."""
-    now = datetime.now()  # noqa: DTZ005 - what stands on the clock of the room, as in DICOM
+    """Generate a 512 KB CT image of a disc whose radius depends on `number`."""
+    now = datetime.now()  # noqa: DTZ005 - DICOM uses local time
     image, image.file_meta = Dataset(), FileMetaDataset()
     image.SOPClassUID, image.SOPInstanceUID = UID(CT), generate_uid()
     image.file_meta.TransferSyntaxUID = ExplicitVRLittleEndian
@@ -72,14 +72,14 @@ def scan(patient: str, study: str, series: str, number: int) -> Dataset:
 
 
 def send_image(peer: Peer, image: Dataset) -> bool:
-    """Whether it was taken."""
-    begun = time.monotonic()
+    """Send one image and return whether it was accepted."""
+    started = time.monotonic()
     association = peer.associate([build_context(image.SOPClassUID, image.file_meta.TransferSyntaxUID)])
     if association is None:
         return False
     status = association.send_c_store(image).get("Status") if association.accepted_contexts else None
     association.release()
-    took = f"{(time.monotonic() - begun) * 1000:.0f} ms"
-    words = "is taken" if status == 0 else "is not taken" if status is None else f"got {status:04X}"
-    peer.say(f"image {image.get('InstanceNumber', '')} {words}: {took}")
+    elapsed = f"{(time.monotonic() - started) * 1000:.0f} ms"
+    outcome = "accepted" if status == 0 else "not accepted" if status is None else f"got status {status:04X}"
+    peer.say(f"image {image.get('InstanceNumber', '')} {outcome}: {elapsed}")
     return status is not None and (status == 0 or status >> 12 == 0xB)

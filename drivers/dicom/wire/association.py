@@ -1,4 +1,4 @@
-"""The first PDU of an association (PS3.8, 9.3.2): who calls whom, and how a caller is turned away (9.3.4)."""
+"""Parses the AE titles in an association request (PS3.8, 9.3.2) and builds rejections (9.3.4)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _REJECT: Final = 0x03
 
 
 class AssociationRequest(NamedTuple):
-    """The titles of an A-ASSOCIATE-RQ."""
+    """The AE titles in an A-ASSOCIATE-RQ."""
 
     called: str
     calling: str
@@ -28,13 +28,16 @@ class Rejection(enum.Enum):
 
 
 def read_request(head: bytes) -> AssociationRequest:
-    """The first `REQUEST_HEAD_BYTES` of a connection. Raises ValueError where they are no request."""
+    """Parse the first `REQUEST_HEAD_BYTES` of a connection.
+
+    Raises ValueError if they are not an association request.
+    """
     if len(head) < REQUEST_HEAD_BYTES or head[0] != _REQUEST:
         raise ValueError("expected a DICOM association request (A-ASSOCIATE-RQ)")
     called, calling = (head[start : start + 16].decode("ascii", "replace").strip() for start in (10, 26))
     return AssociationRequest(called, calling)
 
 
-def reject(why: Rejection) -> bytes:
-    """An A-ASSOCIATE-RJ."""
-    return struct.pack(">BBIBBBB", _REJECT, 0, 4, 0, *why.value)
+def reject(rejection: Rejection) -> bytes:
+    """Encode an A-ASSOCIATE-RJ PDU."""
+    return struct.pack(">BBIBBBB", _REJECT, 0, 4, 0, *rejection.value)

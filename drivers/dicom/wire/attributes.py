@@ -1,4 +1,4 @@
-"""Attributes by which objects are routed and shown: keyword → tag and representation (PS3.6, chapter 6)."""
+"""The tag and VR of each attribute that is used to route and display objects (PS3.6, chapter 6)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 
 class Attribute(NamedTuple):
-    """One attribute."""
+    """The tag and value representation of an attribute."""
 
     tag: int
     vr: str
@@ -69,15 +69,18 @@ _PLACE: Final = re.compile(r"(?:\(([0-9A-Fa-f]{4}),([0-9A-Fa-f]{4})\)|([A-Za-z]\
 
 
 def parse_place(text: str) -> tuple[Attribute, int]:
-    """`Modality`, `(0010,0020)`, `ImageType[2]`: the attribute, and which of its values from 1 on.
+    """Parse a path such as `Modality`, `(0010,0020)` or `ImageType[2]` into an attribute and a 1-based value
+    index.
 
-    Raises ValueError, for people.
+    Raises ValueError with a user-facing message.
     """
-    found = _PLACE.fullmatch(text)
-    number = int(found[4] or 1) if found else 1
-    if found and found[1]:
-        tag = int(found[1] + found[2], 16)
-        return next((one for one in ATTRIBUTES.values() if one.tag == tag), Attribute(tag, "")), number
-    if found and found[3] in ATTRIBUTES:
-        return ATTRIBUTES[found[3]], number
+    matched = _PLACE.fullmatch(text)
+    number = int(matched[4] or 1) if matched else 1
+    if matched and matched[1]:
+        tag = int(matched[1] + matched[2], 16)
+        return next(
+            (attribute for attribute in ATTRIBUTES.values() if attribute.tag == tag), Attribute(tag, "")
+        ), number
+    if matched and matched[3] in ATTRIBUTES:
+        return ATTRIBUTES[matched[3]], number
     raise ValueError(f"found {text!r}, expected an attribute such as Modality, ImageType[2] or (0010,0020)")

@@ -1,4 +1,6 @@
-"""Reads the top-level elements in front of a DICOM object's pixels (PS3.10, chapter 7; PS3.5, chapter 7)."""
+"""Reads the top-level elements that precede a DICOM object's pixel data (PS3.10, chapter 7; PS3.5, chapter
+7).
+"""
 
 from __future__ import annotations
 
@@ -27,13 +29,13 @@ _SHORT_VRS: Final = (
     "AE", "AS", "AT", "CS", "DA", "DS", "DT", "FD", "FL", "IS", "LO", "LT", "PN", "SH", "SL", "SS", "ST",
     "TM", "UI", "UL", "US",
 )  # fmt: skip
-_SHORT: Final = {one.encode(): one for one in _SHORT_VRS}  # with a length of 16 bits
+_SHORT: Final = {vr.encode(): vr for vr in _SHORT_VRS}  # VRs with a 16-bit length field
 NUMBERS: Final = {"US": "H", "SS": "h", "UL": "I", "SL": "i", "FL": "f", "FD": "d", "UV": "Q", "SV": "q"}
-_SINGLE: Final = frozenset({"LT", "ST", "UT", "UR"})  # a backslash is a character there
+_SINGLE: Final = frozenset({"LT", "ST", "UT", "UR"})  # single-valued: backslash is not a separator
 
 
 class Element(NamedTuple):
-    """One element as it stands there. `vr`: empty where the object does not say it."""
+    """An undecoded data element. `vr` is empty if the object uses implicit VR."""
 
     vr: str
     value: bytes
@@ -41,22 +43,25 @@ class Element(NamedTuple):
 
 
 class DataSet(NamedTuple):
-    """Elements by tag, (group << 16) + element."""
+    """The elements of an object, keyed by tag: (group << 16) + element."""
 
     elements: Mapping[int, Element]
     codec: str
 
     def values(self, tag: int, vr: str = "") -> tuple[str | int | float, ...]:
-        """The values of an element; `vr` where the object does not say it. Empty where there are none."""
+        """Return an element's decoded values, or an empty tuple.
+
+        `vr` is used if the element has no explicit VR.
+        """
         element = self.elements.get(tag)
         if element is None or not element.value:
             return ()
         kind = element.vr or vr
         if (code := NUMBERS.get(kind)) is not None:
             size = struct.calcsize(code)
-            whole = element.value[: len(element.value) // size * size]
+            complete = element.value[: len(element.value) // size * size]
             order = "<" if element.is_little else ">"
-            return struct.unpack(f"{order}{len(whole) // size}{code}", whole)
+            return struct.unpack(f"{order}{len(complete) // size}{code}", complete)
         if ESCAPE in element.value:
             text = decode_extended(element.value, self.codec, kind).rstrip("\0 ")
         else:
@@ -65,12 +70,14 @@ class DataSet(NamedTuple):
 
 
 def read(data: bytes, *, below: int = PIXELS) -> DataSet:
-    """What stands in front of the pixels, or of another tag; `data` may end there.
+    """Parse the elements with tags less than `below`, by default the pixel data.
 
-    Raises ValueError for anything but a file.
+    `data` may be truncated there.
+
+    Raises ValueError if the data is not a DICOM file.
     """
     if data[PREAMBLE_BYTES : PREAMBLE_BYTES + 4] != MAGIC:
-        raise ValueError("found no DICM behind the preamble, expected a DICOM file")
+        raise ValueError("found no DICM after the preamble, expected a DICOM file")
     elements: dict[int, Element] = {}
     at = _Reader(data, is_explicit=True, is_little=True).read(PREAMBLE_BYTES + 4, elements, below=0x0003_0000)
     syntax = _text(elements, TRANSFER_SYNTAX)
@@ -78,10 +85,10 @@ def read(data: bytes, *, below: int = PIXELS) -> DataSet:
         try:
             data, at = zlib.decompressobj(-zlib.MAX_WBITS).decompress(data[at:], 16 << 20), 0
         except zlib.error as error:
-            raise ValueError(f"found damaged data ({error}), expected a deflated data set") from None
+            raise ValueError(f"found corrupt data ({error}), expected a deflated data set") from None
     is_explicit = (
         syntax != IMPLICIT and data[at + 4 : at + 6].isalpha()
-    )  # some files have no VR where they should
+    )  # some files use implicit VR despite their transfer syntax
     reader = _Reader(data, is_explicit=is_explicit, is_little=syntax != BIG_ENDIAN)
     reader.read(at, elements, below=below)
     return DataSet(elements, initial_codec(_text(elements, CHARACTER_SET)))
@@ -93,7 +100,7 @@ def _text(elements: Mapping[int, Element], tag: int) -> str:
 
 
 class _Reader:
-    """Of one transfer syntax. Stops quietly where the data ends."""
+    """Reads elements in one transfer syntax. Stops without an error if the data is truncated."""
 
     def __init__(self, data: bytes, *, is_explicit: bool, is_little: bool) -> None:
         self._data: Final = data
@@ -106,12 +113,15 @@ class _Reader:
         self._element: Final = struct.Struct(f"{order}HH2sH")
 
     def read(self, at: int, elements: dict[int, Element], *, below: int) -> int:
-        """Elements up to a tag, which is where the next ones begin."""
+        """Read the elements with tags less than `below` into `elements`.
+
+        Return the offset of the next element.
+        """
         data, size, short = self._data, len(self._data), self._element.unpack_from
         while at + 8 <= size:
             group, number, code, length = short(data, at)
             kind = _SHORT.get(code) if self._is_explicit and group != 0xFFFE else None
-            if kind is not None:  # nearly all of them
+            if kind is not None:  # fast path for most elements
                 tag, end = (group << 16) + number, at + 8 + length
                 if tag >= below:
                     return at
@@ -138,7 +148,7 @@ class _Reader:
         return len(self._data)
 
     def _head(self, at: int) -> tuple[int, str, int, int] | None:
-        """(tag, VR, length, where the value begins)."""
+        """Return (tag, VR, length, value offset) of the element at `at`, or None if it is truncated."""
         data = self._data
         if at + 8 > len(data):
             return None
@@ -154,7 +164,7 @@ class _Reader:
         return tag, vr.decode("ascii", "replace"), self._short.unpack_from(data, at + 6)[0], at + 8
 
     def _skip(self, at: int, depth: int) -> int:
-        """Behind a sequence or an item of undefined length."""
+        """Return the offset after a sequence or item of undefined length."""
         while depth <= NESTED_MAX and (head := self._head(at)) is not None:
             tag, _, length, start = head
             if tag in {_SEQUENCE_END, _ITEM_END}:

@@ -24,7 +24,7 @@ def _is_folded_match(pattern: str, name: str) -> bool:
     if len(patterns) == 1:
         return any(_is_group_match(patterns[0], group) for group in ("=".join(groups), *groups))
     pairs = zip_longest(patterns, groups, fillvalue="")
-    return all(not wanted or _is_group_match(wanted, group) for wanted, group in pairs)
+    return all(not group_pattern or _is_group_match(group_pattern, group) for group_pattern, group in pairs)
 
 
 def _is_group_match(pattern: str, group: str) -> bool:

@@ -1,4 +1,4 @@
-"""Numbers of the standard that several parts need."""
+"""SOP class UIDs and status codes that several modules use."""
 
 from __future__ import annotations
 
@@ -15,13 +15,16 @@ STUDY_ROOT_GET: Final = "1.2.840.10008.5.1.4.1.2.2.3"
 WORKLIST: Final = "1.2.840.10008.5.1.4.31"
 COMMITMENT: Final = "1.2.840.10008.1.20.1"
 PROCEDURE_STEP: Final = "1.2.840.10008.3.1.2.3.3"
-"""Of what modalities say about their work (PS3.4, F.7). It is no image, and is not stored with them."""
+"""The Modality Performed Procedure Step SOP class (PS3.4, F.7).
+
+Steps are not images and are not stored with them.
+"""
 
 # Statuses (PS3.7, annex C; PS3.4, B.2.3 and C.4)
 SUCCESS: Final = 0x0000
 NOT_AUTHORISED: Final = 0x0124
 OUT_OF_RESOURCES: Final = 0xA700
-DOES_NOT_FIT: Final = 0xA900  # the data set and its class, or what a request asks for
+DOES_NOT_FIT: Final = 0xA900  # data set or identifier does not match the SOP class
 CANCELLED: Final = 0xFE00
 PENDING: Final = 0xFF00
-MORE_FOLLOWS: Final = (PENDING, 0xFF01)  # the second: without some keys that were asked for
+MORE_FOLLOWS: Final = (PENDING, 0xFF01)  # 0xFF01: some requested keys are not supported

@@ -1,4 +1,6 @@
-"""What an entry of the worklist says, and where it stands in orders (PS3.4, K.6; IHE RAD TF-2, RAD-4)."""
+"""The attributes of a worklist entry and their default field paths in HL7 orders (PS3.4, K.6; IHE RAD TF-2,
+RAD-4).
+"""
 
 from __future__ import annotations
 
@@ -8,20 +10,20 @@ from typing import Final, NamedTuple
 
 
 class Form(enum.Enum):
-    """How a value is written in an order."""
+    """The format of a value in an order."""
 
     IDENTIFIER = "identifier"
-    TEXT = "text"  # a free one
-    NAME = "name"  # family name, and given name and more in the components behind it
+    TEXT = "text"  # free text
+    NAME = "name"  # family name, followed by given name and so on
     MOMENT = "moment"
-    SEVERAL = "several"  # repetitions
+    SEVERAL = "several"  # a repeating field
     CODE = "code"  # code, meaning and scheme in three components
     SEX = "sex"
     PRIORITY = "priority"
 
 
 class Attribute(NamedTuple):
-    """One attribute, with its places: the first that says something counts."""
+    """An attribute's format and field paths. The first path that has a value is used."""
 
     form: Form
     places: tuple[str, ...]
@@ -57,7 +59,7 @@ ATTRIBUTES: Final[Mapping[str, Attribute]] = {
     "PlacerOrderNumberImagingServiceRequest": Attribute(Form.IDENTIFIER, ("ORC-2", "OBR-2")),
     "FillerOrderNumberImagingServiceRequest": Attribute(Form.IDENTIFIER, ("ORC-3", "OBR-3")),
 }
-"""Of the order and the patient."""
+"""The attributes of the order and the patient."""
 STEP_ATTRIBUTES: Final[Mapping[str, Attribute]] = {
     "Modality": Attribute(Form.IDENTIFIER, ("IPC-5", "OBR-24")),
     "ScheduledStationAETitle": Attribute(Form.SEVERAL, ("IPC-9", "OBR-21")),
@@ -69,9 +71,9 @@ STEP_ATTRIBUTES: Final[Mapping[str, Attribute]] = {
     "ScheduledStationName": Attribute(Form.SEVERAL, ("IPC-7",)),
     "ScheduledProcedureStepLocation": Attribute(Form.TEXT, ("IPC-8",)),
 }
-"""Of the step, in its `ScheduledProcedureStepSequence`."""
+"""The attributes of a step, within its `ScheduledProcedureStepSequence`."""
 PATIENT: Final = ("PatientName", "PatientID", "IssuerOfPatientID", "PatientBirthDate", "PatientSex")
-"""What messages about patients change."""
+"""The attributes that patient update and merge messages change."""
 KNOWN: Final = {**ATTRIBUTES, **STEP_ATTRIBUTES}
 NEEDED: Final = ("PatientName", "PatientID", "Modality", START, PROCEDURE, STEP)
-"""Without them no modality can use an entry."""
+"""The attributes that an entry must have for a modality to use it."""

@@ -1,4 +1,4 @@
-"""Where orders become entries of the worklist that modalities ask for."""
+"""The destination that turns orders into modality worklist entries."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from gateway.core.patients import Event, TellsAdmissions
 
 
 class WorklistDestination:
-    """Implements `DocumentDestination`."""
+    """A `DocumentDestination` that writes orders to the worklist."""
 
     def __init__(self, keys: WorklistKeys) -> None:
         self._keys: Final = keys
@@ -31,15 +31,15 @@ class WorklistDestination:
         self._thread: Final = PatientThread("documents-worklist")
 
     def store_in(self, state: Path) -> None:
-        """As `KeepsFiles.store_in`."""
+        """Set the state directory that holds the worklist."""
         self._state = state
 
     def read_with(self, types: Mapping[str, DocumentKind]) -> None:
-        """As `LooksIntoDocuments.read_with`."""
+        """Set the document types used to parse orders. See `LooksIntoDocuments.read_with`."""
         self._types = types
 
     async def send(self, document: OutgoingDocument) -> str | None:
-        """As `DocumentDestination.send`. What is no order is no concern of the worklist."""
+        """Apply a document's orders and patient updates to the worklist. Other documents are ignored."""
         kind: object = self._types.get(document.document.type)
         if not isinstance(kind, TellsOrders):
             return None
@@ -48,11 +48,11 @@ class WorklistDestination:
         except ValueError as error:
             return str(error)
         except (sqlite3.Error, OSError) as error:
-            raise LinkError(f"the worklist cannot be written: {error}") from error
+            raise LinkError(f"cannot write the worklist: {error}") from error
         return None
 
     def close(self) -> None:
-        """As `DocumentDestination.close`."""
+        """Stop the worker thread and close the worklist."""
         self._thread.close()
         if self._worklist is not None:
             self._worklist.close()
@@ -89,6 +89,6 @@ class WorklistDestination:
 
 
 def _position(document: str) -> tuple[int, int]:
-    """Later documents have later ones, also after a restart."""
+    """Return a sort key for a document ID that increases with arrival order, even across restarts."""
     epoch, number, *_ = map(int, re.findall(r"\d+", document))
     return epoch, number

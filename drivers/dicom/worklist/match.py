@@ -1,4 +1,4 @@
-"""Whether an entry has what a request asks for (PS3.4, C.2.2.2)."""
+"""Matches worklist attributes against query keys (PS3.4, C.2.2.2)."""
 
 from __future__ import annotations
 
@@ -11,22 +11,29 @@ from drivers.dicom.wire.names import is_name_match
 _PERIOD: Final = re.compile(r"([\d.]*)-([\d.]*)")
 
 
-def is_match(name: str, asked: str, value: str) -> bool:
-    """`asked` may have wildcards, be a period, or name several values. Empty: anything matches."""
-    if not asked.strip("* "):
+def is_match(name: str, pattern: str, value: str) -> bool:
+    """Return whether a value matches `pattern`, which may have wildcards or be a range or a list.
+
+    Empty matches anything.
+    """
+    if not pattern.strip("* "):
         return True
     if name.endswith(("Date", "Time")):
-        return _is_within(asked.strip(), value)
-    if name.endswith(("Name", "Physician")) and "Station" not in name:  # also in one of its alphabets
-        return is_name_match(asked, value)
-    return any(_is_like(one.strip(), each) for one in asked.split("\\") for each in value.split("\\"))
+        return _is_within(pattern.strip(), value)
+    if name.endswith(("Name", "Physician")) and "Station" not in name:  # person names, in any component group
+        return is_name_match(pattern, value)
+    return any(
+        _is_like(alternative.strip(), item)
+        for alternative in pattern.split("\\")
+        for item in value.split("\\")
+    )
 
 
-def _is_like(asked: str, value: str) -> bool:
-    return fnmatchcase(value, asked.replace("[", "[[]"))
+def _is_like(pattern: str, value: str) -> bool:
+    return fnmatchcase(value, pattern.replace("[", "[[]"))
 
 
-def _is_within(asked: str, value: str) -> bool:
-    period = _PERIOD.fullmatch(asked)
-    first, last = period.groups() if period else (asked, asked)
+def _is_within(pattern: str, value: str) -> bool:
+    period = _PERIOD.fullmatch(pattern)
+    first, last = period.groups() if period else (pattern, pattern)
     return bool(value) and (not first or value >= first[: len(value)]) and (not last or value <= f"{last}~")

@@ -1,4 +1,4 @@
-"""Makes entries of the worklist from the steps of orders. Nothing is made up."""
+"""Builds worklist entries from the steps of orders, without inventing missing values."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ from drivers.dicom.worklist.attributes import (
 from gateway.core.document import DocumentKind, Select
 
 Entry: TypeAlias = dict[str, Any]
-"""Keyword → text; of a code sequence a list of (code, scheme, meaning)."""
+"""A worklist entry: text by keyword, or a list of (code, scheme, meaning) for a code sequence."""
 REPETITIONS_MAX: Final = 20
 TEXT_CHARACTERS_MAX: Final = 64  # LO (PS3.5, 6.2)
-SEXES: Final = {"M": "M", "F": "F", "O": "O", "A": "O"}  # table 0001; others say nothing that DICOM has
+SEXES: Final = {"M": "M", "F": "F", "O": "O", "A": "O"}  # HL7 table 0001; others have no DICOM equivalent
 PRIORITIES: Final = {"S": "STAT", "A": "HIGH", "R": "ROUTINE", "T": "MEDIUM"}  # IHE RAD TF-2, RAD-4
 _ALPHABETS: Final = {"": 0, "A": 0, "I": 1, "P": 2}  # XPN-8 → component group of PN
-_UNWANTED: Final = re.compile(r"[\x00-\x1f\x7f\\]+")  # the backslash divides values
+_UNWANTED: Final = re.compile(r"[\x00-\x1f\x7f\\]+")  # backslash is the value separator
 _IN_NAMES: Final = re.compile(r"[\x00-\x1f\x7f\\^=]+")
 
 
 class EntryReader:
-    """Knows the places where a site writes things."""
+    """Reads worklist entries from orders, using a site's configured field paths."""
 
     def __init__(self, kind: DocumentKind, places: Mapping[str, Sequence[str]]) -> None:
         self._kind: Final = kind
         self._selects: Final[dict[str, Select]] = {}
-        self._places: Final = {name: places.get(name, one.places) for name, one in KNOWN.items()}
+        self._places: Final = {name: places.get(name, attribute.places) for name, attribute in KNOWN.items()}
         self._readers: Final[Mapping[Form, Callable[[Any, str], Any]]] = {
             Form.IDENTIFIER: self._identifier,
             Form.TEXT: lambda part, place: _cleaned(self._text(part, place))[:TEXT_CHARACTERS_MAX],
@@ -48,123 +48,135 @@ class EntryReader:
         }
 
     def read(self, part: Any) -> Entry:
-        """One step. Raises ValueError where something is missing, for people, without content."""
+        """Return the entry for one order step.
+
+        Raises ValueError if a required attribute is missing. The message is for users and does not quote the
+        order.
+        """
         entry = self._attributes(part, self._places)
         start = entry[START]
         entry[START], entry[START_TIME] = start[:8], start[8:]
         return entry
 
     def patient(self, part: Any) -> Entry:
-        """Only what is known of the patient. Raises ValueError as `read`."""
+        """Return only the patient attributes. Raises ValueError as `read` does."""
         return self._attributes(part, PATIENT, needed=("PatientID",))
 
     def _attributes(self, part: Any, names: Iterable[str], *, needed: Sequence[str] = NEEDED) -> Entry:
         entry: Entry = {}
         for name in names:
-            places = self._places[name]
+            paths = self._places[name]
             read = self._readers[KNOWN[name].form]
             try:
-                found = next(filter(None, (read(part, place) for place in places)), None)
+                value = next(filter(None, (read(part, path) for path in paths)), None)
             except ValueError:
                 if name in needed:
                     raise
-                found = None  # half a date of birth
-            if found:
-                entry[name] = found
+                value = None  # such as an incomplete date of birth
+            if value:
+                entry[name] = value
             elif name in needed:
                 raise ValueError(
-                    f"found nothing at {' or '.join(places)}, expected {name}: "
-                    "`places` can name another place"
+                    f"found nothing at {' or '.join(paths)}, expected {name}: use `places` to set another "
+                    "field path"
                 )
         if birth := entry.get("PatientBirthDate"):
             entry["PatientBirthDate"] = birth[:8]
         return entry
 
-    # Forms
+    # Readers for each `Form`
 
-    def _text(self, part: Any, place: str) -> str:
-        select = self._selects.get(place)
+    def _text(self, part: Any, path: str) -> str:
+        select = self._selects.get(path)
         if select is None:
-            select = self._selects[place] = self._kind.select(place)
-        found = select(part)
-        return found.strip() if isinstance(found, str) else ""
+            select = self._selects[path] = self._kind.select(path)
+        value = select(part)
+        return value.strip() if isinstance(value, str) else ""
 
-    def _identifier(self, part: Any, place: str) -> str:
-        text = self._text(part, place)
+    def _identifier(self, part: Any, path: str) -> str:
+        text = self._text(part, path)
         if _UNWANTED.search(text):
-            raise ValueError(f"found a backslash or control character at {place}, expected an identifier")
+            raise ValueError(f"found a backslash or control character at {path}, expected an identifier")
         return text
 
-    def _several(self, part: Any, place: str) -> str:
-        if "[" in place:
-            return self._identifier(part, place)
-        field, dot, component = place.partition(".")
-        found = []
+    def _several(self, part: Any, path: str) -> str:
+        if "[" in path:
+            return self._identifier(part, path)
+        field, dot, component = path.partition(".")
+        values = []
         for number in range(1, REPETITIONS_MAX + 1):
             if not (text := self._identifier(part, f"{field}[{number}]{dot}{component}")):
                 break
-            found.append(text)
-        return "\\".join(found)
+            values.append(text)
+        return "\\".join(values)
 
-    def _name(self, part: Any, place: str) -> str:
-        """Also in the other alphabets that an order has: `Yamada^Tarou=山田^太郎`."""
-        if "." in place or "[" in place:
-            return self._person(part, place)
+    def _name(self, part: Any, path: str) -> str:
+        """Read a person name, including any ideographic and phonetic forms: `Yamada^Tarou=山田^太郎`."""
+        if "." in path or "[" in path:
+            return self._person(part, path)
         groups = ["", "", ""]
         for number in range(1, len(groups) + 1):
-            repetition = f"{place}[{number}]"
+            repetition = f"{path}[{number}]"
             alphabet = _ALPHABETS.get(self._text(part, f"{repetition}.8"))
             if alphabet is not None and not groups[alphabet]:
                 groups[alphabet] = self._person(part, repetition)
         return "=".join(groups).rstrip("=")
 
-    def _person(self, part: Any, place: str) -> str:
-        family, given, middle, suffix, prefix = (
-            _IN_NAMES.sub(" ", self._text(part, _behind(place, number))) for number in range(5)
+    def _person(self, part: Any, path: str) -> str:
+        family, given_name, middle, suffix, prefix = (
+            _IN_NAMES.sub(" ", self._text(part, _behind(path, number))) for number in range(5)
         )
-        return "^".join((family, given, middle, prefix, suffix)).rstrip("^")
+        return "^".join((family, given_name, middle, prefix, suffix)).rstrip("^")
 
-    def _moment(self, part: Any, place: str) -> str:
-        """`20260131` and what is known of the time: `202601310805`. Zones are those of the site."""
-        text = self._text(part, place)
+    def _moment(self, part: Any, path: str) -> str:
+        """Read a date with an optional time, as `20260131` or `202601310805`.
+
+        Any UTC offset is dropped: times are site-local.
+        """
+        text = self._text(part, path)
         if not text:
             return ""
         try:
             moment = self._kind.time_from(text)
         except ValueError as error:
-            raise ValueError(f"{place}: {error}") from None
+            raise ValueError(f"{path}: {error}") from None
         date, _, time = moment.partition("T")
         if len(date) < len("2026-01-31"):
-            raise ValueError(f"found no day at {place}, expected a date such as 20260131")
+            raise ValueError(f"found no day at {path}, expected a date such as 20260131")
         return date.replace("-", "") + re.split(r"[Z+-]", time)[0].replace(":", "")
 
-    def _code(self, part: Any, place: str) -> list[tuple[str, ...]]:
-        """Whole, or not at all: a scheme is never made up."""
-        code, meaning, scheme = (_cleaned(self._text(part, _behind(place, number))) for number in range(3))
+    def _code(self, part: Any, path: str) -> list[tuple[str, ...]]:
+        """Read a code if its value, meaning and scheme are all present. A missing scheme is never guessed."""
+        code, meaning, scheme = (_cleaned(self._text(part, _behind(path, number))) for number in range(3))
         return [(code, scheme, meaning[:TEXT_CHARACTERS_MAX])] if code and meaning and scheme else []
 
 
 def merged(entries: Sequence[Entry]) -> list[Entry]:
-    """One for each step: IHE has an OBR segment for each protocol of it. Raises ValueError, for people."""
+    """Merge entries that share a step ID, since IHE sends one OBR segment per protocol.
+
+    Raises ValueError with a user-facing message.
+    """
     steps: dict[str, Entry] = {}
     for entry in entries:
         first = steps.setdefault(entry[STEP], entry)
         if first is entry:
             continue
         if first["Modality"] != entry["Modality"]:
-            raise ValueError(f"found one {STEP} for two modalities, expected one for each step")
+            raise ValueError(
+                f"found the same {STEP} for two modalities, expected a different one for each step"
+            )
         for name in ("RequestedProcedureCodeSequence", "ScheduledProtocolCodeSequence"):
             codes = [*first.get(name, ()), *entry.get(name, ())]
             first[name] = list(dict.fromkeys(codes))
-        texts = dict.fromkeys(one.get(DESCRIPTION, "") for one in (first, entry))
+        texts = dict.fromkeys(source.get(DESCRIPTION, "") for source in (first, entry))
         first[DESCRIPTION] = ", ".join(filter(None, texts))[:TEXT_CHARACTERS_MAX]
     return list(steps.values())
 
 
-def _behind(place: str, number: int) -> str:
-    """The component, or subcomponent, that stands so many behind this one."""
-    front, dot, last = place.rpartition(".")
-    return f"{front}.{int(last) + number}" if dot else f"{place}.{1 + number}"
+def _behind(path: str, number: int) -> str:
+    """Return the path of the component or subcomponent that is `number` positions after this one."""
+    front, dot, last = path.rpartition(".")
+    return f"{front}.{int(last) + number}" if dot else f"{path}.{1 + number}"
 
 
 def _cleaned(text: str) -> str:

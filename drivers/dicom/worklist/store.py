@@ -1,4 +1,6 @@
-"""The worklist on disk: what is to be done, and how far it is. The gateway and its processes share it."""
+"""The worklist database of scheduled steps and their states, shared by the gateway and its
+DICOM processes.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ from drivers.dicom.worklist.attributes import PROCEDURE, START, START_TIME, STAT
 from gateway.disk.database import change, open_database
 
 FILE: Final = "dicom/worklist"  # in the state directory
-REMEMBERED_S: Final = 90 * 86400.0  # that an order was cancelled
+REMEMBERED_S: Final = 90 * 86400.0  # how long a cancelled order is remembered
 SCHEDULED, STARTED, COMPLETED, DISCONTINUED = "SCHEDULED", "STARTED", "COMPLETED", "DISCONTINUED"
 ENDED: Final = (COMPLETED, DISCONTINUED)
 _TABLES: Final = """
@@ -32,46 +34,50 @@ CREATE TABLE IF NOT EXISTS performed (
 
 
 class Message(NamedTuple):
-    """What says something about an order."""
+    """The order number, position and retention time of a message that changes an order."""
 
     order: str
-    position: tuple[int, int]  # that of a later message is greater
+    position: tuple[int, int]  # greater for later messages
     keep_s: float
 
 
 class Worklist:
-    """Every method blocks, and raises `sqlite3.Error`. What a method has changed is on the disk."""
+    """The worklist database.
+
+    All methods block, may raise `sqlite3.Error`, and return once changes are on disk.
+    """
 
     def __init__(self, state: Path) -> None:
         self._lock: Final = threading.Lock()
         self._database: Final = open_database(state / FILE, _TABLES)
 
     def close(self) -> None:
-        """Give the file back."""
+        """Close the database."""
         self._database.close()
 
-    # What orders say
+    # Changes from orders
 
     def enter(self, message: Message, entries: Sequence[Mapping[str, Any]], *, is_new: bool) -> None:
-        """All steps of an order, in the place of those that it had. Raises ValueError, for people."""
+        """Replace all steps of an order. Raises ValueError with a user-facing message."""
         order, _, keep_s = message
         with self._change() as database:
             if not _is_latest(database, message):
                 return
-            known = database.execute(
+            existing = database.execute(
                 'SELECT step, study, patient, state, attributes FROM steps WHERE "order" = ?', (order,)
             ).fetchall()
             patient = _patient(entries[0])
-            if is_new and any(one[2] != patient for one in known):
+            if is_new and any(row[2] != patient for row in existing):
                 raise ValueError(
-                    "found the number of an order for another patient, expected a new one, or XO at ORC-1"
+                    "found an order number that belongs to another patient, expected a new number, or XO "
+                    "at ORC-1"
                 )
-            states = {step: state for step, _, _, state, _ in known if state != DISCONTINUED}
-            studies = {json.loads(data).get(PROCEDURE): study for _, study, _, _, data in known}
+            states = {step: state for step, _, _, state, _ in existing if state != DISCONTINUED}
+            studies = {json.loads(data).get(PROCEDURE): study for _, study, _, _, data in existing}
             database.execute('DELETE FROM steps WHERE "order" = ?', (order,))
             for entry in entries:
                 study = entry.get(STUDY) or studies.get(entry[PROCEDURE]) or f"2.25.{uuid.uuid4().int}"
-                studies[entry[PROCEDURE]] = study  # the steps of a procedure are one study
+                studies[entry[PROCEDURE]] = study  # the steps of one procedure share a study
                 database.execute(
                     "INSERT OR IGNORE INTO steps VALUES (?, ?, ?, ?, ?, ?, ?)",
                     (order, entry[STEP], study, patient, states.get(entry[STEP], SCHEDULED),
@@ -79,7 +85,7 @@ class Worklist:
                 )  # fmt: skip
 
     def end(self, message: Message, *, is_completed: bool) -> None:
-        """An order is done, or is not wanted any more. One that is not there needs nothing."""
+        """Mark an order as completed, or delete it if it was cancelled. Unknown orders are ignored."""
         with self._change() as database:
             if not _is_latest(database, message):
                 return
@@ -89,41 +95,44 @@ class Worklist:
                 database.execute('DELETE FROM steps WHERE "order" = ?', (message.order,))
 
     def rename(self, message: Message, number: str, patient: Mapping[str, Any]) -> None:
-        """All entries of who had this number get what is known of the patient now."""
+        """Update the patient attributes of all entries that have the patient ID `number`."""
         before = _patient({**patient, "PatientID": number})
         with self._change() as database:
             if not _is_latest(database, message):
                 return
-            found = database.execute(
+            rows = database.execute(
                 'SELECT "order", step, attributes FROM steps WHERE patient = ?', (before,)
             ).fetchall()
-            for order, step, attributes in found:
+            for order, step, attributes in rows:
                 database.execute(
                     'UPDATE steps SET patient = ?, attributes = ? WHERE "order" = ? AND step = ?',
                     (_patient(patient), json.dumps({**json.loads(attributes), **patient}), order, step),
                 )
 
-    # What modalities ask and say
+    # Queries and updates from modalities
 
     def entries(self) -> Iterator[dict[str, Any]]:
-        """All that have not ended by their time, in the order of their start."""
+        """Return all unexpired entries, sorted by start time."""
         with self._lock:
             rows = self._database.execute(
                 "SELECT state, attributes FROM steps WHERE until > ?", (time.time(),)
             ).fetchall()
-        found = [{**json.loads(attributes), STATE: state} for state, attributes in rows]
-        return iter(sorted(found, key=lambda one: (one[START], one[START_TIME])))
+        entries = [{**json.loads(attributes), STATE: state} for state, attributes in rows]
+        return iter(sorted(entries, key=lambda entry: (entry[START], entry[START_TIME])))
 
     def state_of(self, instance: str) -> str | None:
-        """How far a performed procedure step is; None: nobody has begun it."""
+        """Return the state of a performed procedure step, or None if it is unknown."""
         with self._lock:
-            found = self._database.execute(
+            row = self._database.execute(
                 "SELECT state FROM performed WHERE instance = ?", (instance,)
             ).fetchone()
-        return None if found is None else str(found[0])
+        return None if row is None else str(row[0])
 
     def begin(self, instance: str, steps: Sequence[tuple[str, str]], *, keep_s: float) -> bool:
-        """A modality works on (study, scheduled step). False: it has said so before."""
+        """Record that a modality has started these (study, scheduled step) pairs.
+
+        Return False for a duplicate.
+        """
         with self._change() as database:
             row = (instance, STARTED, int(time.time() + keep_s), json.dumps(steps))
             if not database.execute("INSERT OR IGNORE INTO performed VALUES (?, ?, ?, ?)", row).rowcount:
@@ -132,11 +141,11 @@ class Worklist:
         return True
 
     def finish(self, instance: str, state: str) -> None:
-        """It has ended: `COMPLETED` or `DISCONTINUED`."""
+        """Record that a performed step has ended with the state `COMPLETED` or `DISCONTINUED`."""
         with self._change() as database:
-            found = database.execute("SELECT steps FROM performed WHERE instance = ?", (instance,)).fetchone()
+            row = database.execute("SELECT steps FROM performed WHERE instance = ?", (instance,)).fetchone()
             database.execute("UPDATE performed SET state = ? WHERE instance = ?", (state, instance))
-            _move(database, json.loads(found[0]), state)
+            _move(database, json.loads(row[0]), state)
 
     @contextmanager
     def _change(self) -> Iterator[sqlite3.Connection]:
@@ -148,7 +157,9 @@ class Worklist:
 
 
 def _is_latest(database: sqlite3.Connection, message: Message) -> bool:
-    """Not so where an old message is sent again: what came after it counts."""
+    """Record a message as the latest for its order, or return False if it is a resend that a later one has
+    superseded.
+    """
     row = (message.order, *message.position)
     newer = 'SELECT 1 FROM orders WHERE "order" = ? AND (epoch, number) > (?, ?)'
     if database.execute(newer, row).fetchone() is not None:
@@ -159,9 +170,10 @@ def _is_latest(database: sqlite3.Connection, message: Message) -> bool:
 
 
 def _move(database: sqlite3.Connection, steps: Sequence[Sequence[str]], state: str) -> None:
-    for study, step in steps:  # without a step it is about all of the study
-        where = "study = ? AND step = ?" if step else "study = ? AND step <> ?"
-        database.execute(f"UPDATE steps SET state = ? WHERE {where}", (state, study, step))  # noqa: S608 - ours
+    for study, step in steps:  # an empty step ID means the whole study
+        condition = "study = ? AND step = ?" if step else "study = ? AND step <> ?"
+        # ours
+        database.execute(f"UPDATE steps SET state = ? WHERE {condition}", (state, study, step))  # noqa: S608
 
 
 def _patient(entry: Mapping[str, Any]) -> str:
@@ -169,5 +181,5 @@ def _patient(entry: Mapping[str, Any]) -> str:
 
 
 def _start_s(entry: Mapping[str, Any]) -> float:
-    """The end of its day, by the site's clock."""
+    """Return the end of the entry's scheduled day in local time, as a Unix timestamp."""
     return time.mktime(time.strptime(entry[START], "%Y%m%d")) + 86400

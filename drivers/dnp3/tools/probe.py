@@ -1,4 +1,4 @@
-"""`gateway probe dnp3`: one thing asked of an outstation by hand, over a connection of its own."""
+"""`gateway probe dnp3`: runs one manual action on an outstation over a separate connection."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ Echo: TypeAlias = Callable[[str], None]
 
 
 class ProbeOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """What was typed besides the link."""
+    """The command's action, arguments and options, apart from those for the link."""
 
     action: str
     arguments: tuple[str, ...] = ()
@@ -60,47 +60,50 @@ class ProbeOptions(msgspec.Struct, frozen=True, kw_only=True):
     off_ms: int = 100
     size: str = "float32"
     clears: bool = False
-    file: Path | None = None  # where it goes, or comes from
+    file: Path | None = None  # local file to download to or upload
 
 
 class ProbeSession:
-    """An open connection with what prints."""
+    """An open connection that prints its requests and responses."""
 
     def __init__(self, client: OneShotClient, echo: Echo) -> None:
         self.client: Final = client
         self.echo: Final = echo
 
     async def ask(self, request: Request) -> Answered | None:
-        """Print the request, and what the outstation says of itself where that is anything."""
+        """Send a request, and print it and the response with any internal indications."""
         now_ns = SystemClock().monotonic_ns()
         objects = request.objects if request.late is None else request.late(now_ns)
         sent = fragments.encode(Fragment(request.function, 0, codec.encode(objects)))
         self.echo(f"> {describe_fragment(sent).replace(' 0', '', 1)}")
-        answered = await self.client.ask(request)
-        if answered is None:
-            self.echo("  sent; it has no answer")
+        response = await self.client.ask(request)
+        if response is None:
+            self.echo("  sent; no response expected")
             return None
-        done = f"refused: {indications_meaning(answered.refusal)}" if answered.refusal else "done"
-        words = indication_words(answered.indications & ~answered.refusal)
-        self.echo(f"< {done}{words and f'; it says {words}'}")
-        for one in answered.objects:
-            self.echo(f"  {describe_objects(one)}")
-        return answered
+        done = f"rejected: {indications_meaning(response.refusal)}" if response.refusal else "done"
+        indications = indication_words(response.indications & ~response.refusal)
+        self.echo(f"< {done}{indications and f'; it says {indications}'}")
+        for header in response.objects:
+            self.echo(f"  {describe_objects(header)}")
+        return response
 
 
 def probe(
     link: Dnp3Link,
     tls: ssl.SSLContext | None,
-    asked: ProbeOptions,
+    options: ProbeOptions,
     *,
     remote: int,
     is_sure: bool,
     echo: Echo = click.echo,
 ) -> int:
-    """Ask and print; 0: done, 1: refused. Raises `LinkError`, `click.UsageError`."""
-    action = ACTIONS[asked.action]
-    work = action.plan(asked)
-    typed = " ".join((asked.action, *asked.arguments))
+    """Run the action and print the result.
+
+    Return 0 on success, otherwise 1. Raises `LinkError` or `click.UsageError`.
+    """
+    action = ACTIONS[options.action]
+    work = action.plan(options)
+    typed = " ".join((options.action, *options.arguments))
     if action.changes and not is_meant(f"outstation {remote} at {link.peer()}: {typed}", is_sure=is_sure):
         return 1
 
@@ -110,9 +113,12 @@ def probe(
             link, remote, clock=clock, tls=tls, tell=lambda received: _print(received, echo)
         )
         async with client:
-            echo(f"{client.address}  a connection of its own, beside that of any gateway")
+            echo(f"{client.address}  separate connection, in addition to that of any running gateway")
             if action.takes_events:
-                echo(f"  events shown here are taken: no other master {link.local} is told of them")
+                echo(
+                    f"  events shown here are consumed: another master with address {link.local} will not "
+                    "receive them"
+                )
             return 0 if await work(ProbeSession(client, echo)) else 1
 
     return run_loop(run())
@@ -126,11 +132,11 @@ def _print(received: Received, echo: Echo) -> None:
         for line in value_lines(objects):
             echo(line)
     if received.fault:
-        echo(f"  and objects that cannot be read: {received.fault}")
+        echo(f"  unreadable objects: {received.fault}")
 
 
 def value_lines(objects: Objects) -> Iterator[str]:
-    """`ai:3  230.5  good  g30v5`, with the time that the outstation gave it."""
+    """Yield a line for each value, such as `ai:3  230.5  good  g30v5`, with its timestamp if it has one."""
     family = FAMILY_OF.get(objects.group)
     if family is None or not objects.columns:
         yield f"  {describe_objects(objects)}"
@@ -138,102 +144,105 @@ def value_lines(objects: Objects) -> Iterator[str]:
     read, times = read_values(family, objects), objects.times_ms()
     for row, index in enumerate(objects.indexes):
         quality = read.quality if isinstance(read.quality, int) else read.quality[row]
-        when = f"  {time_words(times[row])}" if times is not None else ""
+        timestamp = f"  {time_words(times[row])}" if times is not None else ""
         kind = f"g{objects.group}v{objects.variation}{' event' if objects.group == family.events else ''}"
-        place = f"{family.key}:{index}"
-        yield f"  {place:>10}  {shown(read.values[row]):>14}  {describe(quality):<24}{kind}{when}"
+        address = f"{family.key}:{index}"
+        yield f"  {address:>10}  {shown(read.values[row]):>14}  {describe(quality):<24}{kind}{timestamp}"
 
 
 # --- actions ------------------------------------------------------------------------------------------------
 
 Work: TypeAlias = Callable[[ProbeSession], Awaitable[bool]]
-"""Whether it was done."""
+"""A function that runs an action and returns whether it succeeded."""
 
 
 class Action(msgspec.Struct, frozen=True):
-    """`plan(wish)` raises `click.UsageError` before anything is opened."""
+    """A probe action.
+
+    `plan(options)` validates the options, raising `click.UsageError`, before connecting.
+    """
 
     plan: Callable[[ProbeOptions], Work]
     changes: bool = False
-    takes_events: bool = False  # they are confirmed, for otherwise it would not send the rest
+    takes_events: bool = False  # events are confirmed, or the outstation would not send the rest
 
 
 def _one(make: Callable[[ProbeOptions], Request]) -> Callable[[ProbeOptions], Work]:
-    def plan(asked: ProbeOptions) -> Work:
-        request = make(asked)
+    def plan(options: ProbeOptions) -> Work:
+        request = make(options)
 
         async def work(session: ProbeSession) -> bool:
-            answered = await session.ask(request)
-            return answered is None or not answered.refusal
+            response = await session.ask(request)
+            return response is None or not response.refusal
 
         return work
 
     return plan
 
 
-def _integrity(asked: ProbeOptions) -> Request:
-    _count(asked, 0, "no more")
+def _integrity(options: ProbeOptions) -> Request:
+    _count(options, 0, "no arguments")
     return requests.integrity()
 
 
-def _events(asked: ProbeOptions) -> Request:
-    if any(one not in {"1", "2", "3"} for one in asked.arguments):
-        raise click.UsageError(f"events: found {' '.join(asked.arguments)}, expected classes from 1 to 3")
-    return requests.events(*map(int, asked.arguments))
+def _events(options: ProbeOptions) -> Request:
+    if any(argument not in {"1", "2", "3"} for argument in options.arguments):
+        raise click.UsageError(f"events: found {' '.join(options.arguments)}, expected classes from 1 to 3")
+    return requests.events(*map(int, options.arguments))
 
 
-def _read(asked: ProbeOptions) -> Request:
-    _count(asked, 1, "POINTS, such as ai:0-15")
+def _read(options: ProbeOptions) -> Request:
+    _count(options, 1, "POINTS, such as ai:0-15")
     try:
-        span = parse_span(asked.arguments[0])
+        span = parse_span(options.arguments[0])
     except PydanticCustomError as error:
         raise click.UsageError(f"POINTS: {error.message()}") from None
     return requests.read(codec.span(span.family.static, span.start, span.stop))
 
 
-def _attributes(asked: ProbeOptions) -> Request:
-    _count(asked, 0, "no more")
+def _attributes(options: ProbeOptions) -> Request:
+    _count(options, 0, "no arguments")
     return requests.read(codec.span(0, 0, 0, ALL))
 
 
-def _data_sets(asked: ProbeOptions) -> Request:
-    _count(asked, 0, "no more")
+def _data_sets(options: ProbeOptions) -> Request:
+    _count(options, 0, "no arguments")
     return requests.read(*(codec.everything(group) for group in (85, 86, 87)))
 
 
-def _freeze(asked: ProbeOptions) -> Request:
-    _count(asked, 0, "no more")
-    return requests.freeze(clear=asked.clears)
+def _freeze(options: ProbeOptions) -> Request:
+    _count(options, 0, "no arguments")
+    return requests.freeze(clear=options.clears)
 
 
-def _restart(asked: ProbeOptions) -> Request:
-    if asked.arguments not in {("cold",), ("warm",)}:
-        raise click.UsageError("restart: expected cold (the device) or warm (its DNP3 alone) behind it")
-    return requests.cold_restart() if asked.arguments == ("cold",) else requests.warm_restart()
+def _restart(options: ProbeOptions) -> Request:
+    if options.arguments not in {("cold",), ("warm",)}:
+        raise click.UsageError("restart: expected the argument cold (whole device) or warm (DNP3 only)")
+    return requests.cold_restart() if options.arguments == ("cold",) else requests.warm_restart()
 
 
-def _control(asked: ProbeOptions) -> Work:
-    _count(asked, 2, "POINT and VALUE, such as bo:2 on")
+def _control(options: ProbeOptions) -> Work:
+    _count(options, 2, "POINT and VALUE, such as bo:2 on")
     try:
-        place = parse_place(asked.arguments[0])
+        address = parse_place(options.arguments[0])
     except PydanticCustomError as error:
         raise click.UsageError(f"POINT: {error.message()}") from None
-    if not place.family.command:
-        raise click.UsageError(f"POINT: found {place}, expected bo or ao")
-    value = _number(asked.arguments[1])
-    is_relay = place.family.key == "bo"
-    operation = asked.operation or ("latch_on" if value else "latch_off")
+    if not address.family.command:
+        raise click.UsageError(f"POINT: found {address}, expected bo or ao")
+    value = _number(options.arguments[1])
+    is_relay = address.family.key == "bo"
+    operation = options.operation or ("latch_on" if value else "latch_off")
     relay = Relay(
         operation=OPERATIONS[operation],
-        trip_close=TRIP_CLOSE[asked.trip_close],
-        count=asked.count,
-        on_ms=asked.on_ms,
-        off_ms=asked.off_ms,
+        trip_close=TRIP_CLOSE[options.trip_close],
+        count=options.count,
+        on_ms=options.on_ms,
+        off_ms=options.off_ms,
     )
     output = (
-        Output(index=place.index, on=relay, off=relay)
+        Output(index=address.index, on=relay, off=relay)
         if is_relay
-        else Output(index=place.index, variation=SIZES[asked.size])
+        else Output(index=address.index, variation=SIZES[options.size])
     )
     try:
         control = control_of(output, value)
@@ -241,7 +250,7 @@ def _control(asked: ProbeOptions) -> Work:
         raise click.UsageError(f"VALUE: {error}") from None
 
     async def work(session: ProbeSession) -> bool:
-        if not asked.selects:
+        if not options.selects:
             return _judge(session, control, await session.ask(requests.direct_operate(control)))
         selected = await session.ask(requests.select(control))
         if selected is None or not _judge(session, control, selected):
@@ -252,23 +261,25 @@ def _control(asked: ProbeOptions) -> Work:
     return work
 
 
-def _judge(session: ProbeSession, control: Objects, answered: Answered | None) -> bool:
-    if answered is not None and answered.refusal:
-        return False  # which was said, and why
-    said = None if answered is None else statuses([control], answered.objects)
-    if said is None:
-        session.echo("  the answer does not repeat what was asked: nobody knows whether it was done")
+def _judge(session: ProbeSession, control: Objects, response: Answered | None) -> bool:
+    if response is not None and response.refusal:
+        return False  # the reason has already been printed
+    echoed = None if response is None else statuses([control], response.objects)
+    if echoed is None:
+        session.echo("  the response does not echo the request: the result is unknown")
         return False
-    if said[0] is not Status.SUCCESS:
-        session.echo(f"  not done: {REFUSALS[said[0]][1]}")
-    return said[0] is Status.SUCCESS
+    if echoed[0] is not Status.SUCCESS:
+        session.echo(f"  failed: {REFUSALS[echoed[0]][1]}")
+    return echoed[0] is Status.SUCCESS
 
 
-def _time(asked: ProbeOptions) -> Work:
-    _count(asked, 0, "no more")
+def _time(options: ProbeOptions) -> Work:
+    _count(options, 0, "no arguments")
     clock = SystemClock()
     if not clock.is_synchronised():
-        raise click.UsageError("time: this machine's clock is not synchronised, expected one worth telling")
+        raise click.UsageError(
+            "time: this machine's clock is not synchronised, expected a synchronised clock"
+        )
 
     async def work(session: ProbeSession) -> bool:
         recorded = await session.ask(requests.record_time())
@@ -286,29 +297,29 @@ def _time(asked: ProbeOptions) -> Work:
 
 async def _transfer(session: ProbeSession, transfer: Download | Upload) -> bool:
     request: Request | None = transfer.begin()
-    refusal = ""
+    rejection = ""
     now_s = asyncio.get_running_loop().time
-    begun_s = now_s()
+    started_s = now_s()
     while request is not None:
-        answered = await session.client.ask(request)
-        request = None if answered is None else transfer.take(answered)
-        if answered is not None and answered.refusal:
-            refusal = refusal or f"refused: {indications_meaning(answered.refusal)}"
+        response = await session.client.ask(request)
+        request = None if response is None else transfer.take(response)
+        if response is not None and response.refusal:
+            rejection = rejection or f"rejected: {indications_meaning(response.refusal)}"
         if request is not None and isinstance(transfer, Download):  # an upload has a fixed number of blocks
             try:
-                check_progress(transfer.size, elapsed_s=now_s() - begun_s)
+                check_progress(transfer.size, elapsed_s=now_s() - started_s)
             except RemoteProtocolError as error:
                 session.echo(f"  {error}")
                 return False
     if transfer.status is not FileStatus.SUCCESS:
-        session.echo(f"  {refusal or transfer.status.name.lower().replace('_', ' ')}")
+        session.echo(f"  {rejection or transfer.status.name.lower().replace('_', ' ')}")
     return transfer.status is FileStatus.SUCCESS
 
 
-def _file(asked: ProbeOptions) -> Work:
-    _count(asked, 1, "NAME")
-    name = asked.arguments[0]
-    out = asked.file or Path(Path(name.replace("\\", "/")).name or "file")
+def _file(options: ProbeOptions) -> Work:
+    _count(options, 1, "NAME")
+    name = options.arguments[0]
+    out = options.file or Path(Path(name.replace("\\", "/")).name or "file")
 
     async def work(session: ProbeSession) -> bool:
         download = Download(name)
@@ -321,39 +332,39 @@ def _file(asked: ProbeOptions) -> Work:
     return work
 
 
-def _directory(asked: ProbeOptions) -> Work:
-    if len(asked.arguments) > 1:
-        raise click.UsageError("directory: expected one NAME behind it, or none for the root")
+def _directory(options: ProbeOptions) -> Work:
+    if len(options.arguments) > 1:
+        raise click.UsageError("directory: expected one NAME, or none for the root")
 
     async def work(session: ProbeSession) -> bool:
-        download = Download("".join(asked.arguments) or "/")
+        download = Download("".join(options.arguments) or "/")
         if not await _transfer(session, download):
             return False
-        for one in entries(download.data):
-            kind = "directory" if one.is_directory else f"{one.size} octets"
-            session.echo(f"  {one.name:<32}  {kind:>16}  {time_words(one.created_ms)}")
+        for entry in entries(download.data):
+            kind = "directory" if entry.is_directory else f"{entry.size} octets"
+            session.echo(f"  {entry.name:<32}  {kind:>16}  {time_words(entry.created_ms)}")
         return True
 
     return work
 
 
-def _send_file(asked: ProbeOptions) -> Work:
-    _count(asked, 1, "NAME, and --file for what it is to hold")
-    if asked.file is None:
-        raise click.UsageError("send-file: found no --file, expected what is sent")
+def _send_file(options: ProbeOptions) -> Work:
+    _count(options, 1, "NAME, with --file for its content")
+    if options.file is None:
+        raise click.UsageError("send-file: found no --file, expected the file to send")
     try:
-        upload = Upload(asked.arguments[0], read_whole(asked.file, FILE_SIZE_MAX))
+        upload = Upload(options.arguments[0], read_whole(options.file, FILE_SIZE_MAX))
     except OSError as error:
-        raise click.UsageError(f"--file: {asked.file} cannot be read: {error.strerror}") from None
+        raise click.UsageError(f"--file: cannot read {options.file}: {error.strerror}") from None
     return lambda session: _transfer(session, upload)
 
 
-def _delete_file(asked: ProbeOptions) -> Work:
-    _count(asked, 1, "NAME")
+def _delete_file(options: ProbeOptions) -> Work:
+    _count(options, 1, "NAME")
 
     async def work(session: ProbeSession) -> bool:
-        answered = await session.ask(delete(asked.arguments[0]))
-        return answered is not None and status_of(answer(answered)) is FileStatus.SUCCESS
+        response = await session.ask(delete(options.arguments[0]))
+        return response is not None and status_of(answer(response)) is FileStatus.SUCCESS
 
     return work
 
@@ -377,10 +388,10 @@ ACTIONS: Final[Mapping[str, Action]] = MappingProxyType(
 )
 
 
-def _count(asked: ProbeOptions, expected: int, words: str) -> None:
-    if len(asked.arguments) != expected:
-        found = " ".join(asked.arguments) or "nothing"
-        raise click.UsageError(f"{asked.action}: found {found} behind it, expected {words}")
+def _count(options: ProbeOptions, expected: int, description: str) -> None:
+    if len(options.arguments) != expected:
+        found = " ".join(options.arguments) or "nothing"
+        raise click.UsageError(f"{options.action}: found {found} after it, expected {description}")
 
 
 def _number(text: str) -> Value:

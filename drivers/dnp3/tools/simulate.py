@@ -1,4 +1,4 @@
-"""Simulated DNP3 outstations: those of a site's links, all of one link behind one port."""
+"""Simulates the DNP3 outstations of a site's links. All outstations of one link share a port."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Point
 
-_ROOMS: Final = {  # by kind of point; a float for others
+_ROOMS: Final = {  # value limits by point type; others are floats
     "bi": ValueLimits(shape=ValueShape.SWITCH),
     "bo": ValueLimits(shape=ValueShape.SWITCH),
     "dbi": whole(16),
@@ -47,25 +47,28 @@ _STATES: Final = ((1, "off"), (2, "on"))
 def make(
     site: Site, spec: LinkSpec, *, listen: HostPort, seed: int, every_ns: int, clock: Clock
 ) -> tuple[Dnp3Server, MovingValues, str]:
-    """The outstations of one link, what is behind them, and which they are."""
+    """Create the server for one link's outstations.
+
+    Return it, its simulated values and a list of their addresses.
+    """
     model = spec.model
     assert isinstance(model, Dnp3Link)
     devices = site.devices_of(spec.name)
-    layouts = {one.name: _layout(one) for one in devices}
+    layouts = {device.name: _layout(device) for device in devices}
     motions = {
-        layouts[one.name]: [_motion(one, point, seed, clock) for point in layouts[one.name].points]
-        for one in devices
+        layouts[device.name]: [_motion(device, point, seed, clock) for point in layouts[device.name].points]
+        for device in devices
     }
     values = MovingValues(motions, clock=clock, every_ns=every_ns)
     data = {
-        one.name: StaticData(
-            _shown(one, layouts[one.name]),
+        device.name: StaticData(
+            _shown(device, layouts[device.name]),
             stale_ns={},
-            says={247: one.name, 252: "simulated"},
+            says={247: device.name, 252: "simulated"},
             now_ns=clock.monotonic_ns,
             wall_ns=clock.wall_ns,
         )
-        for one in devices
+        for device in devices
     }
     server = Dnp3Server(
         name=spec.name,
@@ -83,13 +86,14 @@ def make(
         ),
     )
     server.admit(
-        _master(one, data[one.name], layouts[one.name], server, values, model.local) for one in devices
+        _master(device, data[device.name], layouts[device.name], server, values, model.local)
+        for device in devices
     )
-    return server, values, ", ".join(str(_device(one).remote) for one in devices)
+    return server, values, ", ".join(str(_device(device).remote) for device in devices)
 
 
 async def simulate_site(plant: SimulatedSite) -> None:
-    """A `SiteSimulator`."""
+    """Simulate the site's DNP3 outstations. Implements `SiteSimulator`."""
     await serve_stations(plant, "dnp3", make, has_events=True)
 
 
@@ -101,8 +105,8 @@ def _master(
     values: MovingValues,
     remote: int,
 ) -> Master:
-    """The gateway's link, as one outstation sees it."""
-    shown = _shown(device, layout)
+    """Create the `Master` through which one simulated outstation serves the gateway's link."""
+    points = _shown(device, layout)
     policy = Policy(takes_clock=True, takes_restart=True)
     notes = OutstationEvents((), server=device.name, offline_reason=values.offline_reason, clock=server.clock)
     station = OutstationState(
@@ -110,8 +114,8 @@ def _master(
         outstation=device.name,
         local=_device(device).remote,
         data=data,
-        outputs={(one.family.command, one.index): one for one in shown if one.is_writable},
-        events_of=lambda of: {one.column: (one,) for one in shown} if of is layout else {},
+        outputs={(served.family.command, served.index): served for served in points if served.is_writable},
+        events_of=lambda of: {served.column: (served,) for served in points} if of is layout else {},
         policy=policy,
         paths={},
         read=server.read,
@@ -133,12 +137,12 @@ def _layout(device: DeviceSpec) -> Layout:
 
 
 def _shown(device: DeviceSpec, layout: Layout) -> tuple[ServedPoint, ...]:
-    """Each tag where a gateway looks for it."""
-    found: dict[tuple[str, int], ServedPoint] = {}
+    """Return a served point for each tag, at the address from which the gateway reads it."""
+    by_address: dict[tuple[str, int], ServedPoint] = {}
     for column, point in enumerate(layout.points):
         tag = _tag(device, point)
         family, index = tag.at.family, tag.at.index
-        one = ServedPoint(
+        served = ServedPoint(
             point=point,
             layout=layout,
             column=column,
@@ -150,12 +154,15 @@ def _shown(device: DeviceSpec, layout: Layout) -> tuple[ServedPoint, ...]:
             is_writable=bool(family.command),
             takes_pulse=True,
         )
-        found.setdefault((family.key, index), one)  # several tags may have one point: the first one shows
-    return tuple(found.values())
+        by_address.setdefault((family.key, index), served)  # if several tags share a point, the first is used
+    return tuple(by_address.values())
 
 
 def _motion(device: DeviceSpec, point: Point, seed: int, clock: Clock) -> Motion:
-    """As a value of this kind, unit and name moves; what can be written stands still until it is."""
+    """Return simulated values that suit the point's type, unit and name.
+
+    Writable points stay constant until written.
+    """
     family = _tag(device, point).at.family
     if family.key == "dbi":
         point = msgspec.structs.replace(point, labels=_STATES)

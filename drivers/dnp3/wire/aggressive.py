@@ -1,8 +1,8 @@
-"""Fragments that bring their own proof: the aggressive mode of Secure Authentication 5.
+"""Aggressive mode of Secure Authentication version 5, in which a fragment carries its own MAC.
 
-The first object says who speaks, and counts (g120v3), the last one proves it (g120v9). The proof covers the
-last challenge, as it came, and the fragment up to the proof itself: IEEE 1815-2012 Table A-9, as quoted by
-go-dnp3, with whose octets this was tried.
+The first object holds the user and sequence number (g120v3), and the last one the MAC (g120v9). The MAC
+covers the last challenge as received, and the fragment up to the MAC itself. This follows IEEE 1815-2012
+Table A-9 as quoted by go-dnp3, whose octets were used for testing.
 """
 
 from __future__ import annotations
@@ -17,26 +17,31 @@ from drivers.dnp3.wire.fragment import FRAGMENT_SIZE_MAX, REQUEST_HEADER_SIZE, R
 from drivers.dnp3.wire.terms import Function, Qualifier
 from gateway.core.errors import RemoteProtocolError
 
-SEQUENCES: Final = 1 << 32  # of challenges and proofs
-_SPEAKER: Final = struct.Struct("<BBBBIH")  # header with a count of one; sequence, user
-_PROOF: Final = struct.Struct("<BBBBH")  # header with a count of one and the size
+SEQUENCES: Final = 1 << 32  # modulus of challenge sequence numbers
+_SPEAKER: Final = struct.Struct("<BBBBIH")  # object header with count 1, then sequence and user
+_PROOF: Final = struct.Struct("<BBBBH")  # object header with count 1, then the size
 _SPEAKER_HEADER: Final = (security.GROUP, 3, Qualifier.COUNT_8, 1)
 _PROOF_HEADER: Final = (security.GROUP, 9, Qualifier.SIZED, 1)
 _CHALLENGE_HEADER: Final = bytes((security.GROUP, 1, Qualifier.SIZED, 1))
 
 
 class ProvenFragment(NamedTuple):
-    """What `open_fragment` found. `covered`: what the proof is for, behind the challenge."""
+    """The parts of an aggressive mode fragment.
+
+    `covered` is the data that the MAC covers after the challenge.
+    """
 
     sequence: int
     user: int
-    plain: bytes  # the fragment without these two objects
+    plain: bytes  # the fragment without the two authentication objects
     covered: bytes
     proof: bytes
 
 
 class Prover(NamedTuple):
-    """Who proves something, and with what. `challenge`: the last one from the other station, as it came."""
+    """The user, key and MAC algorithm for authenticating a fragment, and the peer's last challenge as
+    received.
+    """
 
     user: int
     key: bytes
@@ -45,12 +50,15 @@ class Prover(NamedTuple):
 
 
 def is_aggressive(octets: bytes) -> bool:
-    """Whether a fragment begins as one with its own proof, whatever the rest of it is."""
+    """Return whether a fragment starts with an aggressive mode object. The rest is not checked."""
     return octets[_header_size(octets) :][:2] == bytes(_SPEAKER_HEADER[:2])
 
 
 def close_fragment(octets: bytes, sequence: int, speaker: Prover) -> bytes:
-    """The fragment with its proof. Raises RemoteProtocolError for a MAC that is not known."""
+    """Add the aggressive mode objects and MAC to a fragment.
+
+    Raises RemoteProtocolError for an unknown MAC algorithm.
+    """
     start = _header_size(octets)
     size = security.proof_size(speaker.mac)
     covered = b"".join(
@@ -63,9 +71,12 @@ def close_fragment(octets: bytes, sequence: int, speaker: Prover) -> bytes:
 
 
 def open_fragment(octets: bytes, mac: int) -> ProvenFragment | None:
-    """Take it apart; nothing is proven by that. None where it is not made so, with a proof of this MAC."""
+    """Split an aggressive mode fragment into its parts without verifying it.
+
+    Return None if it is malformed or its MAC has the wrong size for this algorithm.
+    """
     start, size = _header_size(octets), security.proof_size(mac)
-    stop = len(octets) - size  # of what is covered
+    stop = len(octets) - size  # end of the covered data
     if stop - _PROOF.size < start + _SPEAKER.size:
         return None
     *first, sequence, user = _SPEAKER.unpack_from(octets, start)
@@ -73,20 +84,23 @@ def open_fragment(octets: bytes, mac: int) -> ProvenFragment | None:
         return None
     if octets[stop - _PROOF.size : stop] != _PROOF.pack(*_PROOF_HEADER, size):
         return None
-    plain = octets[:start] + octets[start + _SPEAKER.size : stop - _PROOF.size]
-    return ProvenFragment(sequence, user, plain, octets[:stop], octets[stop:])
+    inner = octets[:start] + octets[start + _SPEAKER.size : stop - _PROOF.size]
+    return ProvenFragment(sequence, user, inner, octets[:stop], octets[stop:])
 
 
 class Request(NamedTuple):
-    """A response that ends with a challenge: its CONFIRM has to bring a proof."""
+    """A response that ends with a challenge, which means that its CONFIRM must be authenticated."""
 
     challenge: Challenge
-    octets: bytes  # the whole fragment, as it came
-    plain: bytes  # without the challenge
+    octets: bytes  # the complete fragment as received
+    plain: bytes  # the fragment without the challenge
 
 
 def split_request(octets: bytes) -> Request | None:
-    """None for a response that ends otherwise, or cannot be read."""
+    """Split a trailing challenge off a response.
+
+    Return None if there is none or the response is unparsable.
+    """
     if _CHALLENGE_HEADER not in octets:
         return None
     try:
@@ -102,26 +116,34 @@ def split_request(octets: bytes) -> Request | None:
 
 
 class AggressiveMode:
-    """How requests bring their own proof (aggressive mode), once the outstation has believed one."""
+    """A master's aggressive mode state.
+
+    Requests carry their own MAC once the outstation has accepted a challenge reply.
+    """
 
     def __init__(self, *, is_wanted: bool) -> None:
-        self.is_wanted = is_wanted  # False, too, for one that does not take it
-        self.speaker: Prover | None = None  # from the last challenge that was answered
-        self.number = 0  # of the last proof
-        self.asked = -1  # sequence of the request whose challenge was answered
+        self.is_wanted = is_wanted  # also False if the outstation does not support it
+        self.speaker: Prover | None = None  # from the last challenge replied to
+        self.number = 0  # sequence number of the last MAC
+        self.asked = -1  # sequence of the last challenged request
         self.is_believed = False
-        self.plain = b""  # the last request without its proof, where it has one
+        self.plain = b""  # the last request without its MAC, if it had one
 
     def begin(self, sequence: int, number: int, speaker: Prover) -> None:
-        """A challenge was answered."""
+        """Record that a challenge has been replied to."""
         self.speaker, self.number, self.asked, self.is_believed = speaker, number, sequence, False
 
     def end(self) -> None:
-        """Keys, link or belief are gone: the next request has to be challenged."""
+        """Reset after losing the keys, the link or the outstation's trust.
+
+        The next request must be challenged.
+        """
         self.speaker, self.asked, self.is_believed = None, -1, False
 
     def seal(self, octets: bytes) -> bytes:
-        """With its proof, where the outstation takes it so and there is room."""
+        """Return the request with its MAC if aggressive mode is active, the request is critical and the
+        result fits.
+        """
         self.plain, self.asked = b"", -1
         speaker = self.speaker if self.is_wanted and self.is_believed else None
         if speaker is None or octets[1] in security.OPTIONAL:

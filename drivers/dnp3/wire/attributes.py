@@ -1,4 +1,4 @@
-"""Device attributes (group 0): what a device says of itself. The variation is the attribute."""
+"""Device attributes (group 0), by which a device describes itself. The variation selects the attribute."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Qualifier
 from gateway.core.errors import LocalProtocolError
 
-ALL: Final = 254  # asks for every attribute
-LIST: Final = 255  # which attributes there are
+ALL: Final = 254  # requests all attributes
+LIST: Final = 255  # requests the list of supported attributes
 _SIZE_MAX: Final = 255
 Value: TypeAlias = str | int | float | bytes
 
 
 class Kind(enum.IntEnum):
-    """Data type, as Wireshark and opendnp3 name it."""
+    """An attribute's data type. The comments give the names used by Wireshark and opendnp3."""
 
     TEXT = 1  # VSTR
     UNSIGNED = 2  # UINT
@@ -28,7 +28,7 @@ class Kind(enum.IntEnum):
     BITS = 6  # BSTR
     TIME = 7  # ms since 1970
     UNICODE = 8  # UNCD
-    VARIATIONS = 254  # pairs of a variation and whether it can be written
+    VARIATIONS = 254  # pairs of variation and writable flag
 
 
 NAMES: Final = MappingProxyType(
@@ -56,15 +56,15 @@ NAMES: Final = MappingProxyType(
 
 
 def attribute(variation: int, value: Value) -> Objects:
-    """One attribute of the standard's set. Raises LocalProtocolError for what does not fit 255 octets."""
+    """Build an object for a standard attribute. Raises LocalProtocolError if the value exceeds 255 octets."""
     kind, octets = _encode(value)
     if len(octets) > _SIZE_MAX:
-        raise LocalProtocolError(f"g0v{variation}: found {len(octets)} octets, expected {_SIZE_MAX} at most")
+        raise LocalProtocolError(f"g0v{variation}: found {len(octets)} octets, expected at most {_SIZE_MAX}")
     return Objects(0, variation, Qualifier.RANGE_8, range(1), ((int(kind),), (octets,)))
 
 
 def value_of(kind: int, octets: bytes) -> Value:
-    """The value; octets as they are where the data type is another or they do not fit it."""
+    """Decode an attribute value. Return the raw octets for other data types or an invalid length."""
     if kind in (Kind.TEXT, Kind.UNICODE):
         return octets.decode("utf-16-le" if kind == Kind.UNICODE else "utf-8", errors="replace")
     if kind in (Kind.UNSIGNED, Kind.SIGNED, Kind.TIME) and 0 < len(octets) <= 8:

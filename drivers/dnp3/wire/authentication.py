@@ -1,6 +1,6 @@
-"""Secure Authentication, version 5: what its objects say (group 120), its keys, and its proofs (MACs).
+"""Secure Authentication version 5: its objects (group 120), keys and MACs.
 
-Layouts, numbers and what a MAC covers as opendnp3's fork yadnp3 has them, with whose master this was tried.
+The layouts, numbers and MAC coverage follow yadnp3, a fork of opendnp3, whose master was used for testing.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ USER_MAX: Final = 65_535
 CHALLENGE_SIZES: Final = range(4, 65)  # octets of random data
 SESSION_KEY_SIZES: Final = range(16, 33)
 UPDATE_KEY_SIZES: Final = (16, 32)
-_PADDING: Final = 8  # wrapped data comes in blocks of 64 bits
-# An outstation may want no proof of these; all others are always proven. As opendnp3 divides them.
+_PADDING: Final = 8  # key wrap works on 64-bit blocks
+# Authentication is optional for these functions and required for all others, as in opendnp3.
 OPTIONAL: Final = frozenset(
     {
         Function.READ, Function.FREEZE, Function.FREEZE_NO_ACK, Function.FREEZE_CLEAR,
@@ -37,7 +37,7 @@ OPTIONAL: Final = frozenset(
 
 
 class Mac(enum.IntEnum):
-    """How a message is proven: hash, and how many octets of it are sent."""
+    """A MAC algorithm: the hash, and the number of octets to which it is truncated."""
 
     SHA1_10 = 2
     SHA256_8 = 3
@@ -46,7 +46,7 @@ class Mac(enum.IntEnum):
 
 
 class KeyState(enum.IntEnum):
-    """How session keys are."""
+    """The status of a user's session keys."""
 
     OK = 1
     NOT_SET = 2
@@ -55,7 +55,7 @@ class KeyState(enum.IntEnum):
 
 
 class Refusal(enum.IntEnum):
-    """Why a request was not authenticated."""
+    """The error code in an authentication error message."""
 
     AUTHENTICATION_FAILED = 1
     UNEXPECTED = 2
@@ -72,7 +72,7 @@ class Refusal(enum.IntEnum):
 
 
 class Statistic(enum.IntEnum):
-    """What is counted, by its point in group 121."""
+    """A security statistic. The value is its point index in group 121."""
 
     UNEXPECTED_MESSAGES = 0
     AUTHORIZATION_FAILURES = 1
@@ -95,7 +95,10 @@ class Statistic(enum.IntEnum):
 
 
 class Challenge(NamedTuple):
-    """Variation 1: prove the last message. `user`: 0, the challenger does not know who it was."""
+    """A challenge (g120v1) to authenticate the last message.
+
+    `user` is 0 if the challenger does not know the user.
+    """
 
     sequence: int
     user: int
@@ -105,7 +108,7 @@ class Challenge(NamedTuple):
 
 
 class Reply(NamedTuple):
-    """Variation 2: the proof."""
+    """A reply to a challenge (g120v2), containing the MAC."""
 
     sequence: int
     user: int
@@ -113,7 +116,7 @@ class Reply(NamedTuple):
 
 
 class KeyStatus(NamedTuple):
-    """Variation 5: how a user's session keys are, and what the next change has to quote."""
+    """A session key status (g120v5), which the next key change must quote."""
 
     sequence: int
     user: int
@@ -125,7 +128,7 @@ class KeyStatus(NamedTuple):
 
 
 class KeyChange(NamedTuple):
-    """Variation 6: new session keys, wrapped with the update key."""
+    """A session key change (g120v6), with the new keys wrapped by the update key."""
 
     sequence: int
     user: int
@@ -133,13 +136,13 @@ class KeyChange(NamedTuple):
 
 
 class Proof(NamedTuple):
-    """Variation 9: the proof at the end of a fragment that brings its own."""
+    """The MAC at the end of an aggressive mode fragment (g120v9)."""
 
     proof: bytes
 
 
 class Fault(NamedTuple):
-    """Variation 7: why not. `reason`: as `Refusal`."""
+    """An authentication error (g120v7). `reason` is a `Refusal` code."""
 
     sequence: int
     user: int
@@ -167,33 +170,36 @@ _HASHES: Final = MappingProxyType(
 )
 
 
-def objects_of(found: Object) -> Objects:
-    """An object, ready for a fragment. Raises LocalProtocolError for numbers that do not fit."""
+def objects_of(obj: Object) -> Objects:
+    """Wrap an authentication object for a fragment. Raises LocalProtocolError if a number is out of range."""
     try:
-        return codec.sized(GROUP, VARIATIONS[type(found)], encode(found))
+        return codec.sized(GROUP, VARIATIONS[type(obj)], encode(obj))
     except (struct.error, OverflowError) as error:
-        raise LocalProtocolError(f"authentication object: {error}: {found!r:.200}") from error
+        raise LocalProtocolError(f"authentication object: {error}: {obj!r:.200}") from error
 
 
-def encode(found: Object) -> bytes:
-    """The octets of one object."""
-    if isinstance(found, Challenge):
-        return _CHALLENGE.pack(*found[:4]) + found.data
-    if isinstance(found, Reply):
-        return _REPLY.pack(found.sequence, found.user) + found.proof
-    if isinstance(found, KeyStatus):
-        return _KEY_STATUS.pack(*found[:5], len(found.data)) + found.data + found.proof
-    if isinstance(found, KeyChange):
-        return _REPLY.pack(found.sequence, found.user) + found.wrapped
-    if isinstance(found, Proof):
-        return found.proof
-    if not isinstance(found, Fault):
-        return update_keys.encode(found)
-    return _FAULT.pack(*found[:4], found.at_ms.to_bytes(6, "little")) + found.text
+def encode(obj: Object) -> bytes:
+    """Encode one authentication object."""
+    if isinstance(obj, Challenge):
+        return _CHALLENGE.pack(*obj[:4]) + obj.data
+    if isinstance(obj, Reply):
+        return _REPLY.pack(obj.sequence, obj.user) + obj.proof
+    if isinstance(obj, KeyStatus):
+        return _KEY_STATUS.pack(*obj[:5], len(obj.data)) + obj.data + obj.proof
+    if isinstance(obj, KeyChange):
+        return _REPLY.pack(obj.sequence, obj.user) + obj.wrapped
+    if isinstance(obj, Proof):
+        return obj.proof
+    if not isinstance(obj, Fault):
+        return update_keys.encode(obj)
+    return _FAULT.pack(*obj[:4], obj.at_ms.to_bytes(6, "little")) + obj.text
 
 
 def decode(variation: int, octets: bytes) -> Object:
-    """An object of `VARIATIONS`. Raises RemoteProtocolError for another, or a cut one."""
+    """Decode an object listed in `VARIATIONS`.
+
+    Raises RemoteProtocolError if it is unsupported or truncated.
+    """
     if variation not in VARIATIONS.values():
         raise RemoteProtocolError(f"g120v{variation}: expected variation {sorted(VARIATIONS.values())}")
     if variation == 9:
@@ -207,7 +213,7 @@ def decode(variation: int, octets: bytes) -> Object:
             *head, size = _KEY_STATUS.unpack_from(octets)
             stop = _KEY_STATUS.size + size
             if stop > len(octets):
-                raise RemoteProtocolError(f"g120v5: found {len(octets)} octets, expected {stop} at least")
+                raise RemoteProtocolError(f"g120v5: found {len(octets)} octets, expected at least {stop}")
             return KeyStatus._make((*head, octets[_KEY_STATUS.size : stop], octets[stop:]))
         if variation == 7:
             *head, at = _FAULT.unpack_from(octets)
@@ -220,47 +226,49 @@ def decode(variation: int, octets: bytes) -> Object:
 
 
 def only_object(fragment: Fragment) -> Object | int | None:
-    """What an authentication message says: its one object; a user number where it asks for a key status.
+    """Return the single object of an authentication message, or the user number for a key status request.
 
-    None for everything else, well formed or not.
+    Return None for any other message, well-formed or not.
     """
-    found = objects_in(fragment)
-    return found[0] if len(found) == 1 else None
+    decoded = objects_in(fragment)
+    return decoded[0] if len(decoded) == 1 else None
 
 
 def objects_in(fragment: Fragment) -> list[Object | int]:
-    """All that an authentication message says, as `only_object`; nothing where anything else is in it."""
-    said: list[Object | int] = []
+    """Return all objects of an authentication message like `only_object`, or an empty list if it contains
+    anything else.
+    """
+    decoded: list[Object | int] = []
     try:
-        for one in codec.decode(fragment.objects, fragment.function):
-            if one.group != GROUP or len(one.indexes) != 1 or not one.columns:
+        for header in codec.decode(fragment.objects, fragment.function):
+            if header.group != GROUP or len(header.indexes) != 1 or not header.columns:
                 return []
-            value = one.columns[0][0]
-            if not isinstance(value, bytes) and one.variation != 4:
+            value = header.columns[0][0]
+            if not isinstance(value, bytes) and header.variation != 4:
                 return []
-            said.append(decode(one.variation, value) if isinstance(value, bytes) else int(value))
+            decoded.append(decode(header.variation, value) if isinstance(value, bytes) else int(value))
     except (ObjectsError, RemoteProtocolError):
         return []
-    return said
+    return decoded
 
 
-def refusal_words(found: Object | int | None) -> str:
-    """Why a request was not done, from what came instead of its answer."""
-    if isinstance(found, Challenge):
-        return "the outstation asks for Secure Authentication, and there are no session keys"
-    if not isinstance(found, Fault):
-        return "the outstation answered with an authentication message that cannot be read"
-    name = next((one.name.lower().replace("_", " ") for one in Refusal if one == found.reason), "")
-    return f"the outstation refused it: {name or f'reason {found.reason}'}"
+def refusal_words(obj: Object | int | None) -> str:
+    """Describe why a request failed, given the authentication object received instead of its response."""
+    if isinstance(obj, Challenge):
+        return "the outstation requires Secure Authentication, but there are no session keys"
+    if not isinstance(obj, Fault):
+        return "the outstation responded with an unreadable authentication message"
+    name = next((code.name.lower().replace("_", " ") for code in Refusal if code == obj.reason), "")
+    return f"the outstation rejected it: {name or f'reason {obj.reason}'}"
 
 
-# --- keys and proofs ----------------------------------------------------------------------------------------
+# --- keys and MACs ------------------------------------------------------------------------------------------
 
 
 class Cipher(NamedTuple):
-    """What this layer needs from outside: AES key wrap (RFC 3394), and random octets fit for keys.
+    """The cryptographic functions that this layer needs: AES key wrap (RFC 3394) and secure random octets.
 
-    `unwrap` returns b"" for data that was not wrapped with that key.
+    `unwrap` returns b"" if the data was not wrapped with that key.
     """
 
     wrap: Callable[[bytes, bytes], bytes]  # update key, data
@@ -269,45 +277,53 @@ class Cipher(NamedTuple):
 
 
 class SessionKeys(NamedTuple):
-    """`control` proves what a master says, `monitor` what an outstation says."""
+    """A user's session keys.
+
+    `control` authenticates the master's messages, and `monitor` the outstation's.
+    """
 
     control: bytes
     monitor: bytes
 
 
 def wrap_number(update_key: bytes) -> int:
-    """How keys are wrapped with this one. Raises LocalProtocolError unless it has 16 or 32 octets."""
+    """Return the key wrap algorithm number for an update key.
+
+    Raises LocalProtocolError unless it has 16 or 32 octets.
+    """
     if len(update_key) not in UPDATE_KEY_SIZES:
         raise LocalProtocolError(f"update key: found {len(update_key)} octets, expected 16 or 32")
     return UPDATE_KEY_SIZES.index(len(update_key)) + 1
 
 
 def proof_size(mac: int) -> int:
-    """Octets of a proof. Raises RemoteProtocolError for an unknown MAC."""
+    """Return the size of a MAC in octets. Raises RemoteProtocolError for an unknown algorithm."""
     if mac not in _HASHES:
         raise RemoteProtocolError(f"found the MAC algorithm {mac}, expected {sorted(_HASHES)}")
     return _HASHES[Mac(mac)][1]
 
 
 def prove(mac: int, key: bytes, *messages: bytes) -> bytes:
-    """The proof for these messages, one behind the other. Raises RemoteProtocolError for an unknown MAC."""
+    """Compute the MAC of the concatenated messages. Raises RemoteProtocolError for an unknown algorithm."""
     size = proof_size(mac)
     return hmac.new(key, b"".join(messages), _HASHES[Mac(mac)][0]).digest()[:size]
 
 
 def is_proven(mac: int, key: bytes, proof: bytes, *messages: bytes) -> bool:
-    """Whether the proof is good; takes as long either way."""
+    """Return whether a MAC is valid, comparing in constant time."""
     return hmac.compare_digest(prove(mac, key, *messages), proof)
 
 
 def pack_keys(keys: SessionKeys, status: bytes) -> bytes:
-    """What a key change wraps: both keys, and the octets of the key status that it answers."""
+    """Return the plaintext of a key change: both keys and the key status that it responds to, padded."""
     packed = len(keys.control).to_bytes(2, "little") + keys.control + keys.monitor + status
     return packed + bytes(-len(packed) % _PADDING)
 
 
 def unpack_keys(packed: bytes, status: bytes) -> SessionKeys | None:
-    """The keys; None where anything else is in there, or another status is quoted."""
+    """Extract the session keys from a key change, or return None if it is malformed or quotes another key
+    status.
+    """
     size = int.from_bytes(packed[:2], "little")
     keys = SessionKeys(packed[2 : 2 + size], packed[2 + size : 2 + 2 * size])
     if size not in SESSION_KEY_SIZES or not hmac.compare_digest(pack_keys(keys, status), packed):

@@ -1,4 +1,4 @@
-"""One byte stream, or one pair of sockets, and all the stations that talk over it: octets in, events out."""
+"""Multiplexes the stations on one byte stream or socket pair, turning received octets into session events."""
 
 from __future__ import annotations
 
@@ -24,18 +24,20 @@ STATIONS_MAX: Final = 1000  # on one channel
 
 Session: TypeAlias = MasterSession | OutstationSession
 Stranger: TypeAlias = Callable[[int, int], Session | None]
-"""(our address, theirs) → the session for a station that nobody joined, or None to ignore it"""
+"""A callback that returns the session for an unknown (local address, remote address) pair, or None to ignore
+it.
+"""
 
 
 class ChannelSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """How the wire is. Raises LocalProtocolError for what makes no sense."""
+    """The settings of a channel. Raises LocalProtocolError for values that are out of range."""
 
-    is_shared: bool = False  # a line with several outstations: one request at a time, whoever it is for
-    gap_s: float = 1.0  # a frame that pauses so long has lost its end
-    noise_max: int = 65_536  # octets without a frame: whoever sends them does not speak DNP3; 0: any number
-    fragment_size_max: int = 2048  # received; more is dropped
-    answers_self_address: bool = False  # outstations here hear requests to 0xFFFC, too
-    link: LinkSettings = LinkSettings()  # of stations that join without their own
+    is_shared: bool = False  # multidrop line: one request at a time across all outstations
+    gap_s: float = 1.0  # an incomplete frame is dropped after this idle time
+    noise_max: int = 65_536  # octets without a frame before the peer counts as not DNP3; 0: no limit
+    fragment_size_max: int = 2048  # larger received fragments are dropped
+    answers_self_address: bool = False  # local outstations also accept requests to 0xFFFC
+    link: LinkSettings = LinkSettings()  # default for stations that join without link settings
 
     def __post_init__(self) -> None:
         for name, value, low, high in (
@@ -47,26 +49,27 @@ class ChannelSettings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StationEvent(NamedTuple):
-    """An event, and whose it is."""
+    """An event and the session that produced it."""
 
     session: Session
     event: Event
 
 
 class _Station:
-    """One of our stations with its peer."""
+    """The session and link layer of one local station with its peer."""
 
     def __init__(self, session: Session, layer: LinkLayer, fragment_size_max: int) -> None:
         self.session: Final = session
         self.layer: Final = layer
         self.reassembler: Final = Reassembler(fragment_size_max)
-        self.broadcasts: Final = Reassembler(fragment_size_max)  # they come between the segments of others
+        # broadcasts may be interleaved with other segments
+        self.broadcasts: Final = Reassembler(fragment_size_max)
 
 
 class Channel:
-    """A `gateway.core.session.Session` for each wire. `join` says who talks over it.
+    """The `gateway.core.session.Session` for one connection. Use `join` to add station sessions.
 
-    What goes out for one station stays together; each item is one frame, and fits one datagram.
+    The output of one station stays together. Each item is one frame and fits in one datagram.
     """
 
     ignores_sent: Final = True
@@ -78,39 +81,39 @@ class Channel:
         *,
         frames: FrameLog | None = None,
     ) -> None:
-        """`frames`: of several channels together, made with `describe.channel_words`."""
+        """`frames` is a log to share between channels. It must be created with `describe.channel_words`."""
         self.settings: Final = settings or ChannelSettings()
         self.frames: Final = frames or FrameLog(channel_words)
-        self.misdirected = 0  # good frames to or from addresses that nobody joined, ever
-        self.addressed = 0  # good frames for a session that has joined, ever
+        self.misdirected = 0  # total valid frames for unknown address pairs
+        self.addressed = 0  # total valid frames for joined sessions
         self._stranger: Final = stranger
         self._stations: dict[
             tuple[bool, int, int], _Station
-        ] = {}  # is master, ours, theirs; at most STATIONS_MAX
+        ] = {}  # by (is master, local, remote); at most STATIONS_MAX
         self._deframer = Deframer()
-        self._calls: list[bytes] = []  # at most one for each `call`
+        self._calls: list[bytes] = []  # at most one per `call`
         self._is_up = False
-        self._turn: _Station | None = None  # whose request is under way on a shared line
+        self._turn: _Station | None = None  # the station with a request in flight on a shared line
         self._heard_ns = 0
 
     @property
     def heard_ns(self) -> int:
-        """When octets came last, or the wire was there."""
+        """The time at which octets were last received, or at which the connection opened."""
         return self._heard_ns
 
     @property
     def is_receiving(self) -> bool:
-        """Whether a frame is incomplete."""
+        """Whether a frame has been partly received."""
         return self._deframer.is_inside
 
-    # --- who talks -----------------------------------------------------------------------------------------
+    # --- stations ------------------------------------------------------------------------------------------
 
     def join(
         self, session: Session, *, local: int, remote: int, now_ns: int, link: LinkSettings | None = None
     ) -> None:
-        """This session talks from address `local` to `remote`, both 0 to 65519.
+        """Add a session that uses the addresses `local` and `remote`, both 0 to 65519.
 
-        Raises LocalProtocolError for other addresses, for a pair that is taken, or a session that is
+        Raises LocalProtocolError if an address is out of range, the pair is in use, or the session is already
         connected.
         """
         for name, address in (("local", local), ("remote", remote)):
@@ -119,7 +122,7 @@ class Channel:
         is_master = isinstance(session, MasterSession)
         key = (is_master, local, remote)
         if key in self._stations or len(self._stations) >= STATIONS_MAX:
-            raise LocalProtocolError(f"addresses {local} and {remote}: found them taken, or no more room")
+            raise LocalProtocolError(f"addresses {local} and {remote}: already in use, or too many stations")
         layer = LinkLayer(link or self.settings.link, from_master=is_master, local=local, remote=remote)
         if self._is_up:
             session.connected(now_ns)
@@ -127,7 +130,7 @@ class Channel:
         self._stations[key] = _Station(session, layer, self.settings.fragment_size_max)
 
     def leave(self, session: Session, now_ns: int) -> list[StationEvent]:
-        """This session does not talk here any more: as `lost`, for it alone."""
+        """Remove a session and return its events, as if the connection were lost for it alone."""
         for key, station in list(self._stations.items()):
             if station.session is session:
                 del self._stations[key]
@@ -137,16 +140,18 @@ class Channel:
         return []
 
     def call(self, *, local: int, remote: int) -> None:
-        """Ask the master `remote`, which did not join, whether it is there: its answer comes from a stranger.
+        """Send a link status request to a master that has not joined.
 
-        Some masters say nothing over a new connection until their outstation does.
+        Its response goes to the `stranger` callback.
+
+        Some masters send nothing on a new connection until their outstation does.
         """
         self._calls.append(encode(Frame(PRM | Primary.REQUEST_STATUS, remote, local)))
 
-    # --- the shape of every session ------------------------------------------------------------------------
+    # --- Session interface ---------------------------------------------------------------------------------
 
     def connected(self, now_ns: int) -> None:
-        """The wire is there."""
+        """Start all stations after the connection has opened."""
         self._is_up = True
         self._deframer = Deframer()
         self._heard_ns = now_ns
@@ -155,23 +160,26 @@ class Channel:
             station.layer.connected(now_ns)
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[StationEvent]:  # noqa: ARG002
-        """Take octets. Noise is skipped; raises RemoteProtocolError where nothing else comes for too long."""
+        """Process received octets, skipping noise.
+
+        Raises RemoteProtocolError after too much noise without a frame.
+        """
         frames: list[Frame] = []
         self._heard_ns = now_ns
         self._deframer.feed(data, frames)
-        told = self._take(frames, now_ns)
+        events = self._take(frames, now_ns)
         noise, limit = self._deframer.noise_since_frame, self.settings.noise_max
         if limit and noise > limit:
             raise RemoteProtocolError(f"found {noise} octets without a link frame, expected DNP3")
-        return told
+        return events
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """Frames to send now."""
+        """Return the frames to send now."""
         if not self._is_up:
             return []
         if self._turn is not None and not _is_busy(self._turn.session):
-            key = next(key for key, one in self._stations.items() if one is self._turn)
-            self._stations[key] = self._stations.pop(key)  # the others come first next time
+            key = next(key for key, candidate in self._stations.items() if candidate is self._turn)
+            self._stations[key] = self._stations.pop(key)  # round robin: the others go first next time
             self._turn = None
         out, self._calls = self._calls, []
         for station in self._stations.values():
@@ -195,55 +203,55 @@ class Channel:
         return out
 
     def sent(self, now_ns: int) -> list[StationEvent]:  # noqa: ARG002
-        """Nothing depends on it."""
+        """Return no events, because nothing depends on transmission completing."""
         return []
 
     def lost(self, now_ns: int) -> list[StationEvent]:
-        """The wire is gone."""
+        """Stop all stations after the connection was lost, and return their events."""
         if not self._is_up:
             return []
         self._is_up = False
         self._turn = None
         return [
-            StationEvent(one.session, event)
-            for one in self._stations.values()
-            for event in one.session.lost(now_ns)
+            StationEvent(candidate.session, event)
+            for candidate in self._stations.values()
+            for event in candidate.session.lost(now_ns)
         ]
 
     def deadline_ns(self) -> int | None:
-        """The first of all."""
+        """Return the earliest deadline of any station or of an incomplete frame."""
         if not self._is_up:
             return None
         deadlines = [self._heard_ns + int(self.settings.gap_s * NS_PER_S)] if self._deframer.is_inside else []
-        layers = [one for station in self._stations.values() for one in (station.session, station.layer)]
-        due = [one.deadline_ns() for one in layers]
-        return min([*deadlines, *(one for one in due if one is not None)], default=None)
+        layers = [layer for station in self._stations.values() for layer in (station.session, station.layer)]
+        due = [layer.deadline_ns() for layer in layers]
+        return min([*deadlines, *(due_ns for due_ns in due if due_ns is not None)], default=None)
 
     def on_deadline(self, now_ns: int) -> list[StationEvent]:
-        """Whoever it was for; call `to_send` after it."""
+        """Run all timers that are due. Call `to_send` afterwards."""
         if not self._is_up:
             return []
-        told: list[StationEvent] = []
+        events: list[StationEvent] = []
         if self._deframer.is_inside and now_ns >= self._heard_ns + int(self.settings.gap_s * NS_PER_S):
             frames: list[Frame] = []
             self._deframer.give_up(frames)
-            told += self._take(frames, now_ns)
+            events += self._take(frames, now_ns)
         for station in list(self._stations.values()):
             due_ns = station.session.deadline_ns()
             if due_ns is not None and now_ns >= due_ns:
-                told += [
+                events += [
                     StationEvent(station.session, event) for event in station.session.on_deadline(now_ns)
                 ]
             station.layer.on_deadline(now_ns)
             if station.layer.failure:
-                told.append(StationEvent(station.session, Unreachable(station.layer.failure)))
+                events.append(StationEvent(station.session, Unreachable(station.layer.failure)))
                 station.layer.failure = ""
-        return told
+        return events
 
-    # --- parts -------------------------------------------------------------------------------------------
+    # --- helpers -----------------------------------------------------------------------------------------
 
     def _take(self, frames: list[Frame], now_ns: int) -> list[StationEvent]:
-        told: list[StationEvent] = []
+        events: list[StationEvent] = []
         for frame in frames:
             if self.frames.until_ns:
                 self.frames.add(now_ns, "received", frame, b"")
@@ -254,26 +262,32 @@ class Channel:
                     if station.layer.remote == frame.source and isinstance(
                         station.session, OutstationSession
                     ):
-                        self._carry(station, station.broadcasts.feed(frame.data), broadcast, now_ns, told)
+                        self._carry(station, station.broadcasts.feed(frame.data), broadcast, now_ns, events)
                 continue
-            found = self._find(frame, now_ns, from_master=from_master)
-            if found is None:
+            target = self._find(frame, now_ns, from_master=from_master)
+            if target is None:
                 self.misdirected += 1
                 continue
             self.addressed += 1
-            segment = found.layer.receive(frame, now_ns)
+            segment = target.layer.receive(frame, now_ns)
             if segment:
-                self._carry(found, found.reassembler.feed(segment), None, now_ns, told)
-            if found.layer.failure:
-                told.append(StationEvent(found.session, Unreachable(found.layer.failure)))
-                found.layer.failure = ""
-        return told
+                self._carry(target, target.reassembler.feed(segment), None, now_ns, events)
+            if target.layer.failure:
+                events.append(StationEvent(target.session, Unreachable(target.layer.failure)))
+                target.layer.failure = ""
+        return events
 
     def _find(self, frame: Frame, now_ns: int, *, from_master: bool) -> _Station | None:
         local = frame.destination
         if local == SELF_ADDRESS and from_master and self.settings.answers_self_address:
-            ours = [one for one in self._stations.values() if isinstance(one.session, OutstationSession)]
-            return next((one for one in ours if one.layer.remote == frame.source), None)
+            outstations = [
+                candidate
+                for candidate in self._stations.values()
+                if isinstance(candidate.session, OutstationSession)
+            ]
+            return next(
+                (candidate for candidate in outstations if candidate.layer.remote == frame.source), None
+            )
         key = (not from_master, local, frame.source)
         station = self._stations.get(key)
         if station is None and self._stranger is not None and max(local, frame.source) <= ADDRESS_MAX:
@@ -289,14 +303,14 @@ class Channel:
         fragment: bytes | None,
         broadcast: Broadcast | None,
         now_ns: int,
-        told: list[StationEvent],
+        events: list[StationEvent],
     ) -> None:
         if fragment is None:
             return
         if self.frames.until_ns:
             self.frames.add(now_ns, "received", None, fragment)
         session = station.session
-        told += [StationEvent(session, event) for event in session.receive(fragment, now_ns, broadcast)]
+        events += [StationEvent(session, event) for event in session.receive(fragment, now_ns, broadcast)]
 
 
 def _is_busy(session: Session) -> bool:

@@ -1,4 +1,4 @@
-"""Controls: what is asked of outputs, and what became of each."""
+"""Builds control objects and evaluates the statuses in their responses."""
 
 from __future__ import annotations
 
@@ -34,18 +34,24 @@ def crob(
     off_ms: int = 100,
     clear: bool = False,
 ) -> Objects:
-    """A control relay output block for one point (g12v1). `count`: 0..255; times up to 2³² - 1 ms."""
+    """Build a control relay output block for one point (g12v1).
+
+    `count` is 0 to 255, and times are up to 2³² - 1 ms.
+    """
     code = control_code(operation, trip_close=trip_close, clear=clear)
     return indexed(12, 1, (index,), (code,), (count,), (on_ms,), (off_ms,), (Status.SUCCESS,))
 
 
 def analog_output(index: int, value: float, variation: int = ANALOG_FLOAT) -> Objects:
-    """A set point for one point (g41): as `ANALOG_INT32`, `_INT16`, `_FLOAT` or `_DOUBLE`."""
+    """Build an analog output block for one point (g41).
+
+    Variations 1 to 4 are int32, int16, float and double.
+    """
     return indexed(41, variation, (index,), (value,), (Status.SUCCESS,))
 
 
 def is_on(code: int) -> bool:
-    """What a control code asks for: latch on, pulse on and close are on; everything else is off."""
+    """Return whether a control code means on: latch on, pulse on or close."""
     trip_close, operation = code >> TRIP_CLOSE_SHIFT, code & OPERATION_MASK
     if trip_close != TripClose.NUL:
         return trip_close == TripClose.CLOSE
@@ -53,48 +59,52 @@ def is_on(code: int) -> bool:
 
 
 def are_controls(objects: Iterable[Objects]) -> bool:
-    """Whether a request to select or operate has these, and something to do."""
-    found = list(objects)
-    return bool(found) and all(
-        one.group in GROUPS and one.qualifier in _BY_INDEX and one.columns and one.indexes for one in found
+    """Return whether these objects are a valid, non-empty list of controls."""
+    headers = list(objects)
+    return bool(headers) and all(
+        header.group in GROUPS and header.qualifier in _BY_INDEX and header.columns and header.indexes
+        for header in headers
     )
 
 
-def statuses(sent: Sequence[Objects], answered: Sequence[Objects]) -> list[Status] | None:
-    """What became of each point of a request, in its order; None where the answer is not its echo.
+def statuses(sent: Sequence[Objects], echoed: Sequence[Objects]) -> list[Status] | None:
+    """Return the status of each point of a request in order, or None if the response does not echo it.
 
-    A device that answers fewer or other objects, or other values, did not confirm what was asked. It may
-    leave out what stands behind a point that it refused.
+    A response with fewer or different objects or values does not confirm the request. However, a device may
+    omit the points after one that it rejected.
     """
-    wanted, found = _rows(sent), _rows(answered)
-    if found is None or wanted is None or not found or len(found) > len(wanted):
+    sent_rows, echoed_rows = _rows(sent), _rows(echoed)
+    if echoed_rows is None or sent_rows is None or not echoed_rows or len(echoed_rows) > len(sent_rows):
         return None
-    if any(one[:-1] != other[:-1] for one, other in zip(wanted, found, strict=False)):
+    if any(sent_row[:-1] != other[:-1] for sent_row, other in zip(sent_rows, echoed_rows, strict=False)):
         return None
-    said = [_status(row[-1]) for row in found]
-    if len(found) < len(wanted) and all(one is Status.SUCCESS for one in said):
+    results = [_status(row[-1]) for row in echoed_rows]
+    if len(echoed_rows) < len(sent_rows) and all(status is Status.SUCCESS for status in results):
         return None
-    return said + [Status.UNDEFINED] * (len(wanted) - len(found))
+    return results + [Status.UNDEFINED] * (len(sent_rows) - len(echoed_rows))
 
 
-def are_all_accepted(sent: Sequence[Objects], answered: Sequence[Objects]) -> bool:
-    """Whether every point was confirmed with SUCCESS."""
-    said = statuses(sent, answered)
-    return said is not None and all(one is Status.SUCCESS for one in said)
+def are_all_accepted(sent: Sequence[Objects], echoed: Sequence[Objects]) -> bool:
+    """Return whether every point was confirmed with SUCCESS."""
+    results = statuses(sent, echoed)
+    return results is not None and all(status is Status.SUCCESS for status in results)
 
 
-def with_statuses(objects: Sequence[Objects], said: Iterable[Status]) -> list[Objects]:
-    """The echo of a request, with what became of each point, in its order; a single one for the rest."""
-    each = iter(said)
+def with_statuses(objects: Sequence[Objects], results: Iterable[Status]) -> list[Objects]:
+    """Return the echo of a request with these statuses, in order.
+
+    The last status is repeated for any remaining points.
+    """
+    remaining = iter(results)
     status = Status.UNDEFINED
-    found = []
-    for one in objects:
+    echo = []
+    for header in objects:
         column = []
-        for _ in one.indexes:
-            status = next(each, status)
+        for _ in header.indexes:
+            status = next(remaining, status)
             column.append(status)
-        found.append(msgspec.structs.replace(one, columns=(*one.columns[:-1], tuple(column))))
-    return found
+        echo.append(msgspec.structs.replace(header, columns=(*header.columns[:-1], tuple(column))))
+    return echo
 
 
 def _status(octet: int) -> Status:
@@ -105,11 +115,13 @@ def _status(octet: int) -> Status:
 
 
 def _rows(objects: Sequence[Objects]) -> list[tuple[Any, ...]] | None:
-    """Group, variation, index, fields, status of each point."""
+    """Return (group, variation, index, fields…, status) for each point, or None if an object is not a
+    control.
+    """
     rows: list[tuple[Any, ...]] = []
-    for one in objects:
-        if one.group not in GROUPS or not one.columns:
+    for header in objects:
+        if header.group not in GROUPS or not header.columns:
             return None
-        for index, *fields in zip(one.indexes, *one.columns, strict=True):
-            rows.append((one.group, one.variation, index, *fields))
+        for index, *fields in zip(header.indexes, *header.columns, strict=True):
+            rows.append((header.group, header.variation, index, *fields))
     return rows

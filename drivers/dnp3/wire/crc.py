@@ -1,15 +1,15 @@
-"""CRC-16/DNP of the header and of each block of a link frame.
+"""CRC-16/DNP for the header and each block of a link frame.
 
-Polynomial 0x3D65 (reflected 0xA6BC), register preset to 0, result inverted, low octet sent first. Zeros in
-front change nothing, since the preset is 0.
+The polynomial is 0x3D65 (reflected 0xA6BC), the initial value 0, the result inverted, and the low octet sent
+first. Leading zeros do not change the result, because the initial value is 0.
 
-Within one frame two octets at each step: the register is as wide as the step, so one look-up in a table of
-65,536 replaces it. The table is an array, for a tuple of as many numbers does not stay in the processor's
-cache: three times slower.
+A single frame is processed two octets at a time. The register is as wide as the step, so each step is one
+lookup in a table of 65,536 entries. The table is an array because a tuple of that size does not fit in the
+CPU cache and is three times slower.
 
-Of several frames all blocks at once: a checksum is the sum (XOR) of what each octet adds by itself, which
-depends on its place in the block only. The first octets of all blocks are translated together, then the
-second ones, and whole columns are added up as long numbers. Three to five times faster for a full fragment.
+For several frames, all blocks are processed at once. A CRC is the XOR of each octet's contribution, which
+depends only on its value and position in the block. The octets at each position are translated together, and
+the columns are XORed as big integers. This is three to five times faster for a full fragment.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from collections.abc import Sequence
 from functools import cache
 from typing import Final
 
-HEADER_SIZE: Final = 8  # octets in front of the checksum of a header
+HEADER_SIZE: Final = 8  # octets before the header's checksum
 BLOCK_SIZE: Final = 16
 STRIDE: Final = BLOCK_SIZE + 2
 
-_FEW: Final = 250  # octets, of one frame, up to which steps are as fast
+_FEW: Final = 250  # up to this many octets, the two-octet method is as fast
 _POLYNOMIAL: Final = 0xA6BC
 _INVERTED: Final = 0xFFFF
 _HEADER: Final = struct.Struct("<4H").unpack_from
@@ -40,14 +40,14 @@ def _remainder(octet: int) -> int:
 
 @cache
 def _pairs() -> array[int]:
-    """Made for the first frame: 128 KB, and some 10 ms, that a gateway without DNP3 does not pay for."""
+    """Return the two-octet lookup table. It is built on first use because it costs 128 KB and about 10 ms."""
     last = [_remainder(octet) for octet in range(256)]
-    first = [last[crc & 0xFF] ^ crc >> 8 for crc in last]  # an octet with another one behind it
-    return array("H", [one ^ other for one in last for other in first])
+    first = [last[crc & 0xFF] ^ crc >> 8 for crc in last]  # for an octet followed by another
+    return array("H", [last_crc ^ other for last_crc in last for other in first])
 
 
 def header_crc(data: bytes, at: int) -> int:
-    """The checksum of the eight octets from `at`."""
+    """Return the CRC of the eight octets at offset `at`."""
     p = _pairs()
     a, b, c, d = _HEADER(data, at)
     crc: int = p[p[p[p[a] ^ b] ^ c] ^ d]
@@ -55,28 +55,28 @@ def header_crc(data: bytes, at: int) -> int:
 
 
 def with_crcs(segments: Sequence[bytes]) -> list[bytes]:
-    """Each of them with its checksums: one behind each 16 octets, and one at the end."""
+    """Return each segment with a CRC inserted after every 16 octets and at the end."""
     if sum(map(len, segments)) <= _FEW:
-        return [_with_few(one) for one in segments]
-    data = b"".join([_padded(one, BLOCK_SIZE) for one in segments])
+        return [_with_few(segment) for segment in segments]
+    data = b"".join([_padded(segment, BLOCK_SIZE) for segment in segments])
     out = bytearray(len(data) // BLOCK_SIZE * STRIDE)
     for at in range(BLOCK_SIZE):
         out[at::STRIDE] = data[at::BLOCK_SIZE]
     out[BLOCK_SIZE::STRIDE], out[BLOCK_SIZE + 1 :: STRIDE] = _by_column(data)
-    found, at = [], 0
-    for one in segments:
-        whole, short = divmod(len(one), BLOCK_SIZE)
-        stop = at + whole * STRIDE
-        found.append(bytes(out[at:stop]))
+    encoded, at = [], 0
+    for segment in segments:
+        full_blocks, short = divmod(len(segment), BLOCK_SIZE)
+        stop = at + full_blocks * STRIDE
+        encoded.append(bytes(out[at:stop]))
         at = stop
         if short:
             at += STRIDE
-            found[-1] += out[at - short - 2 : at]
-    return found
+            encoded[-1] += out[at - short - 2 : at]
+    return encoded
 
 
 def are_blocks_good(data: bytes) -> bool:
-    """Whether each block has the checksum that follows it. `data`: with them, as on the wire."""
+    """Return whether every block in `data`, which includes the CRCs as on the wire, is valid."""
     data = _padded(data, STRIDE)
     p = _pairs()
     good = _residue()
@@ -88,12 +88,12 @@ def are_blocks_good(data: bytes) -> bool:
 
 @cache
 def _residue() -> int:
-    """What any block with its checksum leaves."""
+    """Return the remainder that any valid block with its CRC produces."""
     return _pairs()[_INVERTED]
 
 
 def _padded(data: bytes, size: int) -> bytes:
-    """The last block as long as the others, with zeros in front."""
+    """Pad the last block to full size with leading zeros."""
     short = len(data) % size
     return data if not short else b"".join((data[:-short], bytes(size - short), data[-short:]))
 
@@ -108,7 +108,7 @@ def _with_few(data: bytes) -> bytes:
 
 
 def _by_column(data: bytes) -> tuple[bytes, bytes]:
-    """Low and high octets of the checksums of all blocks."""
+    """Return the low octets and the high octets of all blocks' CRCs."""
     low = high = 0
     for at, (lows, highs) in enumerate(_columns()):
         column = data[at::BLOCK_SIZE]
@@ -120,13 +120,15 @@ def _by_column(data: bytes) -> tuple[bytes, bytes]:
 
 @cache
 def _columns() -> list[tuple[bytes, bytes]]:
-    """For each place in a block what an octet there adds to the checksum: low and high octets, by octet."""
+    """Return, for each position in a block, tables that map an octet to the low and high octets of its CRC
+    contribution.
+    """
     last = [_remainder(octet) for octet in range(256)]
-    crcs, found = last, []
+    crcs, tables = last, []
     for at in range(BLOCK_SIZE):
-        inverted = 0 if at else _INVERTED  # once in each block
-        found.append(
+        inverted = 0 if at else _INVERTED  # invert once per block
+        tables.append(
             (bytes([(c ^ inverted) & 0xFF for c in crcs]), bytes([(c ^ inverted) >> 8 for c in crcs]))
         )
-        crcs = [last[crc & 0xFF] ^ crc >> 8 for crc in crcs]  # with one octet more behind it
-    return found[::-1]
+        crcs = [last[crc & 0xFF] ^ crc >> 8 for crc in crcs]  # advance by one following octet
+    return tables[::-1]

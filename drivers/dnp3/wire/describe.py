@@ -1,6 +1,6 @@
-"""Frames, fragments and objects in words, for people who look at a wire: the frame log, probes, errors.
+"""Human-readable descriptions of frames, fragments and objects, for the frame log, probes and errors.
 
-Any octets at all have words; what is no frame, or no object, is shown as such.
+Any input can be described. Data that is not a valid frame or object is labelled as such.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from drivers.dnp3.wire.terms import (
 from drivers.dnp3.wire.transport import FIN, FIR, SEQUENCE_MASK
 from gateway.core.errors import RemoteProtocolError
 
-OBJECTS_SHOWN_MAX: Final = 16  # of one header; more are counted
+OBJECTS_SHOWN_MAX: Final = 16  # per header; further objects are only counted
 OCTETS_SHOWN_MAX: Final = 64
 
 _DECODERS: Final[Mapping[int, Callable[[int, bytes], Any]]] = MappingProxyType(
@@ -78,9 +78,9 @@ _UPPER: Final[Mapping[int, Mapping[int, str]]] = MappingProxyType(
 )
 
 
-def channel_words(way: str, frame: Frame | bytes | None, fragment: bytes) -> tuple[str, str]:
-    """For the frame log: octets and words of a link frame, or of a fragment of the application layer."""
-    del way  # says nothing that the frame does not
+def channel_words(direction: str, frame: Frame | bytes | None, fragment: bytes) -> tuple[str, str]:
+    """Return the hex octets and description of a link frame or application fragment, for the frame log."""
+    del direction  # the frame already shows its direction
     if isinstance(frame, bytes):
         frames: list[Frame] = []
         Deframer().feed(frame, frames)
@@ -91,63 +91,65 @@ def channel_words(way: str, frame: Frame | bytes | None, fragment: bytes) -> tup
 
 
 def describe_frame(frame: Frame) -> str:
-    """Link and transport: `master 1 to 10, unconfirmed data; segment 5 FIR FIN of 17 octets`."""
+    """Describe a frame's link and transport headers: `master 1 to 10, unconfirmed data; segment 5 FIR FIN of
+    17 octets`.
+    """
     sender = "master" if frame.control & DIR else "outstation"
     to = str(frame.destination)
     if frame.destination in frozenset(Broadcast):
         to = f"all ({Broadcast(frame.destination).name.lower().replace('_', ' ')})"
     primary = frame.control & PRM
-    words = f"{sender} {frame.source} to {to}, {_name(Primary if primary else Secondary, frame.function)}"
+    text = f"{sender} {frame.source} to {to}, {_name(Primary if primary else Secondary, frame.function)}"
     if frame.control & FCV:
-        words += f" FCB {int(bool(frame.control & FCB))}" if primary else ", buffers full"
+        text += f" FCB {int(bool(frame.control & FCB))}" if primary else ", buffers full"
     if frame.data:
         header = frame.data[0]
         marks = f"{' FIR' if header & FIR else ''}{' FIN' if header & FIN else ''}"
-        words += f"; segment {header & SEQUENCE_MASK}{marks} of {len(frame.data) - 1} octets"
-    return words
+        text += f"; segment {header & SEQUENCE_MASK}{marks} of {len(frame.data) - 1} octets"
+    return text
 
 
 def describe_fragment(octets: bytes) -> str:
-    """Application layer: `RESPONSE 3 CON, NEED_TIME: g30v1 analog input 0 to 1: online 12; online 14`."""
+    """Describe an application fragment: `RESPONSE 3 CON, NEED_TIME: g30v1 analog input 0 to 1: online 12;
+    online 14`.
+    """
     try:
         fragment = fragments.decode(octets)
     except RemoteProtocolError as error:
         return f"malformed: {error}: {_octets(octets)}"
     function = FUNCTIONS.get(fragment.function)
-    words = (
-        f"{function.name if function is not None else f'function {fragment.function}'} {fragment.sequence}"
-    )
+    text = f"{function.name if function is not None else f'function {fragment.function}'} {fragment.sequence}"
     for is_set, mark in (
         (not fragment.first, "not first"), (not fragment.final, "not final"),
         (fragment.confirm, "CON"), (fragment.unsolicited, "UNS"),
     ):  # fmt: skip
-        words += f" {mark}" if is_set else ""
+        text += f" {mark}" if is_set else ""
     if fragment.indications:
-        words += f", {indication_words(fragment.indications)}"
+        text += f", {indication_words(fragment.indications)}"
     try:
-        found, fault = codec.decode(fragment.objects, fragment.function), ""
+        headers, problem = codec.decode(fragment.objects, fragment.function), ""
     except ObjectsError as error:
-        found, fault = error.read, f"malformed: {error}: {_octets(fragment.objects)}"
-    parts = [*map(describe_objects, found), *([fault] if fault else [])]
-    return f"{words}: {' | '.join(parts)}" if parts else words
+        headers, problem = error.read, f"malformed: {error}: {_octets(fragment.objects)}"
+    parts = [*map(describe_objects, headers), *([problem] if problem else [])]
+    return f"{text}: {' | '.join(parts)}" if parts else text
 
 
 def indication_words(indications: Indications) -> str:
-    """`NEED_TIME DEVICE_RESTART`."""
-    return " ".join(one.name or "" for one in Indications if indications & one)
+    """Return the names of the indications that are set, such as `NEED_TIME DEVICE_RESTART`."""
+    return " ".join(indication.name or "" for indication in Indications if indications & indication)
 
 
 def describe_objects(objects: Objects) -> str:
-    """One header with its objects."""
+    """Describe one object header and its objects."""
     if objects.group == CLASSES:
         return f"class {objects.variation - 1}"
-    words = f"g{objects.group}v{objects.variation} {GROUPS.get(objects.group, 'unknown object')}"
+    text = f"g{objects.group}v{objects.variation} {GROUPS.get(objects.group, 'unknown object')}"
     if objects.group == ATTRIBUTES:
         return _attribute(objects)
     if objects.qualifier == Qualifier.ALL:
-        return f"{words}, all"
+        return f"{text}, all"
     if len(objects.columns) != len(objects.fields) or not objects.columns:
-        return f"{words} {_points(objects)}".rstrip()
+        return f"{text} {_points(objects)}".rstrip()
     listed = isinstance(objects.indexes, tuple)
     rows = []
     for number, index in enumerate(objects.indexes[:OBJECTS_SHOWN_MAX]):
@@ -155,24 +157,24 @@ def describe_objects(objects: Objects) -> str:
         values = [_value(objects.group, objects.variation, name, column[number]) for name, column in fields]
         rows.append(" ".join([*([f"{index}:"] if listed else []), *filter(None, values)]))
     more = len(objects.indexes) - OBJECTS_SHOWN_MAX
-    head = words if listed else f"{words} {_points(objects)}".rstrip()
+    head = text if listed else f"{text} {_points(objects)}".rstrip()
     return f"{head}: {'; '.join(rows)}{f'; {more} more' if more > 0 else ''}"
 
 
 def flag_words(group: int, flags: int) -> str:
-    """`online`, or what is set, as `offline COMM_LOST`; the state in bits 6 and 7 is not told here."""
-    words = ["online" if flags & Flag.ONLINE else "offline"]
-    words += [
-        one.name or ""
-        for one in (Flag.RESTART, Flag.COMM_LOST, Flag.REMOTE_FORCED, Flag.LOCAL_FORCED)
-        if flags & one
+    """Describe a flags octet, such as `online` or `offline COMM_LOST`, without the state bits."""
+    parts = ["online" if flags & Flag.ONLINE else "offline"]
+    parts += [
+        flag.name or ""
+        for flag in (Flag.RESTART, Flag.COMM_LOST, Flag.REMOTE_FORCED, Flag.LOCAL_FORCED)
+        if flags & flag
     ]
-    words += [name for bit, name in _UPPER.get(group, {}).items() if flags & bit]
-    return " ".join(words)
+    parts += [name for bit, name in _UPPER.get(group, {}).items() if flags & bit]
+    return " ".join(parts)
 
 
 def time_words(ms: int) -> str:
-    """`2026-03-04 05:06:07.890 UTC`, or the number where it is no date."""
+    """Format a time such as `2026-03-04 05:06:07.890 UTC`, or as a number if it is out of range."""
     try:
         moment = datetime.datetime.fromtimestamp(ms // 1000, datetime.UTC)
     except (ValueError, OverflowError, OSError):
@@ -180,7 +182,7 @@ def time_words(ms: int) -> str:
     return f"{moment:%Y-%m-%d %H:%M:%S}.{ms % 1000:03} UTC"
 
 
-# --- parts --------------------------------------------------------------------------------------------------
+# --- helpers ------------------------------------------------------------------------------------------------
 
 
 def _name(kind: Any, value: int) -> str:
@@ -191,8 +193,8 @@ def _name(kind: Any, value: int) -> str:
 
 
 def _octets(data: bytes) -> str:
-    shown = data[:OCTETS_SHOWN_MAX].hex(" ")
-    return shown + (f" … {len(data)} octets" if len(data) > OCTETS_SHOWN_MAX else "")
+    hex_text = data[:OCTETS_SHOWN_MAX].hex(" ")
+    return hex_text + (f" … {len(data)} octets" if len(data) > OCTETS_SHOWN_MAX else "")
 
 
 def _points(objects: Objects) -> str:
@@ -200,7 +202,7 @@ def _points(objects: Objects) -> str:
     if isinstance(indexes, tuple):
         return ", ".join(map(str, indexes[:OBJECTS_SHOWN_MAX]))
     if objects.qualifier & 0x0F > Qualifier.ALL:
-        return f"{len(indexes)} of them" if len(indexes) != 1 else ""
+        return f"count {len(indexes)}" if len(indexes) != 1 else ""
     return f"{indexes.start} to {indexes.stop - 1}" if len(indexes) > 1 else str(indexes.start)
 
 
@@ -228,32 +230,32 @@ def _state(group: int, flags: int) -> str:
 
 
 def _attribute(objects: Objects) -> str:
-    words = f"g0v{objects.variation} {attributes.NAMES.get(objects.variation, 'attribute')}"
+    text = f"g0v{objects.variation} {attributes.NAMES.get(objects.variation, 'attribute')}"
     values = [attributes.value_of(*row) for row in zip(*objects.columns, strict=True)]
-    shown = [_octets(one) if isinstance(one, bytes) else str(one) for one in values]
-    return f"{words}: {', '.join(shown)}" if shown else words
+    texts = [_octets(value) if isinstance(value, bytes) else str(value) for value in values]
+    return f"{text}: {', '.join(texts)}" if texts else text
 
 
 def _fields(group: int, variation: int, octets: bytes) -> str:
     try:
-        found = _DECODERS[group](variation, octets)
+        decoded = _DECODERS[group](variation, octets)
     except RemoteProtocolError as error:
         return f"malformed: {error}"
-    words = []
-    for name, value in found._asdict().items():
+    parts = []
+    for name, value in decoded._asdict().items():
         if name in _KINDS:
-            words.append(_name(_KINDS[name], value))
+            parts.append(_name(_KINDS[name], value))
         elif name == "reason":
-            words += [_name(Refusal, value)] if isinstance(found, Fault) else []
+            parts += [_name(Refusal, value)] if isinstance(decoded, Fault) else []
         elif name == "password":
-            words.append("password …")
+            parts.append("password …")
         elif isinstance(value, bytes):
             label = f"{name} of " if name in ("proof", "wrapped") else ""
-            words += [f"{label}{len(value)} octets"] if value else []
+            parts += [f"{label}{len(value)} octets"] if value else []
         elif value:
             label = name.removeprefix("is_").replace("_", " ")
-            words.append(label if value is True else f"{label} {value}")
-    return ", ".join(words)
+            parts.append(label if value is True else f"{label} {value}")
+    return ", ".join(parts)
 
 
 def _elements(octets: bytes) -> str:
@@ -264,10 +266,10 @@ def _elements(octets: bytes) -> str:
 
 
 def _control(code: int) -> str:
-    words = _name(Operation, code & OPERATION_MASK)
+    text = _name(Operation, code & OPERATION_MASK)
     if code >> TRIP_CLOSE_SHIFT:
-        words = f"{_name(TripClose, code >> TRIP_CLOSE_SHIFT)} {words}"
-    return words + (" clear" if code & CLEAR else "") + (" queue" if code & QUEUE else "")
+        text = f"{_name(TripClose, code >> TRIP_CLOSE_SHIFT)} {text}"
+    return text + (" clear" if code & CLEAR else "") + (" queue" if code & QUEUE else "")
 
 
 _WORDS: Final[Mapping[str, Callable[[Any], str]]] = MappingProxyType(

@@ -1,4 +1,4 @@
-"""What sessions tell their owner."""
+"""The events that master and outstation sessions report to their owner."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import REFUSED, Indications, Status
 from drivers.dnp3.wire.update_keys import Credential
 
-# --- at the master ------------------------------------------------------------------------------------------
+# --- master events ------------------------------------------------------------------------------------------
 
 
 class Received(msgspec.Struct, frozen=True, gc=False):
-    """Values and events of an outstation, in one fragment. Absolute times: `Objects.times_ms`.
+    """The values and events in one fragment from an outstation. Use `Objects.times_ms` for absolute times.
 
-    `number`: for `acknowledge`; 0 where no CONFIRM is due. `token`: of the request that asked for them;
-    None where they came unsolicited. `fault`: why the rest could not be read, or nothing; then nothing is
-    confirmed without the owner's word, and events in the rest are lost with it.
+    `number` is passed to `acknowledge`, and is 0 if no CONFIRM is due. `token` is that of the request, or
+    None for an unsolicited response. `fault`, if set, says why the rest of the fragment was unreadable. The
+    fragment is then confirmed only if the owner acknowledges it, and any events in the rest are lost.
     """
 
     objects: list[Objects]
@@ -26,15 +26,15 @@ class Received(msgspec.Struct, frozen=True, gc=False):
     token: object = None
     unsolicited: bool = False
     fault: str = ""
-    indications: Indications = Indications(0)  # what the outstation said of itself with it
+    indications: Indications = Indications(0)  # the response's internal indications
 
 
 class Unreadable(msgspec.Struct, frozen=True):
-    """The outstation said something that means nothing here.
+    """The outstation sent data that cannot be interpreted.
 
-    `octets`: from the first one on that could not be read. `group`: of the points that they are about, -1
-    where that is not known. `indexes`: those points; None where it may be any of the group. `has_values`:
-    events may have been among them, and are lost once they are confirmed. `token`: of the request.
+    `octets` starts at the first unreadable octet. `group` is the affected object group, or -1 if unknown.
+    `indexes` are the affected points, or None for any in the group. `has_values` is set if the data may
+    include events, which are lost once confirmed. `token` is that of the request.
     """
 
     reason: str
@@ -46,10 +46,10 @@ class Unreadable(msgspec.Struct, frozen=True):
 
 
 class Answered(msgspec.Struct, frozen=True, gc=False):
-    """The outstation answered a request to its end.
+    """The outstation has sent the complete response to a request.
 
-    `objects`: what it answered with, unless that came as `Received`. `sent_ns` and `received_ns`: when the
-    request went out and its answer came in, for time synchronisation.
+    `objects` are the response's objects, unless they were delivered as `Received`. `sent_ns` and
+    `received_ns` are the times of the request and the response, for time synchronisation.
     """
 
     token: object
@@ -60,12 +60,15 @@ class Answered(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def refusal(self) -> Indications:
-        """Which of the indications say that the request was not, or not wholly, done."""
+        """The indications that mean the request was rejected in whole or in part."""
         return self.indications & REFUSED
 
 
 class Failed(msgspec.Struct, frozen=True):
-    """A request without an answer. `sent`: the outstation may have done it; else it certainly has not."""
+    """A request got no response.
+
+    If `sent` is set, the outstation may have executed it; otherwise it has not.
+    """
 
     token: object
     sent: bool
@@ -73,38 +76,38 @@ class Failed(msgspec.Struct, frozen=True):
 
 
 class Sent(msgspec.Struct, frozen=True):
-    """A request that has no answer went out."""
+    """A request that expects no response has been sent."""
 
     token: object
 
 
 class Indicated(msgspec.Struct, frozen=True):
-    """The outstation says something else of itself than before: restarted, needs the time, lost events …"""
+    """The outstation's internal indications have changed, for example to restart, need time or overflow."""
 
     indications: Indications
     before: Indications
 
 
 class AcknowledgementDue(msgspec.Struct, frozen=True):
-    """The owner has not acknowledged `number` and the outstation will not wait much longer; told once.
+    """The owner has not acknowledged `number`, and the outstation's confirm timeout is near. Reported once.
 
-    Requests go out again. Stop class polls and disable unsolicited responses until values are safe again: the
-    outstation keeps what was not confirmed.
+    Requests are sent again after this. The owner should stop class polls and disable unsolicited responses
+    until it can store values again. The outstation keeps the unconfirmed events.
     """
 
     number: int
     waited_ns: int
 
 
-# --- at the outstation --------------------------------------------------------------------------------------
+# --- outstation events --------------------------------------------------------------------------------------
 
 
 class Asked(msgspec.Struct, frozen=True):
-    """A request for the owner: `answer` it with this `number`, now or later.
+    """A request that the owner must handle by calling `answer` with this `number`, now or later.
 
-    `wants_answer`: False for broadcasts and functions without acknowledgement. `selection`: of an OPERATE,
-    the number of its SELECT. `recorded_ns`: for a time at the last recorded time (g50v3), when
-    RECORD_CURRENT_TIME came in; else 0.
+    `wants_answer` is False for broadcasts and unacknowledged functions. For an OPERATE, `selection` is the
+    number of its SELECT. For a write of the last recorded time (g50v3), `recorded_ns` is when
+    RECORD_CURRENT_TIME arrived; otherwise it is 0.
     """
 
     number: int
@@ -117,44 +120,45 @@ class Asked(msgspec.Struct, frozen=True):
 
 
 class Declined(msgspec.Struct, frozen=True):
-    """An OPERATE that did not follow its SELECT: answered with this status, and not done."""
+    """An OPERATE did not match its SELECT. It was rejected with this status and not executed."""
 
     objects: list[Objects]
     status: Status
 
 
 class Deselected(msgspec.Struct, frozen=True):
-    """What was selected by the request `number` will not be operated: too late, or another request came."""
+    """The selection made by request `number` has expired or was cancelled by another request."""
 
     number: int
 
 
 class Confirmed(msgspec.Struct, frozen=True, gc=False):
-    """The master has these events, in the order they were reported. They are out of the buffer."""
+    """The master has confirmed these events, listed in reporting order. They have left the buffer."""
 
     tokens: list[object]
 
 
 class Unconfirmed(msgspec.Struct, frozen=True):
-    """No CONFIRM came for a response with these events. They stay in the buffer, to be reported again."""
+    """A response with these events was not confirmed. They stay in the buffer and will be reported again."""
 
     unsolicited: bool
     tokens: list[object]
 
 
-# --- at both ------------------------------------------------------------------------------------------------
+# --- events of both roles -----------------------------------------------------------------------------------
 
 
 class Unauthenticated(msgspec.Struct, frozen=True):
-    """Secure Authentication refused something, or could not agree on session keys."""
+    """Secure Authentication rejected a message or failed to establish session keys."""
 
     reason: str
 
 
 class KeysChanged(msgspec.Struct, frozen=True):
-    """Update keys of a user are others from now on: put them where they outlive a power cut.
+    """A user's update keys have changed. The owner must store them durably.
 
-    `is_awaited`: then call `keys_kept` with this; until then nothing is said of a new key, and none is used.
+    If `is_awaited` is set, it must then call `keys_kept` with this event. Until then, the new key is neither
+    announced nor used.
     """
 
     user: int
@@ -163,7 +167,7 @@ class KeysChanged(msgspec.Struct, frozen=True):
 
 
 class Unreachable(msgspec.Struct, frozen=True):
-    """The other station's link layer does not answer: over TCP, drop the link."""
+    """The remote station's link layer is not responding. Over TCP, the owner should drop the connection."""
 
     reason: str
 

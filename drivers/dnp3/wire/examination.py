@@ -1,4 +1,4 @@
-"""What an outstation has to prove of what it says, and responses that wait for their proof."""
+"""Challenges an outstation's responses, and holds them until they are authenticated."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ from drivers.dnp3.wire.terms import Function
 
 MAC: Final = Mac.SHA256_16
 CHALLENGE_SIZE: Final = 16  # octets
-_CRITICAL: Final = 1  # the only reason for a challenge
+_CRITICAL: Final = 1  # the only defined reason for a challenge
 
 
 class ResponseKind(enum.Enum):
-    """Responses with objects, by what they answer."""
+    """The kind of a response with objects, by the request that it belongs to."""
 
-    POLLS = "polls"  # a READ
-    COMMANDS = "commands"  # any other request
+    POLLS = "polls"  # response to a READ
+    COMMANDS = "commands"  # response to any other request
     UNSOLICITED = "unsolicited"
 
 
 class UnprovenResponse(NamedTuple):
-    """A response that waits for its proof."""
+    """A response that is waiting to be authenticated."""
 
     octets: bytes
     challenge: bytes
@@ -38,56 +38,59 @@ class UnprovenResponse(NamedTuple):
 
 
 class Examiner:
-    """Holds at most one response to a request, and one unsolicited response.
+    """Authenticates responses, holding at most one solicited and one unsolicited response.
 
-    `wanted`: what has to be proven. `random`: octets fit for challenges.
+    `wanted` lists the kinds that must be authenticated. `random` returns secure random octets for challenges.
     """
 
     def __init__(self, wanted: frozenset[ResponseKind], random: Callable[[int], bytes]) -> None:
         self.wanted: Final = wanted
-        self.held: Final[dict[bool, UnprovenResponse]] = {}  # by unsolicited
+        self.held: Final[dict[bool, UnprovenResponse]] = {}  # keyed by whether the response is unsolicited
         self._random: Final = random
         self._number = 0
         self._last_challenge = b""
         self._last_opened = b""
 
     def begin(self, response: bytes, *, user: int, key: bytes, due_ns: int, unsolicited: bool) -> bytes:
-        """The challenge for a response, which is held from now on. `key`: for what the outstation says."""
+        """Hold a response and return the challenge for it.
+
+        `key` is the session key for the monitoring direction.
+        """
         self._number = (self._number + 1) % SEQUENCES
-        asked = Challenge(self._number, user, MAC, _CRITICAL, self._random(CHALLENGE_SIZE))
-        octets = codec.encode_one(security.objects_of(asked))
+        challenge_object = Challenge(self._number, user, MAC, _CRITICAL, self._random(CHALLENGE_SIZE))
+        octets = codec.encode_one(security.objects_of(challenge_object))
         sequence = response[0] % SEQUENCE_MODULUS
         challenge = fragments.encode(Fragment(Function.AUTHENTICATION_REQUEST, sequence, octets))
         self.held[unsolicited] = UnprovenResponse(response, challenge, self._number, key, due_ns)
         self._last_challenge = challenge
         return challenge
 
-    def end(self, said: Reply | Fault, sequence: int) -> tuple[bool, UnprovenResponse] | None:
-        """The response that this speaks of is held no longer; None where it speaks of none.
+    def end(self, message: Reply | Fault, sequence: int) -> tuple[bool, UnprovenResponse] | None:
+        """Remove and return the held response that a reply or error refers to, or None if there is none.
 
-        `sequence`: of the fragment. A fault with that of a held answer speaks of it, whatever number it has:
-        its request cannot be refused any more.
+        `sequence` is the fragment's sequence number. An error with the sequence of a held solicited response
+        refers to it regardless of the challenge number, since its request can no longer be rejected.
         """
-        for unsolicited, held in self.held.items():
-            is_known = held.number == said.sequence or (isinstance(said, Fault) and not unsolicited)
-            if is_known and held.octets[0] % SEQUENCE_MODULUS == sequence:
+        for unsolicited, pending in self.held.items():
+            is_known = pending.number == message.sequence or (isinstance(message, Fault) and not unsolicited)
+            if is_known and pending.octets[0] % SEQUENCE_MODULUS == sequence:
                 return unsolicited, self.held.pop(unsolicited)
         return None
 
     def open(self, response: bytes, key: bytes) -> bytes | None:
-        """One that brings its own proof, without it; None where that is not good."""
-        found = open_fragment(response, MAC)
-        if found is None or not self._last_challenge:
+        """Verify an aggressive mode response and return it without its MAC, or None if it is invalid."""
+        parts = open_fragment(response, MAC)
+        if parts is None or not self._last_challenge:
             return None
         if response == self._last_opened:
-            return found.plain
-        is_next = 0 < (found.sequence - self._number) % SEQUENCES < SEQUENCES // 2
-        if not is_next or not security.is_proven(MAC, key, found.proof, self._last_challenge, found.covered):
+            return parts.plain
+        is_next = 0 < (parts.sequence - self._number) % SEQUENCES < SEQUENCES // 2
+        if not is_next or not security.is_proven(MAC, key, parts.proof, self._last_challenge, parts.covered):
             return None
-        self._number, self._last_opened = found.sequence, response
-        return found.plain
+        self._number, self._last_opened = parts.sequence, response
+        return parts.plain
 
 
-def is_good(held: UnprovenResponse, reply: Reply) -> bool:
-    """Whether this proves the response."""
-    return security.is_proven(MAC, held.key, reply.proof, held.challenge, held.octets)
+def is_good(pending: UnprovenResponse, reply: Reply) -> bool:
+    """Return whether a reply authenticates the held response."""
+    return security.is_proven(MAC, pending.key, reply.proof, pending.challenge, pending.octets)

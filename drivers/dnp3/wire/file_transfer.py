@@ -1,4 +1,4 @@
-"""A file read or written in blocks: which request comes next, from each answer."""
+"""State machines that read or write a file in blocks, deriving each request from the previous response."""
 
 from __future__ import annotations
 
@@ -12,19 +12,22 @@ from drivers.dnp3.wire.master import Request
 from drivers.dnp3.wire.terms import Function
 from gateway.core.errors import RemoteProtocolError
 
-BLOCK_SIZE: Final = 1024  # asked for; the outstation may want less
-FILE_SIZE_MAX: Final = 16 << 20  # octets, read
+BLOCK_SIZE: Final = 1024  # requested size; the outstation may choose less
+FILE_SIZE_MAX: Final = 16 << 20  # maximum download size in octets
 
 
 class Download:
-    """Read a file or the entries of a directory: `begin`, then `take` each answer until it returns None."""
+    """Reads a file or directory listing.
+
+    Call `begin`, then pass each response to `take` until it returns None.
+    """
 
     def __init__(self, name: str, *, key: int = 0, size_max: int = FILE_SIZE_MAX) -> None:
-        self.status = FileStatus.UNDEFINED  # SUCCESS once all is here
+        self.status = FileStatus.UNDEFINED  # SUCCESS once all data has arrived
         self._command: Final = Command(name, Mode.READ, block_size=BLOCK_SIZE, key=key, permissions=0)
         self._size_max: Final = size_max
         self._handle: int | None = None
-        self._blocks: list[bytes] = []  # together at most size_max
+        self._blocks: list[bytes] = []  # at most size_max in total
         self._size = 0
         self._is_closing = False
 
@@ -35,34 +38,37 @@ class Download:
 
     @property
     def data(self) -> bytes:
-        """What was read; of a directory: for `files.entries`."""
+        """The data read so far. For a directory, parse it with `files.entries`."""
         return b"".join(self._blocks)
 
     def begin(self) -> Request:
-        """Open it."""
+        """Return the request that opens the file."""
         return request(Function.OPEN_FILE, self._command)
 
-    def take(self, answered: Answered) -> Request | None:
-        """The next request, or None: `status` says how it went. Whatever was opened is closed."""
+    def take(self, response: Answered) -> Request | None:
+        """Return the next request, or None when finished, with the result in `status`.
+
+        An opened file is always closed.
+        """
         if self._is_closing:
             return None
-        found = answer(answered)
+        obj = answer(response)
         if self._handle is None:
-            if not isinstance(found, State) or found.status != FileStatus.SUCCESS:
-                self.status = status_of(found)
+            if not isinstance(obj, State) or obj.status != FileStatus.SUCCESS:
+                self.status = status_of(obj)
                 return None
-            self._handle = found.handle
+            self._handle = obj.handle
             return request(Function.READ, Block(self._handle, 0))
         number = len(self._blocks)
-        if not isinstance(found, Block) or found.handle != self._handle:
-            return self._close(status_of(found))
-        if found.number != number:
+        if not isinstance(obj, Block) or obj.handle != self._handle:
+            return self._close(status_of(obj))
+        if obj.number != number:
             return self._close(FileStatus.BLOCK_SEQUENCE)
-        self._size += len(found.data)
+        self._size += len(obj.data)
         if self._size > self._size_max:
             return self._close(FileStatus.BUFFER_OVERRUN)
-        self._blocks.append(found.data)
-        if found.is_last:
+        self._blocks.append(obj.data)
+        if obj.is_last:
             return self._close(FileStatus.SUCCESS)
         return request(Function.READ, Block(self._handle, number + 1))
 
@@ -73,7 +79,7 @@ class Download:
 
 
 class Upload:
-    """Write a file: `begin`, then `take` each answer until it returns None."""
+    """Writes a file. Call `begin`, then pass each response to `take` until it returns None."""
 
     def __init__(
         self,
@@ -84,7 +90,7 @@ class Upload:
         permissions: int = files.PERMISSIONS_ALL,
         created_ms: int = 0,
     ) -> None:
-        self.status = FileStatus.UNDEFINED  # SUCCESS once all is there and closed
+        self.status = FileStatus.UNDEFINED  # SUCCESS once the file is written and closed
         self._command: Final = Command(
             name, Mode.WRITE, len(data), BLOCK_SIZE, 0, key, permissions, created_ms
         )
@@ -95,27 +101,30 @@ class Upload:
         self._is_closing = False
 
     def begin(self) -> Request:
-        """Open it for writing."""
+        """Return the request that opens the file for writing."""
         return request(Function.OPEN_FILE, self._command)
 
-    def take(self, answered: Answered) -> Request | None:
-        """The next request, or None: `status` says how it went. Whatever was opened is closed."""
-        found = answer(answered)
+    def take(self, response: Answered) -> Request | None:
+        """Return the next request, or None when finished, with the result in `status`.
+
+        An opened file is always closed.
+        """
+        obj = answer(response)
         if self._is_closing:
             if self.status is FileStatus.SUCCESS:
-                self.status = status_of(found)
+                self.status = status_of(obj)
             return None
         if self._handle is None:
-            if not isinstance(found, State) or found.status != FileStatus.SUCCESS or not found.block_size:
-                self.status = status_of(found)
+            if not isinstance(obj, State) or obj.status != FileStatus.SUCCESS or not obj.block_size:
+                self.status = status_of(obj)
                 return None
-            self._handle = found.handle
-            self._block_size = min(BLOCK_SIZE, found.block_size)
+            self._handle = obj.handle
+            self._block_size = min(BLOCK_SIZE, obj.block_size)
             return self._write(self._handle)
-        if not isinstance(found, BlockState) or found.number != self._number:
+        if not isinstance(obj, BlockState) or obj.number != self._number:
             return self._close(self._handle, FileStatus.BLOCK_SEQUENCE)
-        if found.status != FileStatus.SUCCESS:
-            return self._close(self._handle, status_of(found))
+        if obj.status != FileStatus.SUCCESS:
+            return self._close(self._handle, status_of(obj))
         self._number += 1
         if self._number * self._block_size >= len(self._data):
             return self._close(self._handle, FileStatus.SUCCESS)
@@ -134,48 +143,51 @@ class Upload:
         return close(handle)
 
 
-def request(function: Function, found: files.Object) -> Request:
-    """A request with one object of group 70."""
+def request(function: Function, obj: files.Object) -> Request:
+    """Build a request with one object of group 70."""
     return Request(
-        function=function, objects=(codec.sized(70, files.VARIATIONS[type(found)], files.encode(found)),)
+        function=function, objects=(codec.sized(70, files.VARIATIONS[type(obj)], files.encode(obj)),)
     )
 
 
 def close(handle: int) -> Request:
-    """An open file is not needed any more."""
+    """Return a request that closes an open file."""
     return request(Function.CLOSE_FILE, State(handle, 0, 0, 0, 0))
 
 
 def delete(name: str, *, key: int = 0) -> Request:
-    """Delete a file; `status_of(answer(…))` says how it went."""
+    """Return a request that deletes a file. `status_of(answer(…))` gives the result."""
     return request(Function.DELETE_FILE, Command(name, Mode.DELETE, block_size=0, key=key, permissions=0))
 
 
 def information(name: str) -> Request:
-    """Ask what a file is; its `answer` is an `Entry`, or says why not."""
+    """Return a request for file information. Its `answer` is an `Entry` or an error status."""
     return request(Function.GET_FILE_INFO, Entry(name))
 
 
 def authenticate(user: str, password: str) -> Request:
-    """Ask for a key; its `answer` is `Credentials` with it, 0 where they are refused."""
+    """Return a request for an authentication key.
+
+    Its `answer` is `Credentials` with the key, or 0 if rejected.
+    """
     return request(Function.AUTHENTICATE_FILE, Credentials(user, password))
 
 
-def answer(answered: Answered) -> files.Object | None:
-    """The one object of group 70 of an answer; None where it has none that can be read."""
-    for one in answered.objects:
-        if one.group == 70 and one.columns and len(one.columns[0]) == 1:
+def answer(response: Answered) -> files.Object | None:
+    """Return the single group 70 object of a response, or None if it has no readable one."""
+    for header in response.objects:
+        if header.group == 70 and header.columns and len(header.columns[0]) == 1:
             try:
-                return files.decode(one.variation, one.columns[0][0])
+                return files.decode(header.variation, header.columns[0][0])
             except RemoteProtocolError:
                 return None
     return None
 
 
-def status_of(found: files.Object | None) -> FileStatus:
-    """How an operation went, as far as its answer says it."""
-    if isinstance(found, Entry):
+def status_of(obj: files.Object | None) -> FileStatus:
+    """Return the status of a file operation from its response object, or UNDEFINED."""
+    if isinstance(obj, Entry):
         return FileStatus.SUCCESS
-    if isinstance(found, State | BlockState) and found.status in frozenset(FileStatus):
-        return FileStatus(found.status)
+    if isinstance(obj, State | BlockState) and obj.status in frozenset(FileStatus):
+        return FileStatus(obj.status)
     return FileStatus.UNDEFINED

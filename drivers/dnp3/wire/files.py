@@ -1,6 +1,6 @@
-"""What the objects of file transfer say (group 70), to fields and back.
+"""Encodes and decodes the file transfer objects (group 70).
 
-Layouts from captures of a real device (variations 3 to 6) and from opendnp3 (2 and 7).
+The layouts come from captures of a real device (variations 3 to 6) and from opendnp3 (2 and 7).
 """
 
 from __future__ import annotations
@@ -11,22 +11,22 @@ from typing import Final, NamedTuple, TypeAlias
 
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
-NAME_SIZE_MAX: Final = 1024  # octets; so that any object with a name finds room in a fragment
+NAME_SIZE_MAX: Final = 1024  # in octets, so that any object with a name fits in a fragment
 PERMISSIONS_ALL: Final = 0o777  # read, write and execute for owner, group and world
 _LAST: Final = 1 << 31
 
 
 class Mode(enum.IntEnum):
-    """What a file is opened for."""
+    """The mode in which a file is opened."""
 
-    DELETE = 0  # not opened: of DELETE_FILE
+    DELETE = 0  # used with DELETE_FILE; the file is not opened
     READ = 1
     WRITE = 2
     APPEND = 3
 
 
 class FileStatus(enum.IntEnum):
-    """What became of a file operation, as Wireshark names it."""
+    """The result of a file operation, named as in Wireshark."""
 
     SUCCESS = 0
     PERMISSION_DENIED = 1
@@ -47,7 +47,7 @@ class FileStatus(enum.IntEnum):
 
 
 class Credentials(NamedTuple):
-    """Variation 2: asks for a key, or brings it: 0 where they are not good."""
+    """File authentication (g70v2): a request for a key, or the response with it. The key is 0 if rejected."""
 
     user: str
     password: str
@@ -55,20 +55,20 @@ class Credentials(NamedTuple):
 
 
 class Command(NamedTuple):
-    """Variation 3: which file to open or delete."""
+    """A file command (g70v3), which names the file to open or delete."""
 
     name: str
     mode: int
-    size: int = 0  # to be written
-    block_size: int = 1024  # at most
-    request: int = 0  # comes back in the answer
+    size: int = 0  # size of the file to be written
+    block_size: int = 1024  # maximum block size
+    request: int = 0  # request ID, echoed in the response
     key: int = 0
     permissions: int = PERMISSIONS_ALL
     created_ms: int = 0
 
 
 class State(NamedTuple):
-    """Variation 4: an open file, or why it is not. `status`: as `FileStatus`."""
+    """A file command status (g70v4): an open file's handle, or an error. `status` is a `FileStatus` code."""
 
     handle: int
     size: int
@@ -79,7 +79,7 @@ class State(NamedTuple):
 
 
 class Block(NamedTuple):
-    """Variation 5: a piece of a file, or which one is wanted."""
+    """A file transport object (g70v5): a block of a file, or a request for one."""
 
     handle: int
     number: int
@@ -88,7 +88,7 @@ class Block(NamedTuple):
 
 
 class BlockState(NamedTuple):
-    """Variation 6: what became of a piece."""
+    """A file transport status (g70v6): the result of transferring a block."""
 
     handle: int
     number: int
@@ -98,11 +98,11 @@ class BlockState(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """Variation 7: a file or a directory, also as it stands in the data of a directory."""
+    """A file descriptor (g70v7) for a file or directory. Directory listings use the same format."""
 
     name: str
     is_directory: bool = False
-    size: int = 0  # octets, or entries
+    size: int = 0  # in octets, or the number of entries in a directory
     created_ms: int = 0
     permissions: int = 0
     request: int = 0
@@ -120,16 +120,16 @@ _BLOCK_STATE: Final = struct.Struct("<IIB")
 _ENTRY: Final = struct.Struct("<HHHI6sHH")
 
 
-def encode(found: Object) -> bytes:
-    """The octets of one object. Raises LocalProtocolError for numbers and names that do not fit."""
+def encode(obj: Object) -> bytes:
+    """Encode one file object. Raises LocalProtocolError if a number or name does not fit."""
     try:
-        return _encode(found)
+        return _encode(obj)
     except (struct.error, OverflowError) as error:
-        raise LocalProtocolError(f"file object: {error}: {found!r:.200}") from error
+        raise LocalProtocolError(f"file object: {error}: {obj!r:.200}") from error
 
 
 def decode(variation: int, octets: bytes) -> Object:
-    """An object of variation 2 to 7. Raises RemoteProtocolError for another, or where it is cut off."""
+    """Decode an object of variation 2 to 7. Raises RemoteProtocolError if it is unsupported or truncated."""
     if variation not in VARIATIONS.values():
         raise RemoteProtocolError(f"g70v{variation}: expected a variation from 2 to 7")
     try:
@@ -139,51 +139,51 @@ def decode(variation: int, octets: bytes) -> Object:
 
 
 def entries(data: bytes) -> list[Entry]:
-    """What a directory holds, from the data that was read of it. Raises RemoteProtocolError."""
-    found, at = [], 0
+    """Parse the data of a directory listing into its entries. Raises RemoteProtocolError."""
+    parsed, at = [], 0
     while at < len(data):
         head = data[at : at + _ENTRY.size]
-        size = sum(_ENTRY.unpack(head)[:2]) if len(head) == _ENTRY.size else 0  # the name is behind all else
+        size = sum(_ENTRY.unpack(head)[:2]) if len(head) == _ENTRY.size else 0  # the name is the last field
         if size < _ENTRY.size:
             raise RemoteProtocolError(f"directory entry at {at}: found {head.hex(' ')}, expected its fields")
-        found.append(_entry(data[at : at + size]))
+        parsed.append(_entry(data[at : at + size]))
         at += size
-    return found
+    return parsed
 
 
-def _encode(found: Object) -> bytes:
-    if isinstance(found, Credentials):
-        user, password = _name(found.user), _name(found.password)
+def _encode(obj: Object) -> bytes:
+    if isinstance(obj, Credentials):
+        user, password = _name(obj.user), _name(obj.password)
         at = _CREDENTIALS.size
         sizes = (at, len(user), at + len(user), len(password))
-        return _CREDENTIALS.pack(*sizes, found.key) + user + password
-    if isinstance(found, Command):
-        name = _name(found.name)
+        return _CREDENTIALS.pack(*sizes, obj.key) + user + password
+    if isinstance(obj, Command):
+        name = _name(obj.name)
         return (
             _COMMAND.pack(
-                _COMMAND.size, len(name), _time(found.created_ms), found.permissions, found.key, found.size,
-                found.mode, found.block_size, found.request,
+                _COMMAND.size, len(name), _time(obj.created_ms), obj.permissions, obj.key, obj.size,
+                obj.mode, obj.block_size, obj.request,
             )
             + name
         )  # fmt: skip
-    if isinstance(found, State):
-        return _STATE.pack(*found[:5]) + found.text
-    if isinstance(found, Block):
-        return _BLOCK.pack(found.handle, found.number | (_LAST if found.is_last else 0)) + found.data
-    if isinstance(found, BlockState):
-        number = found.number | (_LAST if found.is_last else 0)
-        return _BLOCK_STATE.pack(found.handle, number, found.status) + found.text
-    name = _name(found.name)
-    kind = 0 if found.is_directory else 1
+    if isinstance(obj, State):
+        return _STATE.pack(*obj[:5]) + obj.text
+    if isinstance(obj, Block):
+        return _BLOCK.pack(obj.handle, obj.number | (_LAST if obj.is_last else 0)) + obj.data
+    if isinstance(obj, BlockState):
+        number = obj.number | (_LAST if obj.is_last else 0)
+        return _BLOCK_STATE.pack(obj.handle, number, obj.status) + obj.text
+    name = _name(obj.name)
+    kind = 0 if obj.is_directory else 1
     return (
         _ENTRY.pack(
             _ENTRY.size,
             len(name),
             kind,
-            found.size,
-            _time(found.created_ms),
-            found.permissions,
-            found.request,
+            obj.size,
+            _time(obj.created_ms),
+            obj.permissions,
+            obj.request,
         )
         + name
     )
@@ -222,7 +222,7 @@ def _entry(octets: bytes) -> Entry:
 def _name(text: str) -> bytes:
     octets = text.encode()
     if len(octets) > NAME_SIZE_MAX:
-        raise LocalProtocolError(f"name: found {len(octets)} octets, expected {NAME_SIZE_MAX} at most")
+        raise LocalProtocolError(f"name: found {len(octets)} octets, expected at most {NAME_SIZE_MAX}")
     return octets
 
 
@@ -232,5 +232,7 @@ def _time(ms: int) -> bytes:
 
 def _text(octets: bytes, at: int, size: int) -> str:
     if at + size > len(octets):
-        raise RemoteProtocolError(f"name: found {len(octets)} octets, expected it from {at} to {at + size}")
+        raise RemoteProtocolError(
+            f"name: found {len(octets)} octets, expected a name from offset {at} to {at + size}"
+        )
     return octets[at : at + size].decode(errors="replace")

@@ -1,4 +1,4 @@
-"""Fragments of the application layer: control octet, function, indications of a response, objects."""
+"""Application layer fragments: control octet, function code, a response's indications, and objects."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from drivers.dnp3.wire.terms import Function, Indications
 from gateway.core.errors import RemoteProtocolError
 
-FRAGMENT_SIZE_MAX: Final = 2048  # the most that a station has to take
+FRAGMENT_SIZE_MAX: Final = 2048  # the largest size that every station must accept
 REQUEST_HEADER_SIZE: Final = 2
 RESPONSE_HEADER_SIZE: Final = 4
 SEQUENCE_MODULUS: Final = 16
@@ -17,16 +17,19 @@ _FIN: Final = 0x40
 _CON: Final = 0x20
 _UNS: Final = 0x10
 _SEQUENCE: Final = 0x0F
-_RESPONSES: Final = 0x80  # functions from here on have indications
+_RESPONSES: Final = 0x80  # function codes from here on are responses, with indications
 
 
 class Fragment(NamedTuple):
-    """One fragment. `confirm` (CON): asks for a CONFIRM. `unsolicited` (UNS): which sequence it counts in."""
+    """An application fragment.
+
+    `confirm` (CON) requests a CONFIRM. `unsolicited` (UNS) selects the unsolicited sequence.
+    """
 
     function: int
     sequence: int
     objects: bytes = b""
-    indications: Indications = Indications(0)  # of responses
+    indications: Indications = Indications(0)  # responses only
     first: bool = True  # FIR
     final: bool = True  # FIN
     confirm: bool = False
@@ -34,12 +37,12 @@ class Fragment(NamedTuple):
 
     @property
     def is_response(self) -> bool:
-        """From an outstation."""
+        """Whether the fragment is a response from an outstation."""
         return self.function >= _RESPONSES
 
 
 def encode(fragment: Fragment) -> bytes:
-    """Octets of a fragment; sequence 0..15."""
+    """Encode a fragment. Its sequence number must be 0 to 15."""
     control = (
         fragment.sequence & _SEQUENCE
         | (_FIR if fragment.first else 0)
@@ -54,10 +57,13 @@ def encode(fragment: Fragment) -> bytes:
 
 
 def decode(octets: bytes) -> Fragment:
-    """One whole fragment; its objects stay octets. Raises RemoteProtocolError where its header is cut off."""
+    """Decode a fragment's header, leaving its objects as octets.
+
+    Raises RemoteProtocolError if it is truncated.
+    """
     if len(octets) < REQUEST_HEADER_SIZE:
         raise RemoteProtocolError(
-            f"fragment: found {len(octets)} octets, expected {REQUEST_HEADER_SIZE} at least"
+            f"fragment: found {len(octets)} octets, expected at least {REQUEST_HEADER_SIZE}"
         )
     control, function = octets[0], octets[1]
     size = REQUEST_HEADER_SIZE
@@ -65,7 +71,7 @@ def decode(octets: bytes) -> Fragment:
     if function >= _RESPONSES:
         size = RESPONSE_HEADER_SIZE
         if len(octets) < size:
-            raise RemoteProtocolError(f"response: found {len(octets)} octets, expected {size} at least")
+            raise RemoteProtocolError(f"response: found {len(octets)} octets, expected at least {size}")
         indications = Indications(octets[2] | octets[3] << 8)
     return Fragment(
         function, control & _SEQUENCE, octets[size:], indications,
@@ -74,12 +80,12 @@ def decode(octets: bytes) -> Fragment:
 
 
 def cut_header(octets: bytes) -> Fragment | None:
-    """What is there of a header that `decode` refuses: control octet and function, or None."""
+    """Return the control octet and function of a truncated header that `decode` rejects, or None."""
     if len(octets) < REQUEST_HEADER_SIZE:
         return None
     return Fragment(octets[1], octets[0] & _SEQUENCE, confirm=octets[0] & _CON != 0)
 
 
 def confirmation(sequence: int, *, unsolicited: bool) -> bytes:
-    """The CONFIRM of a response."""
+    """Encode the CONFIRM for a response."""
     return encode(Fragment(Function.CONFIRM, sequence, unsolicited=unsolicited))

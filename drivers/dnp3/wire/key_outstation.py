@@ -1,4 +1,4 @@
-"""An outstation whose users have session keys, and can be brought new update keys."""
+"""An outstation session that manages its users' session keys and accepts update key changes."""
 
 from __future__ import annotations
 
@@ -43,9 +43,9 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError
 
 _DAY_MS: Final = 86_400_000
-STATISTICS: Final = 121  # the group that tells them
+STATISTICS: Final = 121  # object group of the security statistics
 _COUNTER: Final = 1 << 32
-_THIS_ONE: Final = 0  # association of master and outstation that a statistic is of
+_THIS_ONE: Final = 0  # association ID that means the current association
 
 
 class _Agreed(NamedTuple):
@@ -56,10 +56,10 @@ class _Agreed(NamedTuple):
 class _User:
     def __init__(self, credential: Credential) -> None:
         self.credential = credential
-        self.asked = 0  # for new session keys, since the last ones
+        self.asked = 0  # key status requests since the last session key change
         self.agreed: _Agreed | None = None
         self.uses = 0
-        self.has_answered = False  # a challenge, with these keys and on this link
+        self.has_answered = False  # replied to a challenge with these keys on this connection
 
 
 class _Offered(NamedTuple):
@@ -67,11 +67,11 @@ class _Offered(NamedTuple):
     credential: Credential
     number: int
     sequence: int
-    is_awaited: bool = True  # the master waits for the confirmation
+    is_awaited: bool = True  # the master is waiting for the confirmation
 
 
 class _WithStatistics:
-    """The owner's data, and group 121 beside it. Class 0 has none of that."""
+    """A `Database` wrapper that adds the security statistics (group 121). They are not part of class 0."""
 
     def __init__(self, data: Database, statistics: Sequence[int]) -> None:
         self._data: Final = data
@@ -91,11 +91,12 @@ class _WithStatistics:
 
 
 class KeyedOutstationSession(OutstationSession):
-    """As `OutstationSession`, for masters whose users have keys.
+    """An `OutstationSession` that manages the keys of Secure Authentication users.
 
-    `users`: by number, with the update keys that the master has for them. `utc_ms`: the time at a monotonic
-    time. `authority`: whose word changes update keys, which `KeysChanged` tells; without it they stay as they
-    are. Session keys outlive a link, not this object. Group 121 has the statistics.
+    `users` maps user numbers to their update keys. `utc_ms` converts a monotonic time to UTC. `authority` may
+    change update keys, which is reported in `KeysChanged`; without it they are fixed.
+
+    Session keys survive reconnections but are not persisted. The statistics can be read as group 121.
     """
 
     def __init__(
@@ -110,36 +111,39 @@ class KeyedOutstationSession(OutstationSession):
         utc_ms: Callable[[int], int] = lambda _: 0,
         authority: Authority | None = None,
     ) -> None:
-        self.statistics: Final = [0] * len(Statistic)  # by `Statistic`
+        self.statistics: Final = [0] * len(Statistic)  # indexed by `Statistic`
         super().__init__(_WithStatistics(database, self.statistics), settings, buffer)
         if not users or not all(0 < number <= security.USER_MAX for number in users):
             raise LocalProtocolError(f"users: found {sorted(users)}, expected 1 to {security.USER_MAX}")
-        for one in users.values():
-            for key in one.keys:
-                security.wrap_number(key)  # raises for one that is none
+        for credential in users.values():
+            for key in credential.keys:
+                security.wrap_number(key)  # raises for an invalid key size
         self.demands: Final = security_settings or SecuritySettings()
         self._cipher: Final = cipher
         self._utc_ms: Final = utc_ms
-        self._users: Final = {number: _User(one) for number, one in users.items()}
-        names = {one.name: number for number, one in users.items() if one.name}
+        self._users: Final = {number: _User(credential) for number, credential in users.items()}
+        names = {credential.name: number for number, credential in users.items() if credential.name}
         self._key_receiver: Final = None if authority is None else UpdateKeyReceiver(authority, names, cipher)
-        self._offered: _Offered | None = None  # a new update key that is not kept yet
-        self._messages: list[bytes] = []  # at most one for each fragment that came in
-        self._status: tuple[KeyStatus, bytes] | None = None  # the last one, for one key change
+        self._offered: _Offered | None = None  # a new update key that has not been stored yet
+        self._messages: list[bytes] = []  # outgoing; at most one per received fragment
+        # the last key status sent; valid for one key change
+        self._status: tuple[KeyStatus, bytes] | None = None
         self._statuses = 0
 
     def key_state(self, user: int, now_ns: int) -> KeyState:
-        """How the session keys of a user are. Raises KeyError for a user that is not there."""
-        found = self._users[user]
-        is_good = found.agreed is not None and now_ns < found.agreed.until_ns
-        is_good = is_good and not self._is_over(found, now_ns)
-        return KeyState.OK if is_good and found.uses < self.demands.keys_uses else KeyState.NOT_SET
+        """Return the status of a user's session keys. Raises KeyError for an unknown user."""
+        state = self._users[user]
+        is_good = state.agreed is not None and now_ns < state.agreed.until_ns
+        is_good = is_good and not self._is_over(state, now_ns)
+        return KeyState.OK if is_good and state.uses < self.demands.keys_uses else KeyState.NOT_SET
 
     def keys_kept(self, changed: KeysChanged, now_ns: int, *, is_kept: bool = True) -> None:
-        """What was told and is awaited is on disk, or could not be brought there."""
+        """Complete an update key change once the awaited `KeysChanged` has been stored, or reject it if
+        storing failed.
+        """
         offered, user = self._offered, changed.user
         if offered is None or (offered.offer.user, offered.credential) != (user, changed.credential):
-            return  # too late
+            return  # refers to an earlier change
         self._offered = None
         if not is_kept:
             self._count(Statistic.FAILED_UPDATE_KEY_CHANGES)
@@ -152,7 +156,7 @@ class KeyedOutstationSession(OutstationSession):
             self._say(offered.sequence, offered.offer.confirmation)
 
     def lost(self, now_ns: int) -> list[Event]:
-        """The link is gone."""
+        """Reset the authentication exchanges after the connection was lost."""
         self._messages.clear()
         self._status = None
         if self._key_receiver is not None:
@@ -163,17 +167,17 @@ class KeyedOutstationSession(OutstationSession):
             user.has_answered = False
         return super().lost(now_ns)
 
-    # --- parts ----------------------------------------------------------------------------------------------
+    # --- helpers --------------------------------------------------------------------------------------------
 
-    def _count(self, what: Statistic) -> None:
-        self.statistics[what] += 1
+    def _count(self, statistic: Statistic) -> None:
+        self.statistics[statistic] += 1
 
-    def _say(self, sequence: int, found: security.Object) -> bytes:
+    def _say(self, sequence: int, obj: security.Object) -> bytes:
         message = fragments.encode(
             Fragment(
                 Function.AUTHENTICATION_RESPONSE,
                 sequence,
-                codec.encode_one(security.objects_of(found)),
+                codec.encode_one(security.objects_of(obj)),
                 self._indications(),
             )
         )
@@ -185,7 +189,7 @@ class KeyedOutstationSession(OutstationSession):
         self._say(sequence, Fault(number, user, 0, reason, self._utc_ms(now_ns)))
 
     def _is_proof(self, number: int, proof: bytes, now_ns: int, *messages: bytes) -> bool:
-        """Whether a user has proven these messages with session keys that are still good."""
+        """Return whether the MAC authenticates these messages with the user's valid session keys."""
         user = self._users.get(number)
         if user is None or user.agreed is None or self.key_state(number, now_ns) is not KeyState.OK:
             return False
@@ -196,27 +200,32 @@ class KeyedOutstationSession(OutstationSession):
         return True
 
     def _tell_status(self, user: int, sequence: int, state: KeyState, proof: bytes = b"") -> None:
-        """Where he may have either of two update keys, each has its turn: they may need other key wraps."""
+        """Send a key status.
+
+        If the user has two update keys, alternate between them, since their key wraps may differ.
+        """
         self._statuses = (self._statuses + 1) % SEQUENCES
         data = self._cipher.random(self.demands.challenge_size)
         keys = self._users[user].credential.keys
         wrap = security.wrap_number(keys[self._users[user].asked % len(keys)])
         self._users[user].asked += not proof
         status = KeyStatus(self._statuses, user, wrap, state, self.demands.mac, data)
-        self._status = (status, security.encode(status))  # what is quoted has no proof
+        self._status = (status, security.encode(status))  # the master quotes it without the MAC
         self._say(sequence, status._replace(proof=proof))
 
     def _change_keys(
         self, change: KeyChange, sequence: int, octets: bytes, now_ns: int, events: list[Event]
     ) -> None:
-        user, told = self._users.get(change.user), self._status
+        user, last_status = self._users.get(change.user), self._status
         self._status = None
         keys = None
-        if user is not None and told is not None and told[0].user == change.user:
-            keys = self._unwrap(change, user, told[1], events)
+        if user is not None and last_status is not None and last_status[0].user == change.user:
+            keys = self._unwrap(change, user, last_status[1], events)
         if user is None or keys is None or self._is_over(user, now_ns):
             self._count(Statistic.FAILED_SESSION_KEY_CHANGES)
-            events.append(Unauthenticated(f"session keys of user {change.user}: the update key differs"))
+            events.append(
+                Unauthenticated(f"session keys of user {change.user}: the update key does not match")
+            )
             self._refuse(sequence, change.sequence, change.user, Refusal.AUTHENTICATION_FAILED, now_ns)
             return
         self._count(Statistic.SESSION_KEY_CHANGES)
@@ -224,14 +233,17 @@ class KeyedOutstationSession(OutstationSession):
         user.uses = user.asked = 0
         user.has_answered = False
         if self._offered is not None and self._offered.offer.user == change.user:
-            self._offered = self._offered._replace(is_awaited=False)  # the master has gone on without
+            self._offered = self._offered._replace(is_awaited=False)  # the master is no longer waiting
         proof = security.prove(self.demands.mac, keys.monitor, octets)
         self._tell_status(change.user, sequence, KeyState.OK, proof)
 
     def _unwrap(
         self, change: KeyChange, user: _User, status: bytes, events: list[Event]
     ) -> SessionKeys | None:
-        """New session keys. The update key that they came with is the only one from then on."""
+        """Unwrap the new session keys, or return None.
+
+        The update key that wrapped them becomes the user's only one.
+        """
         for key in user.credential.keys:
             keys = security.unpack_keys(self._cipher.unwrap(key, change.wrapped), status)
             if keys is not None:
@@ -245,28 +257,28 @@ class KeyedOutstationSession(OutstationSession):
         return 0 < user.credential.until_ms <= self._utc_ms(now_ns)
 
     def _change_update_key(
-        self, said: list[security.Object | int], sequence: int, now_ns: int, events: list[Event]
+        self, objects: list[security.Object | int], sequence: int, now_ns: int, events: list[Event]
     ) -> None:
-        """What a master brings of an authority."""
-        desk, first = self._key_receiver, said[0]
+        """Handle a message of an update key change, which a master relays from the authority."""
+        receiver, first = self._key_receiver, objects[0]
         number, reason = 0, None
-        if desk is None:
+        if receiver is None:
             reason = Refusal.KEY_CHANGE_NOT_PERMITTED
-        elif isinstance(first, UserStatus) and len(said) == 1:
-            number, reason = first.sequence, desk.certify(first)
+        elif isinstance(first, UserStatus) and len(objects) == 1:
+            number, reason = first.sequence, receiver.certify(first)
             if reason is None:
                 self._messages.append(
                     fragments.encode(Fragment(Function.RESPONSE, sequence, b"", self._indications()))
                 )
-        elif isinstance(first, KeyRequest) and len(said) == 1:
+        elif isinstance(first, KeyRequest) and len(objects) == 1:
             self._statuses = (self._statuses + 1) % SEQUENCES
-            found = desk.begin(first, self._statuses)
-            if isinstance(found, Refusal):
-                reason = found
+            reply = receiver.begin(first, self._statuses)
+            if isinstance(reply, Refusal):
+                reason = reply
             else:
-                self._say(sequence, found)
-        elif isinstance(first, NewKey) and len(said) == 2 and isinstance(said[1], Confirmation):
-            number, offer = first.sequence, desk.take(first, said[1])
+                self._say(sequence, reply)
+        elif isinstance(first, NewKey) and len(objects) == 2 and isinstance(objects[1], Confirmation):
+            number, offer = first.sequence, receiver.take(first, objects[1])
             if offer is None:
                 reason = Refusal.AUTHENTICATION_FAILED
                 self._count(Statistic.FAILED_UPDATE_KEY_CHANGES)
@@ -275,8 +287,8 @@ class KeyedOutstationSession(OutstationSession):
         else:
             self._count(Statistic.UNEXPECTED_MESSAGES)
         if reason is not None:
-            words = reason.name.lower().replace("_", " ")
-            events.append(Unauthenticated(f"a new update key was refused: {words}"))
+            description = reason.name.lower().replace("_", " ")
+            events.append(Unauthenticated(f"update key change rejected: {description}"))
             self._refuse(sequence, number, 0, reason, now_ns)
 
     def _offer(self, offer: Offer, number: int, sequence: int, now_ns: int, events: list[Event]) -> None:

@@ -1,7 +1,7 @@
-"""What objects look like: one line for each variation, compiled once.
+"""The binary layout of each object variation, written as one line each and compiled at import.
 
-Layouts from opendnp3 (its model of groups), Wireshark's dissector and Zeek's (groups 81, 83, 101);
-`quality.yaml` says which of them a peer or a capture has shown.
+The layouts come from opendnp3's group model and from the dissectors of Wireshark and Zeek (groups 81, 83,
+101). `quality.yaml` lists those that a peer or capture has confirmed.
 """
 
 from __future__ import annotations
@@ -12,7 +12,8 @@ from typing import Final
 
 import msgspec
 
-# Name of a field, or name:format of `struct`. `time` has 48 bits: milliseconds since 1970, UTC.
+# A field is a name listed here, or name:format with a `struct` code. `time` is 48 bits of UTC milliseconds
+# since 1970.
 _FORMATS: Final = MappingProxyType(
     {"flags": "B", "status": "B", "time": "HI", "delay": "H", "interval": "I", "units": "B", "user": "H"}
 )
@@ -29,10 +30,11 @@ _EVENTS_OF_ANALOGS: Final = (*_ANALOGS, *_timed(*_ANALOGS), *_FLOATS, *_timed(*_
 _EVENTS_OF_COUNTERS: Final = (*_COUNTERS, *_COUNTERS, *_timed(*_COUNTERS, *_COUNTERS))
 _CROB: Final = "code:B count:B on_ms:I off_ms:I status"
 
-# Variations from 1 on. Empty: the number is not used, or has another shape (`BITS`, octets).
+# The variations of each group, starting at 1. Empty if unused or encoded differently (`BITS`, octets).
 _GROUPS: Final[dict[int, tuple[str, ...]]] = {
     1: ("", "flags"),  # binary input
-    2: ("flags", "flags time", "flags delay"),  # its events; delay: ms after the common time (group 51)
+    # binary input events; delay is in ms after the common time (group 51)
+    2: ("flags", "flags time", "flags delay"),
     3: ("", "flags"),  # double-bit input
     4: ("flags", "flags time", "flags delay"),
     10: ("", "flags"),  # binary output status
@@ -57,36 +59,40 @@ _GROUPS: Final[dict[int, tuple[str, ...]]] = {
     50: ("time", "time interval", "time", "time interval units"),  # 3: at the last recorded time
     51: ("time", "time"),  # common time of occurrence; 2: the clock was not synchronised
     52: ("delay", "delay"),  # 1: seconds, 2: milliseconds
-    81: ("overflow:B group:B variation:B",),  # which buffer is full
-    101: ("value:H", "value:I", "value:Q"),  # numbers of decimal digits, four bits each
-    102: ("value:B",),  # whole number
+    81: ("overflow:B group:B variation:B",),  # device storage: which buffer is full
+    101: ("value:H", "value:I", "value:Q"),  # binary-coded decimal
+    102: ("value:B",),  # unsigned integer
     120: ("", "", "sequence:I user", "user"),  # authentication
     121: ("flags association:H value:I",),  # security statistic
     122: ("flags association:H value:I", "flags association:H value:I time"),
 }  # fmt: skip
 BITS: Final = MappingProxyType(
     {(1, 1): 1, (3, 1): 2, (10, 1): 1, (12, 3): 1, (80, 1): 1}
-)  # per point, packed
-OCTETS_BY_VARIATION: Final = frozenset({110, 111, 112, 113})  # strings and virtual terminals: their length
-SIZED: Final = frozenset({70, 85, 86, 87, 88, 120})  # octets, with their size in front (qualifier 5B)
+)  # packed variations: bits per point
+# strings and virtual terminals: the variation is the length
+OCTETS_BY_VARIATION: Final = frozenset({110, 111, 112, 113})
+SIZED: Final = frozenset({70, 85, 86, 87, 88, 120})  # octets prefixed with their size (qualifier 5B)
 ATTRIBUTES: Final = 0  # device attributes: data type, length, data
-CLASSES: Final = 60  # has no data: class 0 is variation 1
+CLASSES: Final = 60  # has no data; class 0 is variation 1
 COMMON_TIME: Final = 51
-PRIVATE: Final = (83, 1)  # of a vendor: 6 octets say whose and what, 2 how many octets follow
-RELATIVE: Final = frozenset({(2, 3), (4, 3)})  # their delay counts from the last common time
+PRIVATE: Final = (83, 1)  # vendor-specific: 6 octets of vendor and object ID, then a 2-octet length
+RELATIVE: Final = frozenset({(2, 3), (4, 3)})  # their delay is relative to the last common time
 
 EVENTS_OF: Final = MappingProxyType(
     {1: 2, 3: 4, 10: 11, 20: 22, 21: 23, 30: 32, 31: 33, 40: 42, 87: 88, 110: 111, 112: 113, 121: 122}
-)  # the group of events for each static one
+)  # the event group for each static group
 
 
 class Layout(msgspec.Struct, frozen=True):
-    """Objects of one variation. `format`: of `struct`, without byte order; time is two fields there."""
+    """The layout of one variation.
+
+    `format` is a `struct` format without byte order, in which a time takes two fields.
+    """
 
     fields: tuple[str, ...]
     format: str
     size: int  # octets
-    time_at: int  # place of `time` in `fields`; -1 without
+    time_at: int  # index of `time` in `fields`, or -1
 
 
 def _compile(line: str) -> Layout:

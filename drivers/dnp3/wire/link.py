@@ -1,7 +1,7 @@
-"""Link frames to octets and back: a header with its checksum, then blocks of 16 octets with theirs.
+"""Encodes and decodes link frames: a header with its CRC, then 16-octet blocks that each have a CRC.
 
-05 64, length, control, destination, source, CRC; the length counts from the control octet to the last octet
-of data, without checksums.
+The header is 05 64, length, control, destination, source, CRC. The length counts from the control octet to
+the last data octet, excluding CRCs.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from typing import Final, NamedTuple
 from drivers.dnp3.wire.crc import BLOCK_SIZE, STRIDE, are_blocks_good, header_crc, with_crcs
 from gateway.core.errors import LocalProtocolError
 
-DIR: Final = 0x80  # from the master
-PRM: Final = 0x40  # from the station that began the exchange
-FCB: Final = 0x20  # frame count, where FCV is set; PRM only
-FCV: Final = 0x10  # PRM: FCB counts; else DFC: buffers are full
+DIR: Final = 0x80  # sent by the master
+PRM: Final = 0x40  # sent by the station that started the exchange
+FCB: Final = 0x20  # frame count bit; only with PRM and FCV
+FCV: Final = 0x10  # with PRM: FCB is valid; otherwise DFC: buffers are full
 FUNCTION_MASK: Final = 0x0F
 
 START: Final = b"\x05\x64"
@@ -29,7 +29,7 @@ _HEADER: Final = struct.Struct("<2sBBHH")
 
 
 class Frame(NamedTuple):
-    """One link frame. `control`: DIR, PRM, FCB, FCV and the function. `data`: up to 250 octets."""
+    """A link frame. `control` holds DIR, PRM, FCB, FCV and the function. `data` is up to 250 octets."""
 
     control: int
     destination: int
@@ -38,28 +38,31 @@ class Frame(NamedTuple):
 
     @property
     def function(self) -> int:
-        """As `Primary` or `Secondary` names it, by PRM."""
+        """The function code: a `Primary` value if PRM is set, otherwise a `Secondary` value."""
         return self.control & FUNCTION_MASK
 
 
 def encode(frame: Frame) -> bytes:
-    """Octets with all checksums. Raises LocalProtocolError for more than 250 octets or a wrong address."""
+    """Encode a frame with its CRCs.
+
+    Raises LocalProtocolError for more than 250 data octets or an invalid address.
+    """
     return encode_all(frame.control, frame.destination, frame.source, (frame.data,))[0]
 
 
 def encode_all(control: int, destination: int, source: int, segments: Sequence[bytes]) -> list[bytes]:
-    """A frame for each of the segments, as `encode`."""
+    """Encode one frame for each segment, as `encode` does."""
     if (size := max(map(len, segments))) > DATA_SIZE_MAX:
-        raise LocalProtocolError(f"link frame: found {size} octets of data, expected {DATA_SIZE_MAX} at most")
+        raise LocalProtocolError(f"link frame: found {size} octets of data, expected at most {DATA_SIZE_MAX}")
     return [
-        _header(LENGTH_MIN + len(one), control, destination, source) + body
-        for one, body in zip(segments, with_crcs(segments), strict=True)
+        _header(LENGTH_MIN + len(segment), control, destination, source) + body
+        for segment, body in zip(segments, with_crcs(segments), strict=True)
     ]
 
 
 @lru_cache(maxsize=256)
 def _header(length: int, control: int, destination: int, source: int) -> bytes:
-    """With its checksum. A link has few."""
+    """Encode a header with its CRC. The result is cached because a link uses few distinct headers."""
     try:
         header = _HEADER.pack(START, length, control, destination, source)
     except struct.error as error:
@@ -68,32 +71,32 @@ def _header(length: int, control: int, destination: int, source: int) -> bytes:
 
 
 class Deframer:
-    """A byte stream, with or without noise, cut into frames whose checksums are good.
+    """Splits a possibly noisy byte stream into frames with valid CRCs.
 
-    After noise it goes on at the next place where a header with a good checksum begins, at once and without a
-    timer. Holds less than one frame; looks at an octet `FRAME_SIZE_MAX / HEADER_SIZE` times at the most.
+    After noise, it resynchronises immediately at the next header with a valid CRC, without a timer. It
+    buffers less than one frame and examines each octet at most `FRAME_SIZE_MAX / HEADER_SIZE` times.
     """
 
     def __init__(self) -> None:
-        self._rest = b""  # less than FRAME_SIZE_MAX
-        self.noise = 0  # octets that belonged to no frame, ever
-        self.spoiled = 0  # frames with a good header and a bad block, ever
-        self.noise_since_frame = 0  # octets since the last good frame
+        self._rest = b""  # shorter than FRAME_SIZE_MAX
+        self.noise = 0  # total octets that belonged to no frame
+        self.spoiled = 0  # total frames with a valid header and a corrupt block
+        self.noise_since_frame = 0  # octets since the last valid frame
 
     @property
     def is_inside(self) -> bool:
-        """Whether a frame may have begun that is not whole yet."""
+        """Whether the buffer may hold the start of an incomplete frame."""
         return bool(self._rest)
 
     def feed(self, data: bytes, frames: list[Frame]) -> None:
-        """Append every frame that is whole now."""
+        """Add received data, and append each completed frame to `frames`."""
         if self._rest:
             data = self._rest + data
         at = self._cut(data, frames)
         self._rest = data[at:]
 
     def give_up(self, frames: list[Frame]) -> None:
-        """The line fell silent inside a frame: it will not end. Good frames behind its header are found."""
+        """Abandon an incomplete frame after a timeout, appending any valid frames that follow its header."""
         while self._rest:
             data = self._rest
             self._skip(1)
@@ -104,7 +107,7 @@ class Deframer:
         self.noise_since_frame += octets
 
     def _cut(self, data: bytes, frames: list[Frame], at: int = 0) -> int:
-        """Frames from `at` on; where the first one begins that is not whole."""
+        """Parse frames from offset `at`, and return the offset of the first incomplete one."""
         end = len(data)
         while at < end:
             start = data.find(START, at)
@@ -127,7 +130,7 @@ class Deframer:
             blocks = data[at + HEADER_SIZE : stop]
             if size and not are_blocks_good(blocks):
                 self.spoiled += 1
-                self._skip(HEADER_SIZE)  # what follows may be the next frame: octets of this one were lost
+                self._skip(HEADER_SIZE)  # octets were lost, so the next frame may start inside this one
                 at += HEADER_SIZE
                 continue
             _, _, control, destination, source = _HEADER.unpack_from(data, at)
