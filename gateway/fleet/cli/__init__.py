@@ -1,4 +1,4 @@
-"""`gateway fleet`, with a module for each subject. Each imports the fleet only when a command runs.
+"""The `gateway fleet` commands, with one module per subject.
 
-Start with `group`.
+Each module imports the fleet code only when a command runs. Start reading at `group`.
 """

@@ -1,4 +1,4 @@
-"""Commands of a gateway's agent."""
+"""Commands that query and control the fleet agent on this gateway."""
 
 from __future__ import annotations
 
@@ -27,48 +27,55 @@ _STATE: Final = state_option()
 _DIGITS_MAX: Final = 19
 
 
-@click.command(short_help="Show what this gateway runs, and which updates it waits for.")
+@click.command(short_help="Show installed versions and pending updates.")
 @JSON_OPTION
 @_STATE
 def local(state: Path | None, *, as_json: bool) -> None:
-    """Show this gateway's place in its fleet, its versions and its updates.
+    """Show the fleet status of this gateway.
 
-    It works also where neither gateway nor agent runs. Exits with 1 where something needs attention.
+    The output lists its fleet membership, installed versions and pending updates. This also works when the
+    gateway and the agent are not running. Exits with 1 if something needs attention.
     """
     if not show(local_view(state), as_json=as_json):
         raise SystemExit(1)
 
 
-@click.command("ask-now", short_help="Make this gateway ask for updates now.")
+@click.command("ask-now", short_help="Check for updates now.")
 @_STATE
 def ask_now(state: Path | None) -> None:
-    """Ask the server for updates, and show the result. Exits with 1 where the server is not reached."""
+    """Poll the server for updates and show the result.
+
+    Exits with 1 if the server is unreachable.
+    """
     view = ask_agent(state, "ask-now")
     show(view)
     if view.contact_trouble:
         raise SystemExit(1)
 
 
-@click.command("update-now", short_help="Install a roll-out on this gateway without waiting.")
+@click.command("update-now", short_help="Install a roll-out on this gateway now.")
 @click.argument("number")
 @_STATE
 def update_now(number: str, state: Path | None) -> None:
-    """Fetch and install the roll-out NUMBER now, or try it again where it has failed.
+    """Download and install the roll-out NUMBER now.
 
-    It waits for no turn or cheap hour, but for the roll-out's first moment. Run by root, it also waits for
-    no window.
+    A failed roll-out is retried. The gateway does not wait for its turn or for a cheaper hour, but it still
+    waits for the roll-out's start time. When run as root, the command also skips the maintenance window.
     """
     write_out("\n".join(update_lines(install_now(state, number))))
 
 
-@click.command(short_help="Run this gateway's agent; its service does that.")
+@click.command(short_help="Run the fleet agent (normally started by systemd).")
 @_STATE
 def agent(state: Path | None) -> None:
-    """Ask for updates, fetch them, and report, until it is stopped."""
+    """Run the fleet agent until it is stopped.
+
+    The agent polls for updates, downloads them and reports the gateway's state.
+    """
     from gateway.aio.children import python_command
 
     command = python_command("-m", "gateway.fleet.agent", *([] if state is None else ["--state", str(state)]))
-    # A new process has half the memory of this one, which has loaded the command line.
+    # A new process needs half the memory of this one, which has loaded the whole CLI.
     os.execv(command[0], command)  # noqa: S606 - itself
 
 
@@ -76,7 +83,10 @@ COMMANDS: Final[tuple[click.Command, ...]] = (local, ask_now, update_now, agent)
 
 
 def ask_agent(state: Path | None, action: str, **arguments: str) -> AgentView:
-    """Raises `FleetError`, and `NotRunning` where the gateway has joined a fleet."""
+    """Send a request to the agent's local socket and return the agent's status.
+
+    Raises `FleetError`, or `NotRunning` if the gateway has joined a fleet but the agent does not respond.
+    """
     import asyncio
 
     from gateway.fleet.agent.reporting import NOT_JOINED
@@ -88,14 +98,14 @@ def ask_agent(state: Path | None, action: str, **arguments: str) -> AgentView:
     from gateway.terminal.http_client import usual_state
 
     locations = Locations.of(state or usual_state())
-    question = Question(action=action, by=who(), arguments=arguments)
+    request = Question(action=action, by=who(), arguments=arguments)
     try:
-        return asyncio.run(ask(locations.agent_socket, question, AgentView))
+        return asyncio.run(ask(locations.agent_socket, request, AgentView))
     except NotRunning as error:
         if read_identity(locations) is None:
             raise FleetError(NOT_JOINED) from None
         raise NotRunning(
-            f"the agent does not answer ({error}): see `systemctl status edge-gateway-agent`"
+            f"the agent is not responding ({error}): see `systemctl status edge-gateway-agent`"
         ) from None
 
 
@@ -113,27 +123,34 @@ def install_now(state: Path | None, number: str) -> AgentView:
 
 @contextmanager
 def windows_waived(locations: Locations, rollout: int) -> Iterator[None]:
-    """Waive the windows of a roll-out, unless the block raises `FleetError`. Warn if the caller may not."""
+    """Waive a roll-out's maintenance windows, and withdraw the waiver if the block raises `FleetError`.
+
+    Print a warning if the waiver cannot be written, which requires root.
+    """
     from gateway.fleet import window_waiver
 
     try:
         window_waiver.grant(locations, rollout, time.time_ns() // 1_000_000)
     except (OSError, StorageError) as error:
-        refusal = str(error)
+        grant_error = str(error)
     else:
-        refusal = ""
+        grant_error = ""
     try:
         yield
     except FleetError:
-        if not refusal:
+        if not grant_error:
             window_waiver.withdraw(locations, rollout)
         raise
-    if refusal:
-        echo(f"warning: only root can skip a window of roll-out {rollout}: use sudo ({refusal})", err=True)
+    if grant_error:
+        echo(
+            f"warning: only root can skip the maintenance window of roll-out {rollout}: use sudo "
+            f"({grant_error})",
+            err=True,
+        )
 
 
 def local_view(state: Path | None) -> AgentView:
-    """From its files where the agent does not run. Raises `FleetError`."""
+    """Return the agent's status, read from its files if it is not running. Raises `FleetError`."""
     from gateway.fleet.agent.reporting import current_view
     from gateway.fleet.local_socket import NotRunning
     from gateway.fleet.locations import Locations
@@ -146,7 +163,10 @@ def local_view(state: Path | None) -> AgentView:
 
 
 def show(view: AgentView, *, as_json: bool = False) -> bool:
-    """Returns whether all is well. Raises `FleetError` for a gateway that has joined no fleet."""
+    """Print the agent's status and return True if there are no warnings.
+
+    Raises `FleetError` if the gateway has not joined a fleet.
+    """
     from gateway.fleet.agent.reporting import NOT_JOINED
 
     if view.identity is None:
@@ -154,7 +174,7 @@ def show(view: AgentView, *, as_json: bool = False) -> bool:
     now_ms = time.time_ns() // 1_000_000
     warnings = view.warnings(now_ms)
     if not view.is_running:
-        warnings.insert(0, "the agent does not run, so no update comes")
+        warnings.insert(0, "the agent is not running, so no updates are received")
     if as_json:
         write_out(msgspec.json.encode(view).decode())
     else:
@@ -164,13 +184,17 @@ def show(view: AgentView, *, as_json: bool = False) -> bool:
 
 
 def update_lines(view: AgentView) -> Iterator[str]:
-    """The roll-outs that the gateway does not run yet."""
-    updates = [one for one in view.report.updates if one.phase != "kept" or one.reason] if view.report else []
+    """Yield a table of the roll-outs that the gateway does not run yet."""
+    updates = (
+        [update for update in view.report.updates if update.phase != "kept" or update.reason]
+        if view.report
+        else []
+    )
     if updates:
-        rows = [(str(one.rollout), view.title_of(one.rollout), _state_of(one)) for one in updates]
+        rows = [(str(update.rollout), view.title_of(update.rollout), _state_of(update)) for update in updates]
         yield from table([("ROLL-OUT", "WHAT", "STATE"), *rows])
     elif view.publication:
-        yield "no update waits"
+        yield "no pending updates"
 
 
 def _facts(view: AgentView, now_ms: int) -> Iterator[str]:
@@ -181,17 +205,17 @@ def _facts(view: AgentView, now_ms: int) -> Iterator[str]:
         rows.append(("fleet server" if identity.is_paired else "web server", identity.url))
         rows.append(("last contact", _contact(view, now_ms)))
     else:
-        rows.append(("server", "none: updates come by stick"))
+        rows.append(("server", "none: updates arrive on a USB stick"))
     if view.publication:
         left_s = (view.repository_expires_ms - now_ms) / 1000
         valid = f"valid for {duration(left_s)}" if left_s > 0 else "expired"
         rows.append(("repository", f"publication {view.publication}, {valid}"))
     if view.line_bytes_total or view.neighbours:
-        by = f" by {view.protocol}" if view.protocol else ""
-        rows.append(("fetched", f"{size(view.line_bytes_total)} over the line{by}"))
+        by = f" via {view.protocol}" if view.protocol else ""
+        rows.append(("fetched", f"{size(view.line_bytes_total)} from the server{by}"))
     if view.neighbours:
-        both = f"{size(view.neighbour_bytes_total)} from them, {size(view.shared_bytes_total)} to them"
-        rows.append(("neighbours", f"{len(view.neighbours)}: {both}"))
+        traffic = f"{size(view.neighbour_bytes_total)} received, {size(view.shared_bytes_total)} sent"
+        rows.append(("neighbours", f"{len(view.neighbours)}: {traffic}"))
     for stick in view.sticks:
         state = "imported" if stick.is_imported else "not imported: see `gateway fleet import`"
         rows.append(("stick", f"{stick.folder}, {f'refused: {stick.trouble}' if stick.trouble else state}"))
@@ -202,21 +226,25 @@ def _contact(view: AgentView, now_ms: int) -> str:
     parts = [_ago(view.contact_ms, now_ms) or "never"]
     if view.next_question_s is not None:
         parts.append(
-            f"asks again in {duration(view.next_question_s)}" if view.next_question_s else "asks now"
+            f"next poll in {duration(view.next_question_s)}" if view.next_question_s else "polling now"
         )
     if view.contact_trouble:
-        parts.append(f"the last try failed: {view.contact_trouble}")
+        parts.append(f"last attempt failed: {view.contact_trouble}")
     return "; ".join(parts)
 
 
 def _versions(view: AgentView, now_ms: int) -> Iterator[str]:
     installed = view.report.installed if view.report else ()
-    rows = [(f"{one.kind} {one.name}", one.version, _ago(one.since_ms, now_ms)) for one in installed]
+    rows = [
+        (f"{component.kind} {component.name}", component.version, _ago(component.since_ms, now_ms))
+        for component in installed
+    ]
     yield from table([("RUNS", "VERSION", "INSTALLED"), *rows])
 
 
 def _state_of(update: Update) -> str:
-    is_partial = update.total_bytes / 100 < update.fetched_bytes < update.total_bytes  # more than its recipe
+    # more than just the recipe has been downloaded
+    is_partial = update.total_bytes / 100 < update.fetched_bytes < update.total_bytes
     amount = f" ({size(update.fetched_bytes)} of {size(update.total_bytes)})" if is_partial else ""
     reason = " ".join(update.reason.split())
     return f"{update.phase}{amount}: {reason}" if reason else f"{update.phase}{amount}"

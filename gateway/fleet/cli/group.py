@@ -1,4 +1,4 @@
-"""`gateway fleet`: the group of all its commands."""
+"""The `gateway fleet` command group."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Final
 
 import click
 
-# Sections of the help, with the modules of this package whose `COMMANDS` they list.
+# Help sections, each with the modules of this package whose `COMMANDS` it lists.
 _SECTIONS: Final = {
-    "At the repository": ("repository",),
-    "At the gateway that keeps the fleet": ("status",),
+    "Repository": ("repository",),
+    "On the fleet server": ("status",),
     "Joining a fleet": ("server",),
-    "With a stick": ("stick",),
-    "At each gateway": ("agent", "installer", "releases"),
+    "USB sticks": ("stick",),
+    "On each gateway": ("agent", "installer", "releases"),
 }
 
 
@@ -25,22 +25,26 @@ def _commands_of(modules: Iterable[str]) -> Iterator[click.Command]:
 
 
 class _FleetCommands(click.Group):
-    """Loads its commands when one is asked for: `gateway run` loads none."""
+    """A command group that loads its commands lazily, so that `gateway run` does not import them."""
 
-    def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002 - as click calls it
-        """In the order of the modules."""
+    def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002 - click API
+        """Return the command names in module order."""
         return list(self._loaded())
 
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002 - as above
-        """None for an unknown name."""
+    # as above
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002
+        """Return the command with this name, or None if there is none."""
         return self._loaded().get(cmd_name)
 
-    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002 - as above
-        """By where they are typed."""
+    # as above
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
+        """Write the command list, grouped by the machine on which the commands are run."""
         for title, modules in _SECTIONS.items():
-            shown = [one for one in _commands_of(modules) if not one.hidden]
+            visible = [command for command in _commands_of(modules) if not command.hidden]
             with formatter.section(title):
-                formatter.write_dl([(f"{one.name:10}", one.get_short_help_str(80)) for one in shown])
+                formatter.write_dl(
+                    [(f"{command.name:10}", command.get_short_help_str(80)) for command in visible]
+                )
 
     def _loaded(self) -> dict[str, click.Command]:
         if not self.commands:
@@ -49,6 +53,9 @@ class _FleetCommands(click.Group):
         return dict(self.commands)
 
 
-@click.group(cls=_FleetCommands, short_help="Send signed updates to many gateways.")
+@click.group(cls=_FleetCommands, short_help="Deploy signed updates to many gateways.")
 def fleet() -> None:
-    """Signed configurations, maps, firmware, drivers and releases for many gateways."""
+    """Deploy signed updates to many gateways.
+
+    An update is a configuration, device maps, firmware, a driver or a release.
+    """

@@ -1,4 +1,4 @@
-"""What the fleet adds to `gateway service`."""
+"""The fleet's hooks into the `gateway service` command."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from gateway.terminal.hooks import CommandHooks, ServiceReport
 
 
 class Hooks(CommandHooks):
-    """The releases and files that the installer has put on this machine."""
+    """Hooks that report the releases and files that the installer has put on this machine."""
 
     def service_reports(self, root: Path) -> Iterator[ServiceReport]:
-        """Yield the state of the releases. A fleet server need not be a member, and then has none."""
+        """Yield the state of the releases, if any. A fleet server that is not itself a member has none."""
         if (root / Locations().updates.relative_to("/")).exists():
             from gateway.fleet.releases.overview import overview
 
@@ -21,9 +21,13 @@ class Hooks(CommandHooks):
             yield ServiceReport(releases.lines, releases.findings)
 
     def installed_files(self, root: Path) -> tuple[Path, ...]:
-        """Include the whole folder of programs, unless it has more, such as the virtual environment."""
+        """Return the paths that the installer has created.
+
+        The whole program directory is included unless it also contains other files, such as the virtual
+        environment.
+        """
         locations = Locations()
-        ours = (locations.store, locations.unpacked, locations.firmware)
+        fleet_paths = (locations.store, locations.unpacked, locations.firmware)
         entries = (root / INSTALLED_PROGRAMS.relative_to("/")).glob("*")
-        has_more = any(INSTALLED_PROGRAMS / path.name not in ours for path in entries)
-        return (locations.updates, *(ours if has_more else (INSTALLED_PROGRAMS,)))
+        has_more = any(INSTALLED_PROGRAMS / path.name not in fleet_paths for path in entries)
+        return (locations.updates, *(fleet_paths if has_more else (INSTALLED_PROGRAMS,)))

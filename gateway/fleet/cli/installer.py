@@ -1,4 +1,4 @@
-"""Commands of the installer."""
+"""Commands that run the update installer."""
 
 from __future__ import annotations
 
@@ -20,42 +20,49 @@ _CONFIG: Final = click.option(
     "--config",
     type=click.Path(path_type=Path),
     metavar="DIR",
-    help="The configuration. Default: that of the installed gateway, else this directory.",
+    help="Configuration directory. Default: that of the installed gateway, else the current directory.",
 )
 _RESTART: Final = click.option(
-    "--restart", default="", metavar="COMMAND", help="Starts the gateway anew, where systemd does not run it."
+    "--restart",
+    default="",
+    metavar="COMMAND",
+    help="Command that restarts the gateway if systemd does not manage it.",
 )
 
 
-@click.command(short_help="Install the update that the agent has asked for.")
+@click.command(short_help="Install the update that the agent has requested.")
 @_CONFIG
 @_STATE
 @_RESTART
 def install(config: Path | None, state: Path | None, restart: str) -> None:
-    """Verify, check and install the update that the agent has asked for, watch the gateway, and keep the
-    update or go back. Goes on with an update that was interrupted. systemd runs this by itself.
+    """Install the update that the agent has requested.
 
-    The exit code is 0 also where an update is refused or has failed: the log and the fleet's status say so.
+    The update is verified, checked and installed. The gateway is then monitored, and the update is kept or
+    rolled back. An interrupted update is resumed. systemd runs this command automatically.
+
+    The exit code is 0 even if an update is rejected or fails; see the log and the fleet status for the
+    result.
     """
     _installer(config, state, restart).run()
 
 
-@click.command("go-back", short_help="Take this gateway back to the version of before.")
+@click.command("go-back", short_help="Roll this gateway back to the previous version.")
 @click.argument("kind", type=click.Choice(["release", "driver", "maps", "configuration", "firmware"]))
 @click.argument("name", default="")
 @_CONFIG
 @_STATE
 @_RESTART
 def go_back(kind: Kind, name: str, config: Path | None, state: Path | None, restart: str) -> None:
-    """Take back the last update of this kind, on trial or kept, whatever its policy says. Needs no network.
+    """Roll back the last update of this kind.
 
-    NAME is needed where the gateway has several of the kind.
+    This works whether the update is on probation or already kept, regardless of its policy, and without a
+    network. NAME is required if the gateway has several components of this kind.
     """
     update = _installer(config, state, restart).go_back(kind, name)
     if update.phase != "returned":
         echo(f"roll-out {update.rollout} is {update.phase}: {update.reason}", err=True)
         raise SystemExit(1)
-    echo(f"roll-out {update.rollout} is taken back")
+    echo(f"roll-out {update.rollout} was rolled back")
 
 
 def _installer(config: Path | None, state: Path | None, restart: str) -> Installer:

@@ -1,4 +1,4 @@
-"""What `gateway fleet pair`, `admit`, `join` and `leave` do and say."""
+"""Implementation of `gateway fleet pair`, `admit`, `join` and `leave`."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class _Status(msgspec.Struct):
 
 
 def pair_gateway(state: Path | None, typed_url: str, name: str, *, again: bool) -> None:
-    """Raises `FleetError`."""
+    """Show a pairing code and wait until the fleet server admits this gateway. Raises `FleetError`."""
     require_tuf()
     from gateway.fleet.pairing.pair import pair
 
@@ -50,20 +50,20 @@ def pair_gateway(state: Path | None, typed_url: str, name: str, *, again: bool) 
     name = _name_for_joining(locations, name, again=again)
 
     def show(code: PairingCode) -> None:
-        echo(f"The code of {name} is\n\n    {code}\n")
-        echo(f"It is valid once, for {VALID_S / 60:g} minutes.")
-        echo("Type it in the console of the fleet server, or run there:")
+        echo(f"The pairing code for {name} is\n\n    {code}\n")
+        echo(f"It can be used once, within {VALID_S / 60:g} minutes.")
+        echo("Enter it in the fleet server's console, or run this on the fleet server:")
         echo(f"\n    sudo gateway fleet admit {code} --group GROUP\n\nWaiting …")
 
     report_joined(pair(locations, url, name, show=show), locations)
 
 
 def admit_gateway(state: Path | None, code: str, *, group: str, name: str, replace: bool) -> None:
-    """Raises `FleetError`."""
+    """Admit the gateway that shows the pairing code `code`. Raises `FleetError`."""
     member = ask_server(
         state, "admit", Member, code=code, group=group, name=name, replace="yes" if replace else "no"
     )
-    echo(f"{member.gateway} is admitted to the group {member.group}.")
+    echo(f"{member.gateway} was admitted to the group {member.group}.")
     echo(f"Its fingerprint is {member_fingerprint(member)}.")
     warn_of_unpublished_group(state, member.group)
 
@@ -76,19 +76,19 @@ def warn_of_unpublished_group(state: Path | None, group: str) -> None:
 
 
 def list_waiting(state: Path | None) -> None:
-    """Raises `FleetError`."""
+    """Print the gateways that are waiting to be admitted. Raises `FleetError`."""
     waiting = ask_server(state, "pairings", list[WaitingGateway])
     if not waiting:
-        echo("No gateway waits. Run `sudo gateway fleet pair URL` at the new one.")
+        echo("No gateways are waiting to pair. Run `sudo gateway fleet pair URL` on the new gateway.")
         return
     rows = [
         (
-            one.gateway,
-            one.address,
-            f"{one.code_begins}-…",
-            duration(max(0, time.time() - one.since_ms / 1000)),
+            pairing.gateway,
+            pairing.address,
+            f"{pairing.code_begins}-…",
+            duration(max(0, time.time() - pairing.since_ms / 1000)),
         )
-        for one in waiting
+        for pairing in waiting
     ]
     for line in table([("CALLS ITSELF", "ADDRESS", "CODE", "WAITS FOR"), *rows]):
         echo(line)
@@ -97,12 +97,12 @@ def list_waiting(state: Path | None) -> None:
 def join_fleet(
     state: Path | None, source: str, *, group: str, name: str, fingerprint: str, ca: Path | None, again: bool
 ) -> None:
-    """Raises `FleetError`."""
+    """Join the fleet of a repository in a folder or on a web server. Raises `FleetError`."""
     require_tuf()
     locations = _locations(state)
     url = web_server_url(source) if "://" in source else ""
     if ca is not None and not url.startswith("https://"):
-        raise FleetError("found --ca without an address that begins with https://, expected both or neither")
+        raise FleetError("found --ca without an https:// URL, expected both or neither")
     identity = Identity(
         gateway=_name_for_joining(locations, name, again=again),
         group=joining.read_name("group", group),
@@ -116,20 +116,25 @@ def join_fleet(
     else:
         root = roots[-1]
         echo(f"The root of this repository has the fingerprint\n\n    {root_fingerprint(root)}\n")
-        echo("Whoever has its keys can replace all software on this gateway.")
-        _confirm("Is it the fingerprint that you got from the repository's owner?", "--fingerprint")
+        echo("Anyone who has its keys can replace all software on this gateway.")
+        _confirm(
+            "Does it match the fingerprint that you received from the repository's owner?", "--fingerprint"
+        )
     report_joined(joining.join(locations, identity, root=root, authority=authority), locations)
 
 
 def leave_fleet(state: Path | None, *, is_sure: bool) -> None:
-    """Raises `FleetError`."""
+    """Leave the fleet and delete this gateway's keys, after confirmation. Raises `FleetError`."""
     locations = _locations(state)
     if not any(map(Path.exists, (locations.identity, *joining.enrolment_files(locations)))):
-        raise FleetError("this gateway is in no fleet")
+        raise FleetError("this gateway is not in a fleet")
     if not is_sure:
-        _confirm("This gateway will get no more updates, and its keys are deleted. Leave the fleet?", "--yes")
+        _confirm(
+            "This gateway will receive no more updates, and its keys will be deleted. Leave the fleet?",
+            "--yes",
+        )
     joining.leave(locations)
-    echo("This gateway has left its fleet. If the fleet has a server, shut the gateway out there.")
+    echo("This gateway has left its fleet. If the fleet has a server, run `gateway fleet shut-out` there.")
 
 
 def _locations(state: Path | None) -> Locations:
@@ -137,21 +142,21 @@ def _locations(state: Path | None) -> Locations:
 
 
 def _name_for_joining(locations: Locations, typed: str, *, again: bool) -> str:
-    known = joining.read_identity(locations)
-    if known is not None and not again:
+    identity = joining.read_identity(locations)
+    if identity is not None and not again:
         raise FleetError(
-            f"this gateway is in a fleet already, as {known.gateway} in the group {known.group}: "
-            "add --again, or run `sudo gateway fleet leave` first"
+            f"this gateway is already in a fleet, as {identity.gateway} in the group {identity.group}: add "
+            "--again, or run `sudo gateway fleet leave` first"
         )
     if typed:
         return expand_name(typed)
-    if known is not None:
-        return known.gateway
+    if identity is not None:
+        return identity.gateway
     return joining.read_name("name", configured_name(locations) or socket.gethostname())
 
 
 def configured_name(locations: Locations) -> str | None:
-    """Return `gateway: name` of the running gateway, or None if it does not answer."""
+    """Return `gateway: name` of the running gateway, or None if it does not respond."""
     try:
         return msgspec.json.decode(call("GET", "/v1/status", locations.state, {}), type=_Status).gateway
     except GatewayError:
@@ -159,24 +164,26 @@ def configured_name(locations: Locations) -> str | None:
 
 
 def _read_authority(file: Path) -> bytes:
-    """In plain PEM, however it was saved."""
+    """Read CA certificates from a PEM or DER file and return them as normalised PEM."""
     try:
         data = read_whole(file, AUTHORITY_BYTES_MAX)
         if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
             data = data.decode("utf-16").encode()
         is_pem = b"-----BEGIN" in data
-        found = x509.load_pem_x509_certificates(data) if is_pem else [x509.load_der_x509_certificate(data)]
+        certificates = (
+            x509.load_pem_x509_certificates(data) if is_pem else [x509.load_der_x509_certificate(data)]
+        )
     except OSError as error:
-        raise FleetError(f"{file} cannot be read: {error.strerror}") from error
+        raise FleetError(f"cannot read {file}: {error.strerror}") from error
     except ValueError:
         raise FleetError(f"{file}: found no certificate, expected one in PEM or DER") from None
-    return b"".join(one.public_bytes(Encoding.PEM) for one in found)
+    return b"".join(certificate.public_bytes(Encoding.PEM) for certificate in certificates)
 
 
-def _confirm(question: str, option: str) -> None:
+def _confirm(prompt: str, option: str) -> None:
     if not sys.stdin.isatty():
-        raise FleetError(f"found no terminal at which to ask, expected {option}")
-    click.confirm(question, abort=True)
+        raise FleetError(f"found no terminal for the confirmation prompt, expected {option}")
+    click.confirm(prompt, abort=True)
 
 
 def report_joined(member: Member, locations: Locations) -> None:

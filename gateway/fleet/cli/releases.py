@@ -14,87 +14,107 @@ if TYPE_CHECKING:
     from gateway.fleet.locations import Locations
 
 
-@click.group(short_help="Show the releases on this gateway; allow unsigned code for a test.")
+@click.group(short_help="Manage the releases on this gateway.")
 def release() -> None:
-    """The releases in /opt/edge-gateway. A gateway has them once it has joined a fleet."""
+    """Manage the releases in /opt/edge-gateway.
+
+    A gateway has releases there once it has joined a fleet.
+    """
 
 
-@release.command(short_help="Show which release runs, and verify it.")
+@release.command(short_help="Show and verify the running release.")
 def status() -> None:
-    """Show which release runs and whether it is on trial. Exit 1 if its files are not the signed ones."""
+    """Show and verify the running release.
+
+    Also shows whether it is on probation. Exits with 1 if its files differ from the signed ones.
+    """
     from gateway.fleet.releases.overview import overview
 
-    found = overview(_locations())
-    for heading, text in found.lines or (("release", "none: the gateway runs as it was installed"),):
+    releases = overview(_locations())
+    for heading, text in releases.lines or (("release", "none: the gateway runs as originally installed"),):
         echo(f"{heading:<9} {text}")
-    for wrong, do in found.findings:
-        echo(f"wrong     {wrong}\ndo        {do}")
-    raise SystemExit(1 if found.findings else 0)
+    for problem, remedy in releases.findings:
+        echo(f"wrong     {problem}\ndo        {remedy}")
+    raise SystemExit(1 if releases.findings else 0)
 
 
-@release.command(short_help="Make the Debian package's files the current release.")
+@release.command(short_help="Make the Debian package the current release.")
 def adopt() -> None:
-    """Make the Debian package's files the current and last good release, with the drivers in use.
+    """Make the Debian package the current release.
 
-    Installing the package does this. Programs change over when the gateway starts again.
+    Its files, with the drivers in use, also become the last good release. This runs when the package is
+    installed. Programs switch to the release when the gateway restarts.
     """
     from gateway.fleet.releases.releases import Releases
 
     releases = Releases(_locations())
     adopted = releases.adopt()
     releases.collect()
-    echo(
-        f"the package's version {releases.describe(adopted).version} is the current release ({adopted[:12]})"
-    )
+    echo(f"package version {releases.describe(adopted).version} is now the current release ({adopted[:12]})")
 
 
-@release.command("allow-unsigned", short_help="Let code that nobody signed run, for a test.")
-@click.option("--for", "duration", default="1h", show_default=True, help="How long, at most 7d.")
+@release.command("allow-unsigned", short_help="Temporarily allow unsigned code, for testing.")
+@click.option("--for", "duration", default="1h", show_default=True, help="How long to allow it, at most 7d.")
 @click.option("--by", envvar="SUDO_USER", default="", help="Your name, for the log. Default: your login.")
 def allow(duration: str, by: str) -> None:
-    """Let programs start although files of the release were altered, added or removed."""
+    """Temporarily allow unsigned code, for testing.
+
+    Programs then start even if files of the release were changed, added or removed.
+    """
     from gateway.fleet.releases.allowance import allow_unsigned
 
     allow_unsigned(_locations(), by=by or getpass.getuser(), now_s=time.time(), for_s=_seconds(duration))
-    echo(f"code that nobody signed may start for {duration}; the log and `gateway service status` say so")
+    echo(f"unsigned code may start for {duration}; this is shown in the log and by `gateway service status`")
 
 
-@release.command("forbid-unsigned", short_help="End such a test.")
+@release.command("forbid-unsigned", short_help="Stop allowing unsigned code.")
 def forbid() -> None:
-    """Let only signed code start. Programs that run already go on until they are restarted."""
+    """Allow only signed code to start.
+
+    Programs that are already running continue until they are restarted.
+    """
     from gateway.fleet.releases.allowance import forbid_unsigned
 
     forbid_unsigned(_locations())
-    echo("only signed code starts from now on")
+    echo("only signed code may start from now on")
 
 
-@click.group(short_help="Let the gateway's health decide about sealed images of RAUC.")
+@click.group(short_help="Confirm or reject RAUC images by gateway health.")
 def rauc() -> None:
-    """For systems that RAUC updates as a whole."""
+    """Commands for systems that RAUC updates as an image."""
 
 
-@rauc.command(short_help="RAUC's pre-install handler.")
-@click.option("--bootname", envvar="RAUC_CURRENT_BOOTNAME", required=True, help="Of the slot that runs.")
+@rauc.command(short_help="Record the gateway's health (RAUC pre-install).")
+@click.option(
+    "--bootname", envvar="RAUC_CURRENT_BOOTNAME", required=True, help="Boot name of the running slot."
+)
 def prepare(bootname: str) -> None:
-    """Note what works before RAUC writes the other slot. Exit 1, which stops RAUC, if it is a bad moment."""
+    """Record the gateway's health before a RAUC update.
+
+    This is RAUC's pre-install handler, which runs before the other slot is written. It exits with 1, which
+    aborts the installation, if now is a bad time to update.
+    """
     from gateway.fleet.releases.rauc import SealedImage
 
     SealedImage(_locations()).prepare(bootname)
 
 
-@rauc.command(short_help="Mark the slot that runs as good or bad.")
-@click.option("--watch", default="10m", show_default=True, help="How long a new image must be healthy.")
-@click.option("--patience", default="5m", show_default=True, help="How long it may take to become so.")
+@rauc.command(short_help="Mark the running slot as good or bad.")
+@click.option("--watch", default="10m", show_default=True, help="How long a new image must stay healthy.")
+@click.option(
+    "--patience", default="5m", show_default=True, help="How long a new image may take to become healthy."
+)
 def confirm(watch: str, patience: str) -> None:
-    """Mark the slot that runs as good; a new image only once the gateway is as healthy as before.
+    """Mark the running slot as good or bad.
 
-    Otherwise it marks the slot as bad and exits with 3, and its unit restarts the machine.
+    A new image is marked good only once the gateway is as healthy as before the update. Otherwise the slot is
+    marked bad, the command exits with 3, and its systemd unit reboots the machine.
     """
     from gateway.fleet.releases.rauc import SealedImage
 
-    fault = SealedImage(_locations()).confirm(healthy_s=_seconds(watch), patience_s=_seconds(patience))
-    echo(f"the slot is marked bad: {fault}" if fault else "the slot is marked good")
-    raise SystemExit(3 if fault else 0)
+    failure = SealedImage(_locations()).confirm(healthy_s=_seconds(watch), patience_s=_seconds(patience))
+    echo(f"slot marked bad: {failure}" if failure else "slot marked good")
+    raise SystemExit(3 if failure else 0)
 
 
 def _locations() -> Locations:

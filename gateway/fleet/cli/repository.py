@@ -1,4 +1,4 @@
-"""Commands that make and sign a repository."""
+"""Commands that create and sign a repository."""
 
 from __future__ import annotations
 
@@ -40,22 +40,29 @@ if TYPE_CHECKING:
     from gateway.fleet.repository.state import RepositoryState
 
 
-@click.command(short_help="Make a repository and its keys.")
+@click.command(short_help="Create a repository and its keys.")
 @REPOSITORY
 @click.option(
-    "--keys", type=FOLDER, metavar="DIR", help="For the private keys. Default: below ~/.config/edge-gateway."
+    "--keys",
+    type=FOLDER,
+    metavar="DIR",
+    help="Folder for the private keys. Default: under ~/.config/edge-gateway.",
 )
 @ALGORITHM
 @click.option(
     "--months", type=MONTHS, default=6, show_default=True, help="How long each publication is valid."
 )
 @click.option(
-    "--passphrase-file", type=FILE, help="Read the keys' passphrase from this file, and do not ask."
+    "--passphrase-file", type=FILE, help="Read the keys' passphrase from this file instead of prompting."
 )
 def init(
     *, repository: Path, keys: Path | None, algorithm: Algorithm, months: int, passphrase_file: Path | None
 ) -> None:
-    """Make the folder REPO, which any web server or stick can carry, and its private keys outside of it."""
+    """Create the repository folder REPO and its keys.
+
+    The folder can be served by any web server or copied to a USB stick. The private keys are stored outside
+    it.
+    """
     from gateway.fleet.trust.verify import require_tuf
 
     require_tuf()
@@ -64,16 +71,19 @@ def init(
     if keys is None:
         name = repository.resolve().name
         numbered = (usual_keys() / f"{name}-{number}" for number in itertools.count(2))
-        keys = next(one for one in itertools.chain([usual_keys() / name], numbered) if not one.exists())
+        keys = next(
+            folder for folder in itertools.chain([usual_keys() / name], numbered) if not folder.exists()
+        )
     check_new_folder(repository, keys)
     passphrase = new_passphrase(passphrase_file)
     state = create_repository(
         repository, keys, now_ms=now_ms(), months=months, algorithm=algorithm, passphrase=passphrase
     )
-    echo(f"Made the repository {repository}. Its root has the fingerprint {state.first_root}.")
+    echo(f"Created the repository {repository}. Its root has the fingerprint {state.first_root}.")
     echo(f"The private keys are in {keys}{'' if passphrase else ', without a passphrase'}. Keep a copy.")
     echo(
-        "Move root-1.*, root-2.* and root-3.* to three safe places: two of them can replace every other key."
+        "Move root-1.*, root-2.* and root-3.* to three separate safe places: any two of them can replace "
+        "every other key."
     )
     echo(f"Next: gateway fleet add {repository} maps FOLDER --version 1.0")
 
@@ -83,7 +93,7 @@ def init(
 @click.argument("kind", type=KIND, required=False, metavar="[KIND")
 @click.argument("name", required=False, metavar="NAME")
 @click.argument("version", required=False, metavar="VERSION]")
-@click.option("--to", "groups", multiple=True, metavar="GROUP", help="One or more groups, with commas.")
+@click.option("--to", "groups", multiple=True, metavar="GROUP", help="One or more groups, comma-separated.")
 @policy_options
 @key_options
 def publish(
@@ -99,17 +109,20 @@ def publish(
     passphrase_file: Path | None,
     **rules: Any,
 ) -> None:
-    """Roll a version out to groups. To go back, publish the old version anew.
+    """Roll a version out to groups of gateways.
 
-    With only REPO, publish the changes that others have signed meanwhile.
+    To roll back, publish the old version again. With only REPO, publish the pending changes that others have
+    signed in the meantime.
     """
-    given = [field for field, value in rules.items() if field != "no_return" and value not in {None, ()}]
-    if kind is None and not groups and not given:
+    policy_fields = [
+        field for field, value in rules.items() if field != "no_return" and value not in {None, ()}
+    ]
+    if kind is None and not groups and not policy_fields:
         _publish_waiting(repository, keys, passphrase_file)
         return
     if kind is None or name is None or version is None or not listed(groups):
         raise click.UsageError(
-            f"say what and for whom: gateway fleet publish {repository} maps meters 1.4 --to GROUP"
+            f"specify a version and a group: gateway fleet publish {repository} maps meters 1.4 --to GROUP"
         )
     policy = take_policy(rules)
     with opened(repository, keys, passphrase_file) as editor:
@@ -119,19 +132,24 @@ def publish(
 def _publish_waiting(repository: Path, keys: Sequence[Path], passphrase_file: Path | None) -> None:
     with opened(repository, keys, passphrase_file) as editor:
         if not editor.waiting:
-            raise FleetError(f"nothing waits in {repository}. Name a version: KIND NAME VERSION --to GROUP")
+            raise FleetError(
+                f"no pending changes in {repository}. Specify a version: KIND NAME VERSION --to GROUP"
+            )
         outcome = editor.conclude(*editor.waiting)
         if outcome.publication is None:
             editor.require_keys("snapshot", "timestamp")
         print_outcome(editor, outcome)
 
 
-@click.command(short_help="Show and sign what waits for your key.")
+@click.command(short_help="Review and sign pending changes.")
 @REPOSITORY
-@click.option("--code", help="Sign the change with this code, and do not ask.")
-@click.option("--reject", is_flag=True, help="Drop the change instead.")
+@click.option("--code", help="Sign the change with this code without prompting.")
+@click.option("--reject", is_flag=True, help="Discard the change instead of signing it.")
 @click.option(
-    "--unpack", type=FOLDER, metavar="DIR", help="Only write the files that would be installed into DIR."
+    "--unpack",
+    type=FOLDER,
+    metavar="DIR",
+    help="Do not sign; unpack the files that would be installed into DIR.",
 )
 @key_options
 def approve(
@@ -143,7 +161,7 @@ def approve(
     keys: Sequence[Path],
     passphrase_file: Path | None,
 ) -> None:
-    """Show each change that waits for a key of yours, and sign it if you agree."""
+    """Review and sign the changes that need your key."""
     ring = key_ring(keys, passphrase_file)
     from gateway.fleet.repository.editor import editing
     from gateway.fleet.repository.review import describe_change, unpack_change
@@ -152,13 +170,14 @@ def approve(
     state = RepositoryState.load(repository)
     for change in _to_decide(state, ring, code, needs_key=not reject and unpack is None):
         echo(f"Change {change.code}")
-        for line in [f"of {', '.join(change.roles)}"] if reject else describe_change(state, change):
+        for line in [f"Roles: {', '.join(change.roles)}"] if reject else describe_change(state, change):
             echo(line)
         if unpack is not None:
             for folder in unpack_change(state, change, unpack):
                 echo(f"Unpacked: {folder}")
-        elif code is not None or _agrees("Drop it?" if reject else "Sign it?"):
-            with editing(repository, ring, now_ms()) as editor:  # not locked while a person reads
+        elif code is not None or _agrees("Discard it?" if reject else "Sign it?"):
+            # locked only after the user has read the change
+            with editing(repository, ring, now_ms()) as editor:
                 if reject:
                     editor.reject(change.code)
                     echo("Dropped.")
@@ -172,34 +191,44 @@ def _to_decide(state: RepositoryState, ring: KeyRing, code: str | None, *, needs
     from gateway.fleet.repository.editor import missing_signatures, read_waiting
     from gateway.fleet.repository.review import describe_waiting
 
-    waiting = [one for one in read_waiting(state) if code is None or one.code == code.strip().lower()]
+    waiting = [
+        change for change in read_waiting(state) if code is None or change.code == code.strip().lower()
+    ]
     if not waiting:
-        raise FleetError(f"no change{f' with the code {code}' if code else ''} waits in {state.folder}")
-    mine = [
+        raise FleetError(f"no pending change{f' with the code {code}' if code else ''} in {state.folder}")
+    signable = [
         change
         for change in waiting
         if not needs_key
         or any(ring.at_hand(keyids) for _, keyids in missing_signatures(state, change).values())
     ]
-    if not mine:
+    if not signable:
         waits = ". ".join(describe_waiting(state, change) for change in waiting)
-        raise FleetError(f"nothing waits for a key of yours: {waits}. --keys names a folder with more keys")
-    return mine
+        raise FleetError(
+            f"no pending change needs any of your keys: {waits}. Use --keys to add a folder with more keys"
+        )
+    return signable
 
 
-def _agrees(question: str) -> bool:
+def _agrees(prompt: str) -> bool:
     if not sys.stdin.isatty():
         raise FleetError(
-            "nothing was changed: there is no terminal to ask at. Confirm with --code and its code"
+            "nothing was changed: no terminal for the confirmation prompt. Confirm with --code and the code "
+            "of the change"
         )
-    return click.confirm(question)
+    return click.confirm(prompt)
 
 
-@click.command("list", short_help="Show versions, groups, keys, and when signatures expire.")
+@click.command("list", short_help="Show versions, groups, keys and expiry dates.")
 @REPOSITORY
-@click.option("--keys", type=FOLDER, multiple=True, metavar="DIR", help="Another folder with private keys.")
+@click.option(
+    "--keys", type=FOLDER, multiple=True, metavar="DIR", help="An additional folder with private keys."
+)
 def list_(*, repository: Path, keys: Sequence[Path]) -> None:
-    """Verify the signatures of REPO, and show its versions, groups and keys, and what waits or expires."""
+    """Verify the signatures of REPO and list its contents.
+
+    Shows its versions, groups, keys, pending changes and expiry dates.
+    """
     ring = key_ring(keys, None)
     from gateway.fleet.repository.overview import describe_repository
     from gateway.fleet.repository.state import RepositoryState
@@ -208,12 +237,17 @@ def list_(*, repository: Path, keys: Sequence[Path]) -> None:
         echo(line)
 
 
-@click.command(short_help="Offer something to groups no longer.")
+@click.command(short_help="Withdraw a roll-out from groups.")
 @REPOSITORY
 @click.argument("kind", type=KIND, metavar="KIND")
 @click.argument("name")
 @click.option(
-    "--from", "groups", multiple=True, required=True, metavar="GROUP", help="One or more, with commas."
+    "--from",
+    "groups",
+    multiple=True,
+    required=True,
+    metavar="GROUP",
+    help="One or more groups, comma-separated.",
 )
 @key_options
 def withdraw(
@@ -225,7 +259,10 @@ def withdraw(
     keys: Sequence[Path],
     passphrase_file: Path | None,
 ) -> None:
-    """Take a roll-out out of the plans of groups. Gateways keep what they have installed."""
+    """Remove a roll-out from the plans of groups.
+
+    Gateways keep what they have already installed.
+    """
     with opened(repository, keys, passphrase_file) as editor:
         from gateway.fleet.repository import plans
 
@@ -247,15 +284,18 @@ def remove(
     keys: Sequence[Path],
     passphrase_file: Path | None,
 ) -> None:
-    """Remove versions that are published to no group, and delete all files that nothing needs any more."""
+    """Remove old versions from a repository.
+
+    Only versions that are not published to any group can be removed. All unused files are deleted too.
+    """
     if kind is not None and not versions:
-        raise click.UsageError(f"say which versions: gateway fleet remove {repository} maps meters 1.2 1.3")
+        raise click.UsageError(f"specify the versions: gateway fleet remove {repository} maps meters 1.2 1.3")
     with opened(repository, keys, passphrase_file) as editor:
         from gateway.fleet.repository.versions import remove_unused, remove_versions
 
         if kind is not None and name is not None:
             print_outcome(editor, remove_versions(editor, kind, name, versions))
-        echo(f"Deleted {size(remove_unused(editor))} that nothing needs.")
+        echo(f"Deleted {size(remove_unused(editor))} of unused files.")
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (

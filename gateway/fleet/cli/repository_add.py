@@ -1,4 +1,4 @@
-"""`gateway fleet add`: checks a version, packs it and signs it."""
+"""The `gateway fleet add` command, which checks, packs and signs a version."""
 
 from __future__ import annotations
 
@@ -32,39 +32,46 @@ if TYPE_CHECKING:
     from gateway.fleet.repository.editor import Editor, Outcome
 
 NOTES_MAX: Final = 2_000
-_IN_MEMORY: Final = "/dev/shm"  # noqa: S108 - only the parent of a folder that tempfile makes
+_IN_MEMORY: Final = "/dev/shm"  # noqa: S108 - only the parent of a folder that tempfile creates
 
 
 class Prepared(Protocol):
-    """A version that is checked, and not yet in the repository."""
+    """A version that has been checked but not yet added to the repository."""
 
     manifest: Manifest
 
     def preview(self, groups: Sequence[str]) -> list[str]:
-        """Return what it would change on the gateways of these groups."""
+        """Return lines that describe what the version would change on the gateways of `groups`."""
 
     def add(self) -> Outcome:
-        """Write and sign it, and complete `manifest`."""
+        """Write and sign the version, and complete `manifest`."""
 
 
 def configuration_options(command: Command) -> Command:
     """Add the options of `ConfigurationOptions`."""
     return with_options(
         command,
-        click.option("--values", type=FILE, help="Configuration: a CSV table with a row for each gateway."),
-        click.option("--encrypt", is_flag=True, help="Configuration: encrypt it although it has no secret."),
-        click.option("--members", type=FILE, help="Configuration: encrypt it for the keys in this list."),
+        click.option(
+            "--values", type=FILE, help="Configurations only: a CSV table with one row per gateway."
+        ),
+        click.option(
+            "--encrypt", is_flag=True, help="Configurations only: encrypt even if there are no secrets."
+        ),
+        click.option(
+            "--members", type=FILE, help="Configurations only: encrypt for the keys in this member list."
+        ),
         click.option(
             "--accept-key",
             multiple=True,
             metavar="GATEWAY",
-            help="Configuration: this gateway was replaced; use its new key.",
+            help="Configurations only: accept the new key of this replaced gateway.",
         ),
         state_option(),
         click.option(
             "--no-check",
             is_flag=True,
-            help="Configuration: only gateways check it; for a driver that is not here.",
+            help="Configurations only: leave validation to the gateways, e.g. if a driver is not "
+            "installed here.",
         ),
     )
 
@@ -73,8 +80,8 @@ def version_options(command: Command) -> Command:
     """Add the options that `take_version` reads."""
     return with_options(
         command,
-        click.option("--name", help="Default: that of the folder or wheel; of a release: gateway."),
-        click.option("--version", help="Releases, drivers and firmware say their own."),
+        click.option("--name", help="Default: the name of the folder or wheel, or 'gateway' for a release."),
+        click.option("--version", help="The version. Releases, drivers and firmware declare their own."),
         click.option(
             "--for", "groups", multiple=True, metavar="GROUP", help="Only these groups may install it."
         ),
@@ -84,19 +91,21 @@ def version_options(command: Command) -> Command:
         click.option(
             "--release-max", default="", metavar="VERSION", help="The newest release that may install it."
         ),
-        click.option("--notes", default="", help="For the person who approves."),
+        click.option("--notes", default="", help="Notes for the approver."),
         configuration_options,
     )
 
 
 def take_version(kind: Kind, path: Path, options: dict[str, Any]) -> tuple[Manifest, ConfigurationOptions]:
     """Remove the values of `version_options` from `options`, and check them."""
-    own = {field: options.pop(field) for field in ConfigurationOptions.__struct_fields__}
+    configuration_options = {field: options.pop(field) for field in ConfigurationOptions.__struct_fields__}
     version, notes = options.pop("version"), options.pop("notes")
-    if kind != "configuration" and (given := [option for option, value in own.items() if value]):
-        raise click.UsageError(f"--{given[0].replace('_', '-')} is only for a configuration")
+    if kind != "configuration" and (
+        used := [option for option, value in configuration_options.items() if value]
+    ):
+        raise click.UsageError(f"--{used[0].replace('_', '-')} applies only to configurations")
     if kind in {"maps", "configuration"} and version is None:
-        raise click.UsageError(f"say which version of the {kind} this is: --version 1.4")
+        raise click.UsageError(f"specify the version of the {kind}: --version 1.4")
     if len(notes) > NOTES_MAX:
         raise click.UsageError(f"found --notes of {len(notes):,} characters, expected at most {NOTES_MAX:,}")
     manifest = Manifest(
@@ -107,7 +116,7 @@ def take_version(kind: Kind, path: Path, options: dict[str, Any]) -> tuple[Manif
         needs=Needs(release_min=options.pop("release_min"), release_max=options.pop("release_max")),
         notes=notes,
     )
-    return manifest, ConfigurationOptions(**own)
+    return manifest, ConfigurationOptions(**configuration_options)
 
 
 @click.command(short_help="Check, pack and sign a version.")
@@ -148,7 +157,10 @@ def add(
 
 
 def work_folder(kind: Kind) -> tempfile.TemporaryDirectory[str]:
-    """Return a folder for the check. That of a configuration gets secrets, so it is in memory if possible."""
+    """Return a temporary folder for checking a version.
+
+    For a configuration it will contain secrets, so it is created in memory if possible.
+    """
     is_in_memory = kind == "configuration" and os.access(_IN_MEMORY, os.W_OK)
     return tempfile.TemporaryDirectory(dir=_IN_MEMORY if is_in_memory else None)
 
@@ -161,7 +173,7 @@ def prepare(
     options: ConfigurationOptions,
     groups: Sequence[str],
 ) -> Prepared:
-    """Check a new version, and write only into `work`. `groups`: as for `PreparedConfiguration`."""
+    """Check a new version, writing only into `work`. See `PreparedConfiguration` for `groups`."""
     from gateway.fleet.repository.versions import check_new
 
     editor.require_keys(manifest.kind)
@@ -176,7 +188,7 @@ def prepare(
 
 
 def add_prepared(prepared: Prepared) -> Outcome:
-    """Add a version, and print what it holds."""
+    """Add a prepared version to the repository and print a summary of its contents."""
     from gateway.fleet.repository.review import describe_manifest
 
     outcome, manifest = prepared.add(), prepared.manifest
@@ -185,7 +197,7 @@ def add_prepared(prepared: Prepared) -> Outcome:
 
 
 class _PreparedFiles:
-    """`Prepared` for all kinds but configurations."""
+    """The `Prepared` implementation for every kind except configurations."""
 
     def __init__(self, editor: Editor, manifest: Manifest, folder: Path, work: Path) -> None:
         self.manifest = manifest
@@ -212,7 +224,7 @@ def _usual_name(kind: Kind, path: Path) -> str:
 
 
 def _check_files(manifest: Manifest, path: Path, work: Path) -> tuple[Manifest, Path]:
-    """Return the manifest with what the files declare, and the folder to pack."""
+    """Check the files, and return the manifest completed from them and the folder to pack."""
     from gateway.fleet.releases.building import describe_driver, describe_release
     from gateway.fleet.repository.inputs import prepare_firmware, prepare_maps
 
@@ -222,7 +234,8 @@ def _check_files(manifest: Manifest, path: Path, work: Path) -> tuple[Manifest, 
         folder, versions = prepare_firmware(path, work)
         if not manifest.version and len(versions) > 1:
             raise FleetError(
-                f"found images of the versions {', '.join(versions)}: name them together with --version"
+                f"found images with the versions {', '.join(versions)}: give them a common version with "
+                "--version"
             )
         return (msgspec.structs.replace(manifest, version=manifest.version or versions[0]), folder)
     folder, version, needs, formats = (describe_release if manifest.kind == "release" else describe_driver)(
@@ -230,7 +243,7 @@ def _check_files(manifest: Manifest, path: Path, work: Path) -> tuple[Manifest, 
     )
     if manifest.version not in {"", version}:
         raise FleetError(
-            f"{path}: found the version {version}, and --version says {manifest.version}: leave it out"
+            f"{path}: found version {version}, but --version is {manifest.version}: omit --version"
         )
     needs = msgspec.structs.replace(
         needs,
@@ -240,8 +253,11 @@ def _check_files(manifest: Manifest, path: Path, work: Path) -> tuple[Manifest, 
     return (msgspec.structs.replace(manifest, version=version, needs=needs, formats=formats), folder)
 
 
-@click.command(short_help="Print the gateways of the fleet with their public keys.")
+@click.command(short_help="Print the fleet's gateways and their public keys.")
 @state_option()
 def members(state: Path | None) -> None:
-    """Print the gateways that the fleet server here knows, as JSON for `gateway fleet add --members`."""
+    """Print the fleet's gateways and their public keys.
+
+    The list comes from the fleet server on this machine, as JSON for `gateway fleet add --members`.
+    """
     write_out(msgspec.json.format(msgspec.json.encode(ask_for_members(state))).decode())

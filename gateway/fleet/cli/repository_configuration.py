@@ -25,7 +25,10 @@ from gateway.terminal.text import echo
 
 
 class PreparedConfiguration:
-    """A configuration that is checked and encrypted, and not yet written. Methods raise `GatewayError`."""
+    """A configuration that has been checked and encrypted but not yet written.
+
+    Methods raise `GatewayError`.
+    """
 
     def __init__(
         self,
@@ -36,30 +39,34 @@ class PreparedConfiguration:
         options: ConfigurationOptions,
         groups: Sequence[str],
     ) -> None:
-        """`groups`: whose members get it, if it is encrypted and has no table."""
+        """Build the configuration.
+
+        If it is encrypted and has no table, it is built for the members of `groups`.
+        """
         self.manifest = manifest
         self._editor, self._groups = editor, groups
         self._accepted = listed(options.accept_key)
-        # This machine's authorities say nothing about a gateway, and loading them is most of each check.
+        # This machine's CA certificates are irrelevant to a gateway, and loading them would take most of the
+        # time of each check.
         os.environ["SSL_CERT_FILE"] = os.devnull
         checker = ConfigurationChecker(work, path, unpack_newest_maps(editor.state, work / "maps"))
         self._summariser = Summariser(checker.secret_files)
         folder = ConfigurationFolder(path, options.values, checker)
         if options.encrypt or options.members is not None:
-            reason = "you asked for it"
+            reason = "you requested it"
         elif manifest.configurations and self._sent().is_encrypted_for(next(iter(manifest.configurations))):
-            reason = "it was for the other gateways"
+            reason = "it was encrypted for the other gateways"
         else:
-            reason = folder.secret() or ("it needs the names of the gateways" if folder.needs_names else "")
+            reason = folder.secret() or ("it uses the gateway names" if folder.needs_names else "")
         self._members = _members(options, reason) if reason else None
         if not options.no_check:
             echo("Checking the configuration of each gateway.", err=True)
         self._built = folder.build(self._members, groups, is_checked=not options.no_check)
-        for note in [*self._built.notes, *check_keys(editor.state, self._built.keys, self._accepted)]:
-            echo(f"{note} (warning)", err=True)
+        for warning in [*self._built.notes, *check_keys(editor.state, self._built.keys, self._accepted)]:
+            echo(f"{warning} (warning)", err=True)
 
     def preview(self, groups: Sequence[str]) -> list[str]:
-        """Return what it would change on each gateway of these groups."""
+        """Return lines that describe what the configuration would change on each gateway of `groups`."""
         return list(
             preview_configuration(
                 self._editor,
@@ -72,7 +79,7 @@ class PreparedConfiguration:
         )
 
     def add(self) -> Outcome:
-        """Add it as a new version."""
+        """Add the configuration to the repository as a new version."""
         built = self._built
         self.manifest, outcome = add_configuration(self._editor, self.manifest, built.packed, built.keys)
         self._remember(built.keys)
@@ -86,15 +93,15 @@ class PreparedConfiguration:
     # Extending a version
 
     def newcomers(self) -> list[str]:
-        """Return the gateways that the version has nothing for, or only something for an earlier key.
+        """Return the gateways that the version does not include yet, or includes only with an earlier key.
 
-        Raises `FleetError` if the folder or the table would give another gateway something else than it has.
+        Raises `FleetError` if the folder or the table would change the files of any other gateway.
         """
         manifest, sent = self.manifest, self._sent()
         if manifest.configuration is not None:
             return []
         if "" in self._built.packed:
-            raise FleetError(f"{_title(manifest)} names its gateways: give its table with --values")
+            raise FleetError(f"{_title(manifest)} is specific to each gateway: pass its table with --values")
         served = {*self._built.files, *manifest.configurations}
         for member in self._members or ():
             if member.group in self._groups and member.gateway not in served:
@@ -109,19 +116,19 @@ class PreparedConfiguration:
                 unknown.append(gateway)
             elif paths := changed_paths(summary, self._summariser.summarise(files)):
                 raise FleetError(
-                    f"{gateway} would get another {first_few(paths, 3)} than {_title(manifest)} gave it, "
-                    "expected the folder and the table of that version. For a change, deploy a new version"
+                    f"{gateway}: found {first_few(paths, 3)} different from {_title(manifest)}, expected the "
+                    "folder and the table of that version. To make a change, deploy a new version"
                 )
         if unknown and newcomers:
             echo(
-                f"{_title(manifest)} is encrypted and was not added on this machine, so it is not checked "
-                "that the folder and the table are those of that version (warning)",
+                f"{_title(manifest)} is encrypted and was not added on this machine, so the folder and the "
+                "table cannot be checked against that version (warning)",
                 err=True,
             )
         return newcomers
 
     def preview_extension(self, gateways: Sequence[str]) -> list[str]:
-        """Return what these gateways would get, compared with what the version has under their names."""
+        """Return lines that compare the new files of `gateways` with those that the version has for them."""
         sent, summarise = self._sent(), self._summariser.summarise
         files = self._built.files
         return list(
@@ -131,7 +138,7 @@ class PreparedConfiguration:
         )
 
     def extend(self, gateways: Sequence[str]) -> Outcome:
-        """Add it for these gateways to the version and its roll-outs."""
+        """Extend the version and its roll-outs to `gateways`."""
         packed = {name: self._built.packed[name] for name in gateways}
         keys = {name: self._built.keys[name] for name in gateways if name in self._built.keys}
         self.manifest, outcome = extend_configuration(self._editor, self.manifest, packed, keys)
@@ -169,6 +176,7 @@ def _members(options: ConfigurationOptions, reason: str) -> list[Member]:
         return ask_for_members(options.state)
     except NotRunning as error:
         raise FleetError(
-            f"the configuration is encrypted, as {reason}, and no fleet server here has the gateways' keys "
-            f"({error}). Run `gateway fleet members > FILE` where it runs, and name the file with --members"
+            f"the configuration must be encrypted because {reason}, but no fleet server on this machine can "
+            f"supply the gateways' keys ({error}). Run `gateway fleet members > FILE` on the fleet server, "
+            "and pass the file with --members"
         ) from error

@@ -1,4 +1,4 @@
-"""`gateway fleet deploy`, `extend` and `copy`: from a folder to the fleet server in one step."""
+"""The `gateway fleet deploy`, `extend` and `copy` commands: from a folder to the fleet server in one step."""
 
 from __future__ import annotations
 
@@ -42,19 +42,21 @@ _COPY: Final = click.option(
     "destinations",
     multiple=True,
     metavar="DEST",
-    help="Then copy REPO to this folder, or with rsync to HOST:FOLDER.",
+    help="Afterwards, copy REPO to this folder, or with rsync to HOST:FOLDER.",
 )
 _DRY_RUN: Final = click.option(
-    "--dry-run", is_flag=True, help="Show the difference for each gateway, and change nothing."
+    "--dry-run", is_flag=True, help="Show the differences for each gateway without changing anything."
 )
 _NOTHING_CHANGED: Final = "Dry run: nothing was changed."
 
 
-@click.command(short_help="Add a version, publish it and copy the repository.")
+@click.command(short_help="Add and publish a version, and copy the repository.")
 @REPOSITORY
 @click.argument("kind", type=KIND, metavar="KIND")
 @_PATH
-@click.option("--to", multiple=True, required=True, metavar="GROUP", help="One or more groups, with commas.")
+@click.option(
+    "--to", multiple=True, required=True, metavar="GROUP", help="One or more groups, comma-separated."
+)
 @_COPY
 @_DRY_RUN
 @version_options
@@ -74,10 +76,13 @@ def deploy(
     passphrase_file: Path | None,
     **options: Any,
 ) -> None:
-    """Do what `add`, `publish` and `copy` do, with their options. All is checked before REPO is changed."""
+    """Run `add`, `publish` and `copy` in one step.
+
+    Accepts the options of all three. Everything is checked before REPO is changed.
+    """
     groups, policy = listed(to), take_policy(options)
     if not groups:
-        raise click.UsageError("say for whom it is: --to GROUP")
+        raise click.UsageError("specify the target group: --to GROUP")
     manifest, configuration = take_version(kind, path, options)
     with opened(repository, keys, passphrase_file) as editor, work_folder(kind) as work:
         from gateway.fleet.repository.plans import check_publication
@@ -109,11 +114,11 @@ def deploy(
         _copy(editor, outcome, destinations)
 
 
-@click.command(short_help="Give new or replaced gateways the published configuration.")
+@click.command(short_help="Extend a configuration to new or replaced gateways.")
 @REPOSITORY
 @_PATH
-@click.option("--name", help="Default: that of the folder.")
-@click.option("--version", help="Default: the one that is published.")
+@click.option("--name", help="Default: the name of the folder.")
+@click.option("--version", help="Default: the published version.")
 @_COPY
 @_DRY_RUN
 @configuration_options
@@ -130,9 +135,10 @@ def extend(
     passphrase_file: Path | None,
     **options: Any,
 ) -> None:
-    """Encrypt and sign a version of the configuration in PATH for the gateways that it has nothing for.
+    """Extend a configuration to new or replaced gateways.
 
-    Its roll-outs continue, and the other gateways install nothing.
+    Encrypts and signs the configuration in PATH for the gateways that an existing version does not include
+    yet. Its roll-outs continue, and the other gateways install nothing.
     """
     with opened(repository, keys, passphrase_file) as editor, work_folder("configuration") as work:
         from gateway.fleet.cli.repository_configuration import PreparedConfiguration
@@ -147,7 +153,7 @@ def extend(
         outcome = None
         if not gateways:
             echo(f"Nothing to add to {title}: found no new gateway, and none with a new key.")
-            echo("If one is missing, fetch the list of `gateway fleet members` again.")
+            echo("If a gateway is missing, run `gateway fleet members` again to update the list.")
         elif dry_run:
             for line in [f"{title} would be extended to", *prepared.preview_extension(gateways)]:
                 echo(line)
@@ -171,12 +177,13 @@ def _find_configuration(state: RepositoryState, name: str, version: str | None) 
             for rollout in plan.rollouts
             if rollout.kind == "configuration"
         )
-        versions = [known for known_name, known in published if known_name == name]
+        versions = [
+            published_version for published_name, published_version in published if published_name == name
+        ]
         if len(versions) != 1:
             raise FleetError(
-                f"found {len(versions)} published versions of the configuration {name}, expected one: "
-                "name it with --name and --version. "
-                f"Published: {', '.join(map(' '.join, published)) or 'none'}"
+                f"found {len(versions)} published versions of the configuration {name}, expected one: select "
+                f"it with --name and --version. Published: {', '.join(map(' '.join, published)) or 'none'}"
             )
         version = versions[0]
     manifest = state.read(state.find("configuration", name, version)[0], Manifest)
@@ -188,14 +195,14 @@ def _find_configuration(state: RepositoryState, name: str, version: str | None) 
     ]
 
 
-@click.command(short_help="Copy a repository to where it is served.")
+@click.command(short_help="Copy a repository to its server.")
 @REPOSITORY
 @click.argument("destinations", nargs=-1, required=True, metavar="DEST...")
 def copy(*, repository: Path, destinations: Sequence[str]) -> None:
-    """Copy REPO to a folder, or with rsync to HOST:FOLDER. It needs no key.
+    """Copy REPO to a folder, or with rsync to HOST:FOLDER.
 
-    Gateways see the old publication or the whole new one. A destination with another repository, or with a
-    newer publication, is refused.
+    No key is needed. Gateways see either the old publication or the complete new one. A destination that
+    contains a different repository or a newer publication is rejected.
     """
     with opened(repository, (), None) as editor:
         _check_destinations(repository, destinations)
@@ -219,11 +226,11 @@ def _copy(editor: Editor, outcome: Outcome | None, destinations: Sequence[str]) 
             copy_repository(repository, destination)
         except FleetError as error:
             failures.append(
-                f"{error}\nPublication {editor.state.publication} is not copied. Retry: {command}"
+                f"{error}\nPublication {editor.state.publication} was not copied. Retry: {command}"
             )
             continue
         echo(f"Copied publication {editor.state.publication} to {destination}.")
         if outcome is not None and outcome.waiting:
-            echo(f"After the approval: {command}")
+            echo(f"After approval, run: {command}")
     if failures:
         raise FleetError("\n".join(failures))

@@ -1,4 +1,4 @@
-"""Commands for the keys of a repository, its groups, and renewal."""
+"""Commands that manage a repository's keys and groups and renew its signatures."""
 
 from __future__ import annotations
 
@@ -30,29 +30,35 @@ ALGORITHM: Final = click.option(
     type=click.Choice(["ed25519", "ecdsa"], case_sensitive=False),
     default="ed25519",
     show_default=True,
-    help="ecdsa is P-256.",
+    help="Signature algorithm; ecdsa uses P-256.",
 )
 
 
-@click.group(short_help="Make, change and revoke keys of a repository.")
+@click.group(short_help="Create, change and revoke repository keys.")
 def key() -> None:
-    """Make, change and revoke the keys that sign a repository."""
+    """Create, change and revoke repository signing keys."""
 
 
-@key.command("new", short_help="Make a key, or register one in hardware.")
+@key.command("new", short_help="Create a key, or register a hardware key.")
 @click.argument("name")
 @click.option(
-    "--keys", type=FOLDER, metavar="DIR", help="Where it goes. Default: ~/.config/edge-gateway/fleet-keys."
+    "--keys",
+    type=FOLDER,
+    metavar="DIR",
+    help="Folder for the key. Default: ~/.config/edge-gateway/fleet-keys.",
 )
 @ALGORITHM
 @click.option(
-    "--pkcs11", metavar="URI", help="Use this key of a token: pkcs11:token=…;object=…?module-path=…"
+    "--pkcs11", metavar="URI", help="Use this key on a hardware token: pkcs11:token=…;object=…?module-path=…"
 )
-@click.option("--passphrase-file", type=FILE, help="Read its passphrase from this file, and do not ask.")
+@click.option("--passphrase-file", type=FILE, help="Read the passphrase from this file instead of prompting.")
 def new_key(
     *, name: str, keys: Path | None, algorithm: Algorithm, pkcs11: str | None, passphrase_file: Path | None
 ) -> None:
-    """Make the key NAME on this machine. Hand NAME.pub to whoever changes the repository."""
+    """Create the key NAME on this machine.
+
+    Give NAME.pub to the person who maintains the repository.
+    """
     from gateway.fleet.trust.verify import require_tuf
 
     require_tuf()
@@ -69,9 +75,9 @@ def new_key(
 @key.command("change", short_help="Add and revoke keys of a role.")
 @REPOSITORY
 @click.argument("role")
-@click.option("--add", type=FILE, multiple=True, metavar="NAME.pub", help="A key that may sign from now on.")
-@click.option("--revoke", multiple=True, metavar="NAME", help="A key that may sign no longer.")
-@click.option("--threshold", type=click.IntRange(1, 100), help="How many of its keys must sign.")
+@click.option("--add", type=FILE, multiple=True, metavar="NAME.pub", help="A public key to add to the role.")
+@click.option("--revoke", multiple=True, metavar="NAME", help="A key to revoke.")
+@click.option("--threshold", type=click.IntRange(1, 100), help="Number of the role's keys that must sign.")
 @key_options
 def change_key(
     *,
@@ -83,13 +89,14 @@ def change_key(
     keys: Sequence[Path],
     passphrase_file: Path | None,
 ) -> None:
-    """Add and revoke keys of ROLE: root, targets, snapshot, timestamp, publisher, or a kind such as maps.
+    """Add and revoke keys of ROLE.
 
-    Commas name several roles. Where a key that must sign the change is on another machine, the change waits
-    for `gateway fleet approve`.
+    ROLE is root, targets, snapshot, timestamp, publisher, or a kind such as maps. Separate several roles with
+    commas. If a key that must sign the change is on another machine, the change stays pending until `gateway
+    fleet approve` is run.
     """
     if not add and not revoke and threshold is None:
-        raise click.UsageError("say what changes: --add, --revoke or --threshold")
+        raise click.UsageError("specify a change: --add, --revoke or --threshold")
     with opened(repository, keys, passphrase_file) as editor:
         from gateway.fleet.repository.keys import read_public
         from gateway.fleet.repository.roles import change_keys
@@ -103,13 +110,17 @@ def change_key(
         )
 
 
-@click.command(short_help="Make a group, or say who approves for it.")
+@click.command(short_help="Create a group, or set its approvers.")
 @REPOSITORY
 @click.argument("name")
 @click.option(
-    "--approver", type=FILE, multiple=True, metavar="NAME.pub", help="A key that may approve. Name all."
+    "--approver",
+    type=FILE,
+    multiple=True,
+    metavar="NAME.pub",
+    help="An approver's public key. Repeat to list all approvers.",
 )
-@click.option("--no-approver", is_flag=True, help="What is published needs no approval any more.")
+@click.option("--no-approver", is_flag=True, help="Stop requiring approval for this group's roll-outs.")
 @key_options
 def group(
     *,
@@ -120,7 +131,10 @@ def group(
     keys: Sequence[Path],
     passphrase_file: Path | None,
 ) -> None:
-    """Make the group NAME, or change its approvers. With an approver, two persons sign each roll-out."""
+    """Create the group NAME, or change its approvers.
+
+    If a group has approvers, two people must sign each roll-out.
+    """
     if approver and no_approver:
         raise click.UsageError("found --approver and --no-approver, expected one of them")
     with opened(repository, keys, passphrase_file) as editor:
@@ -134,8 +148,8 @@ def group(
 @click.command(short_help="Move gateways to another group.")
 @REPOSITORY
 @click.argument("gateways", nargs=-1, required=True, metavar="GATEWAY...")
-@click.option("--from", "source", required=True, metavar="GROUP", help="Where they are now.")
-@click.option("--to", "destination", required=True, metavar="GROUP", help="Where they belong from now on.")
+@click.option("--from", "source", required=True, metavar="GROUP", help="Their current group.")
+@click.option("--to", "destination", required=True, metavar="GROUP", help="Their new group.")
 @key_options
 def move(
     *,
@@ -146,7 +160,10 @@ def move(
     keys: Sequence[Path],
     passphrase_file: Path | None,
 ) -> None:
-    """Move gateways to another group, whose versions they then install."""
+    """Move gateways to another group.
+
+    They then install the versions of that group.
+    """
     with opened(repository, keys, passphrase_file) as editor:
         from gateway.fleet.repository import plans
 
@@ -157,7 +174,9 @@ def move(
 @REPOSITORY
 @click.argument("roles", nargs=-1, metavar="[ROLE]...")
 @click.option(
-    "--months", type=MONTHS, help="How long signatures of ROLE last from now on; without one, publications."
+    "--months",
+    type=MONTHS,
+    help="New validity period for signatures of ROLE or, without ROLE, for publications.",
 )
 @key_options
 def renew(
@@ -168,9 +187,10 @@ def renew(
     keys: Sequence[Path],
     passphrase_file: Path | None,
 ) -> None:
-    """Make a new publication, and sign each ROLE anew; without one, all that would expire before it.
+    """Create a new publication and re-sign each ROLE.
 
-    Nothing changes on gateways. Run it once a month, for example from a timer.
+    Without ROLE, re-sign every role that would expire before the new publication. Nothing changes on the
+    gateways. Run this once a month, for example from a timer.
     """
     with opened(repository, keys, passphrase_file) as editor:
         from gateway.fleet.repository.roles import renew as renew_roles

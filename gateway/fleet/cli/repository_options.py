@@ -1,4 +1,4 @@
-"""What the commands of a repository share: where the keys are, and how an outcome is told."""
+"""Options and helpers that the repository commands share: locating keys and printing results."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ MONTHS: Final = click.IntRange(1, 240)
 
 
 class ConfigurationOptions(msgspec.Struct, frozen=True):
-    """The options that only a configuration has."""
+    """The options that apply only to configurations."""
 
     values: Path | None
     members: Path | None
@@ -48,7 +48,7 @@ def with_options(command: Command, *options: Callable[[Command], Command]) -> Co
 
 
 def key_options(command: Command) -> Command:
-    """`--keys` and `--passphrase-file`; the command gets them as `keys` and `passphrase_file`."""
+    """Add the `--keys` and `--passphrase-file` options, passed as `keys` and `passphrase_file`."""
     keys = click.option(
         "--keys",
         type=FOLDER,
@@ -57,13 +57,13 @@ def key_options(command: Command) -> Command:
         help="A folder with private keys, in addition to ~/.config/edge-gateway/fleet-keys.",
     )
     passphrase = click.option(
-        "--passphrase-file", type=FILE, help="Read the passphrase or PIN from this file, and do not ask."
+        "--passphrase-file", type=FILE, help="Read the passphrase or PIN from this file instead of prompting."
     )
     return keys(passphrase(command))
 
 
 def parsed(name: str, parse: Callable[[str], object]) -> Read:
-    """An option whose function raises `ValueError`."""
+    """Return an option type that converts text with `parse` and reports `ValueError` as a usage error."""
 
     def read(text: str) -> object:
         try:
@@ -75,22 +75,25 @@ def parsed(name: str, parse: Callable[[str], object]) -> Read:
 
 
 def listed(values: Sequence[str]) -> list[str]:
-    """Of an option that may be given again, or with commas."""
+    """Return the distinct names in an option that may be repeated or comma-separated."""
     return list(dict.fromkeys(name.strip() for value in values for name in value.split(",") if name.strip()))
 
 
 def now_ms() -> int:
-    """The date of what is signed."""
+    """Return the current Unix time in milliseconds, which is used as the signing time."""
     return time.time_ns() // 1_000_000
 
 
 def usual_keys() -> Path:
-    """Not beside the repository: a web server may serve its parent too."""
+    """Return the default folder for private keys.
+
+    It is not next to the repository, because a web server might also serve the repository's parent folder.
+    """
     return Path.home() / ".config/edge-gateway/fleet-keys"
 
 
 def key_ring(keys: Sequence[Path], passphrase_file: Path | None) -> KeyRing:
-    """Asks for a passphrase when a key needs one."""
+    """Return a key ring of `keys` and the default key folder, which asks for a passphrase when needed."""
     from gateway.fleet.errors import FleetError
     from gateway.fleet.trust.verify import require_tuf
 
@@ -108,23 +111,23 @@ def key_ring(keys: Sequence[Path], passphrase_file: Path | None) -> KeyRing:
 
 
 def new_passphrase(passphrase_file: Path | None) -> str:
-    """Empty for none."""
+    """Read or prompt for the passphrase of new keys. An empty string means no passphrase."""
     from gateway.terminal.password import read_passphrase
 
     if passphrase_file is not None:
         return read_passphrase(passphrase_file)
     if not sys.stdin.isatty():
         return ""
-    question = "Passphrase for the private keys (Enter for none)"
+    prompt = "Passphrase for the private keys (Enter for none)"
     return str(
-        click.prompt(question, default="", show_default=False, hide_input=True, confirmation_prompt=True)
+        click.prompt(prompt, default="", show_default=False, hide_input=True, confirmation_prompt=True)
     )
 
 
 def opened(
     repository: Path, keys: Sequence[Path], passphrase_file: Path | None
 ) -> AbstractContextManager[Editor]:
-    """Locked for this command."""
+    """Return a context manager that locks the repository and yields an editor for it."""
     ring = key_ring(keys, passphrase_file)
     from gateway.fleet.repository.editor import editing
 
@@ -141,7 +144,7 @@ def print_outcome(editor: Editor, outcome: Outcome) -> None:
 
     state = editor.state
     for change in outcome.waiting:
-        echo(f"Not yet in force: {describe_waiting(state, change)}.")
+        echo(f"Not yet in effect: {describe_waiting(state, change)}.")
         if missing_signatures(state, change):
             echo(f"Next: gateway fleet approve {state.folder}   (its code is {change.code})")
     if outcome.publication is not None and not outcome.waiting:
@@ -154,7 +157,7 @@ def print_outcome(editor: Editor, outcome: Outcome) -> None:
 
 
 def ask_for_members(state: Path | None) -> list[Member]:
-    """Return the members that the fleet server on this machine knows. Raises `FleetError`."""
+    """Return the members registered with the fleet server on this machine. Raises `FleetError`."""
     import asyncio
 
     from gateway.fleet.identity import Member

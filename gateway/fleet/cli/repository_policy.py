@@ -1,4 +1,4 @@
-"""The options that set the rules of a roll-out, for `gateway fleet publish` and `deploy`."""
+"""The roll-out policy options of `gateway fleet publish` and `deploy`."""
 
 from __future__ import annotations
 
@@ -33,64 +33,66 @@ def policy_options(command: Command) -> Command:
         click.option(
             "--stages",
             type=parsed("STAGES", parse_stages),
-            help="Such as 5,10%,all. Needs a fleet server. Default: all at once.",
+            help="Stage sizes, such as 5,10%,all. Needs a fleet server. Default: all at once.",
         ),
-        click.option("--pause", "pause_s", type=_SECONDS, help="Between two stages. Default: none."),
+        click.option("--pause", "pause_s", type=_SECONDS, help="Pause between stages. Default: none."),
         click.option(
             "--failures",
             "failures_max",
             type=click.IntRange(min=0),
             metavar="N",
-            help="So many gateways may fail; one more stops it. Default: 0.",
+            help="Number of gateways that may fail; one more stops the roll-out. Default: 0.",
         ),
         click.option(
             "--window",
             "windows",
             type=parsed("WINDOW", parse_window),
             multiple=True,
-            help="When gateways may switch, by their site's time: 'Mon-Fri 22:00-05:00'.",
+            help="Maintenance window in each site's local time, such as 'Mon-Fri 22:00-05:00'.",
         ),
         click.option(
             "--not-before",
             "not_before_ms",
             type=parsed("TIME", parse_moment_ms),
-            help="Such as 2027-05-01T22:00. Gateways fetch it earlier.",
+            help="Earliest installation time, such as 2027-05-01T22:00. Gateways download earlier.",
         ),
         click.option(
             "--watch",
             "watch_s",
             type=_SECONDS,
-            help="How long a gateway must be healthy to keep it. Default: 10m.",
+            help="How long a gateway must stay healthy to keep the update. Default: 10m.",
         ),
         click.option(
             "--silent",
             "silent_s",
             type=_SECONDS,
-            help="A gateway that says nothing for so long has failed. Default: 1h.",
+            help="A gateway that sends no report for this long has failed. Default: 1h.",
         ),
-        click.option("--no-return", is_flag=True, help="The fleet server may not send gateways back."),
+        click.option(
+            "--no-return", is_flag=True, help="Do not allow the fleet server to roll gateways back."
+        ),
         click.option(
             "--number",
             type=click.IntRange(1, 10**9),
             metavar="N",
-            help="Of the roll-out, where gateways know higher ones than REPO.",
+            help="Roll-out number, if gateways have seen higher numbers than those in REPO.",
         ),
         click.option("--by", help="Your name. Default: the user name."),
     )
 
 
 def take_policy(options: dict[str, Any]) -> Policy:
-    """Remove the rules from `options`, and check them."""
+    """Remove the policy options from `options`, check them and return the policy."""
     rules = {field: options.pop(field) for field in Policy.__struct_fields__ if field != "may_return"}
-    given = {field: value for field, value in rules.items() if value not in {None, ()}}
-    policy = Policy(may_return=not options.pop("no_return"), **given)
-    if not policy.stages and given.keys() & {"pause_s", "failures_max"}:
+    specified = {field: value for field, value in rules.items() if value not in {None, ()}}
+    policy = Policy(may_return=not options.pop("no_return"), **specified)
+    if not policy.stages and specified.keys() & {"pause_s", "failures_max"}:
         raise click.UsageError(
-            "--pause and --failures need --stages: without stages all gateways begin at once"
+            "--pause and --failures need --stages: without stages, all gateways start at once"
         )
     if policy.silent_s <= policy.watch_s:
         raise click.UsageError(
-            "--silent must be longer than --watch: a gateway that is watched may say nothing"
+            "--silent must be longer than --watch: a gateway may send no report during probation"
         )
     return policy
 

@@ -1,4 +1,4 @@
-"""Commands of the fleet server, and those by which a gateway joins a fleet or leaves it."""
+"""Commands that run the fleet server, and that make a gateway join or leave a fleet."""
 
 from __future__ import annotations
 
@@ -12,21 +12,26 @@ from gateway.fleet.cli.wait_option import FOREVER, WAIT_S
 from gateway.terminal.control_options import state_option
 
 _STATE: Final = state_option()
-_NAME: Final = click.option("--name", default="", help="Its name in the fleet. Default: the gateway's name.")
-_AGAIN: Final = click.option("--again", is_flag=True, help="Also if it is in a fleet. It keeps its keys.")
+_NAME: Final = click.option("--name", default="", help="Name in the fleet. Default: the gateway's name.")
+_AGAIN: Final = click.option(
+    "--again", is_flag=True, help="Proceed even if already in a fleet. The gateway keeps its keys."
+)
 
 
-@click.command(short_help="Serve the repository, and tell gateways when it is their turn.")
+@click.command(short_help="Serve the repository and schedule roll-outs.")
 @_STATE
 def serve(state: Path | None) -> None:
-    """Run the fleet server, as `fleet: server:` in the configuration of the gateway on this machine says."""
+    """Run the fleet server.
+
+    Its settings come from `fleet: server:` in the configuration of the gateway on this machine.
+    """
     from gateway.fleet.server.main import serve_fleet
     from gateway.terminal.http_client import usual_state
 
     serve_fleet(state or usual_state())
 
 
-@click.command(short_help="Have this gateway join the fleet of a fleet server.")
+@click.command(short_help="Pair this gateway with a fleet server.")
 @click.argument("url", required=False)
 @click.option(
     "--token-file", metavar="FILE", help="Pair with the enrolment token in FILE; - is standard input."
@@ -40,7 +45,7 @@ def serve(state: Path | None) -> None:
     metavar="[DURATION]",
     help="With a token: retry until the server is reachable, at most for DURATION.",
 )
-@click.option("--remove-token", is_flag=True, help="Remove the token's file once the gateway is paired.")
+@click.option("--remove-token", is_flag=True, help="Delete the token file once the gateway is paired.")
 @_NAME
 @_AGAIN
 @_STATE
@@ -54,12 +59,13 @@ def pair(
     wait_s: float | None,
     remove_token: bool,
 ) -> None:
-    """Show a code, and wait until somebody types it at the fleet server at URL. Needs root.
+    """Pair this gateway with the fleet server at URL.
 
-    The code is valid once, for ten minutes.
+    Shows a code and waits until it is entered on the fleet server. The code can be used once, within ten
+    minutes. Needs root.
 
     With --token-file no code is needed, and the token supplies the defaults for URL and --name. A gateway
-    that is in the token's fleet already stays as it is. --name may contain {hostname} and {machine-id}.
+    that is already in the token's fleet is left unchanged. --name may contain {hostname} and {machine-id}.
     """
     from gateway.fleet.cli.pairing import pair_gateway
     from gateway.fleet.cli.token_pairing import pair_with_token
@@ -84,16 +90,19 @@ def pair(
         pair_gateway(state, url, name, again=again)
 
 
-@click.command(short_help="Admit the gateway that shows a code.")
+@click.command(short_help="Admit a gateway by its pairing code.")
 @click.argument("code", nargs=-1)
-@click.option("--group", default="", help="Its group: updates are published to groups.")
-@click.option("--name", default="", help="Its name in the fleet. Default: the one that it asks for.")
-@click.option("--replace", is_flag=True, help="Accept other keys than those registered for this name.")
+@click.option("--group", default="", help="The gateway's group. Updates are published to groups.")
+@click.option(
+    "--name", default="", help="The gateway's name in the fleet. Default: the name that it requests."
+)
+@click.option("--replace", is_flag=True, help="Accept keys that differ from those registered for this name.")
 @_STATE
 def admit(code: tuple[str, ...], group: str, name: str, state: Path | None, *, replace: bool) -> None:
-    """At the fleet server: admit the gateway at which `gateway fleet pair` shows CODE.
+    """Admit a gateway by its pairing code.
 
-    Without a code, list the gateways that wait.
+    Run this on the fleet server with the CODE that `gateway fleet pair` shows. Without a code, list the
+    gateways that are waiting to pair.
     """
     from gateway.fleet.cli.pairing import admit_gateway, list_waiting
 
@@ -105,14 +114,18 @@ def admit(code: tuple[str, ...], group: str, name: str, state: Path | None, *, r
         admit_gateway(state, " ".join(code), group=group, name=name, replace=replace)
 
 
-@click.command(short_help="Have this gateway trust a repository on a stick or a web server.")
+@click.command(short_help="Join a fleet from a USB stick or a web server.")
 @click.argument("source", metavar="FOLDER-OR-URL")
-@click.option("--group", required=True, help="Its group: updates are published to groups.")
-@click.option("--fingerprint", default="", help="Of the repository's root. Default: show it, and ask.")
+@click.option("--group", required=True, help="The gateway's group. Updates are published to groups.")
+@click.option(
+    "--fingerprint",
+    default="",
+    help="Fingerprint of the repository's root. Default: show it and ask for confirmation.",
+)
 @click.option(
     "--ca",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="CA certificates that verify the web server (PEM). Default: those of the system.",
+    help="CA certificates that verify the web server (PEM). Default: the system's.",
 )
 @_NAME
 @_AGAIN
@@ -120,17 +133,23 @@ def admit(code: tuple[str, ...], group: str, name: str, state: Path | None, *, r
 def join(
     source: str, group: str, fingerprint: str, ca: Path | None, name: str, state: Path | None, *, again: bool
 ) -> None:
-    """Join a fleet without a fleet server: updates come by stick, or from a plain web server. Needs root."""
+    """Join a fleet that has no fleet server.
+
+    Updates arrive on a USB stick or from a plain web server. Needs root.
+    """
     from gateway.fleet.cli.pairing import join_fleet
 
     join_fleet(state, source, group=group, name=name, fingerprint=fingerprint, ca=ca, again=again)
 
 
-@click.command(short_help="Have this gateway leave its fleet.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.command(short_help="Remove this gateway from its fleet.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @_STATE
 def leave(state: Path | None, *, yes: bool) -> None:
-    """Forget the fleet and this gateway's keys. What is installed stays. Needs root."""
+    """Leave the fleet and delete this gateway's keys.
+
+    Installed updates are kept. Needs root.
+    """
     from gateway.fleet.cli.pairing import leave_fleet
 
     leave_fleet(state, is_sure=yes)

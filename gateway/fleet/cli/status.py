@@ -1,4 +1,4 @@
-"""Commands that show and steer roll-outs, at the gateway that keeps the fleet."""
+"""Commands that show and control roll-outs. They run on the fleet server."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 _STATE: Final = state_option()
 _NUMBER: Final = click.argument("number")
-_WHY: Final = click.option("--why", default="", metavar="TEXT", help="The reason, for the audit.")
+_WHY: Final = click.option("--why", default="", metavar="TEXT", help="The reason, for the audit log.")
 _WAIT: Final = click.option(
     "--wait",
     "wait_s",
@@ -40,16 +40,17 @@ T = TypeVar("T")
 POLL_S: Final = 0.5
 
 
-@click.command(short_help="Show who runs what, and how far each roll-out is.")
+@click.command(short_help="Show gateway versions and roll-out progress.")
 @click.argument("words", nargs=-1)
 @click.option("--all", "is_all", is_flag=True, help="List every gateway, and replaced roll-outs too.")
 @JSON_OPTION
 @_STATE
 def status(words: tuple[str, ...], state: Path | None, *, is_all: bool, as_json: bool) -> None:
-    """Show the roll-outs, the versions that run, and the gateways that need attention.
+    """Show the status of the fleet.
 
-    WORDS list the gateways that have them in their name, group, site, versions or reasons. Exits with 1 where
-    a roll-out is stopped.
+    Lists the roll-outs, the installed versions, and the gateways that need attention. With WORDS, lists the
+    gateways that have those words in their name, group, site, versions or reasons. Exits with 1 if a roll-out
+    is stopped.
     """
     view = fleet_view(state, words, is_all=is_all or as_json)
     write_out(status_json(view) if as_json else "\n".join(status_lines(view, is_all=is_all, words=words)))
@@ -57,49 +58,61 @@ def status(words: tuple[str, ...], state: Path | None, *, is_all: bool, as_json:
         raise SystemExit(1)
 
 
-@click.command(short_help="Let no more gateways begin a roll-out.")
+@click.command(short_help="Stop a roll-out.")
 @_NUMBER
 @_WHY
 @_STATE
 def stop(number: str, why: str, state: Path | None) -> None:
-    """Stop the roll-out NUMBER. Gateways that are under way end their update."""
+    """Stop the roll-out NUMBER.
+
+    No more gateways start it. Updates in progress are completed.
+    """
     echo(steer(state, "stop", number, why=why))
 
 
-@click.command(short_help="Let a stopped roll-out go on.")
+@click.command(short_help="Resume a stopped roll-out.")
 @_NUMBER
-@click.option("--retry", is_flag=True, help="Gateways that failed try again.")
+@click.option("--retry", is_flag=True, help="Retry on the gateways that failed.")
 @_WHY
 @_STATE
 def resume(number: str, why: str, state: Path | None, *, retry: bool) -> None:
-    """Let the roll-out NUMBER go on. Its failures count from zero again."""
+    """Resume the roll-out NUMBER and reset its failures."""
     echo(steer(state, "resume", number, why=why, retry="yes" if retry else "no"))
 
 
-@click.command("return", short_help="Send the gateways of a roll-out back.")
+@click.command("return", short_help="Roll back the gateways of a roll-out.")
 @_NUMBER
 @_WHY
 @_STATE
 def send_back(number: str, why: str, state: Path | None) -> None:
-    """Send the gateways that run roll-out NUMBER back to what they ran before. This ends the roll-out."""
+    """Roll back the roll-out NUMBER.
+
+    The gateways that run it return to their previous version. This ends the roll-out.
+    """
     echo(steer(state, "return", number, why=why))
 
 
-@click.command("shut-out", short_help="Shut a lost gateway out of the fleet.")
+@click.command("shut-out", short_help="Block a lost gateway from the fleet.")
 @click.argument("name")
 @_WHY
 @_STATE
 def shut_out(name: str, why: str, state: Path | None) -> None:
-    """The gateway NAME gets nothing more from the server. It comes back only by pairing anew."""
+    """Block the gateway NAME from the fleet.
+
+    It receives nothing more from the server, and can rejoin only by pairing again.
+    """
     ask_server(state, "shut-out", type(None), gateway=name, why=why)
-    echo(f"{name} is shut out. Change the passwords that it knew.")
+    echo(f"{name} is shut out. Change the passwords that were stored on it.")
 
 
-@click.command(short_help="Show who did what to the fleet.")
+@click.command(short_help="Show the fleet's audit log.")
 @JSON_OPTION
 @_STATE
 def audit(state: Path | None, *, as_json: bool) -> None:
-    """Show what people did to the fleet and what its server decided, oldest first."""
+    """Show the fleet's audit log, oldest first.
+
+    It records users' actions and the server's decisions.
+    """
     write_out("\n".join(audit_lines(state, as_json=as_json)))
 
 
@@ -108,7 +121,10 @@ def audit(state: Path | None, *, as_json: bool) -> None:
 @_WAIT
 @_STATE
 def log(name: str, wait_s: float, state: Path | None) -> None:
-    """Print the log of the gateway NAME. Its agent uploads it after its next report."""
+    """Print the log of the gateway NAME.
+
+    Its agent uploads the log after its next report.
+    """
     write_out(fetch_file(state, name, "log", wait_s).decode(errors="replace").rstrip("\n"))
 
 
@@ -118,7 +134,10 @@ def log(name: str, wait_s: float, state: Path | None) -> None:
 @_WAIT
 @_STATE
 def support(name: str, file: Path, wait_s: float, state: Path | None) -> None:
-    """Write the support file of the gateway NAME to FILE (zip). It arrives after the next report."""
+    """Save the support file of gateway NAME to FILE (zip).
+
+    Its agent uploads the file after its next report.
+    """
     save_support_file(state, name, file, wait_s)
     echo(f"wrote {file}")
 
@@ -127,7 +146,7 @@ COMMANDS: Final[tuple[click.Command, ...]] = (status, stop, resume, send_back, s
 
 
 def ask_server(state: Path | None, action: str, result: type[T], **arguments: str) -> T:
-    """Raises `FleetError`."""
+    """Send a request to the fleet server's local socket and return the response. Raises `FleetError`."""
     import asyncio
 
     from gateway.fleet.local_socket import NotRunning, Question, ask
@@ -136,20 +155,23 @@ def ask_server(state: Path | None, action: str, result: type[T], **arguments: st
     from gateway.terminal.http_client import usual_state
 
     locations = Locations.of(state or usual_state())
-    question = Question(action=action, by=who(), arguments=arguments)
+    request = Question(action=action, by=who(), arguments=arguments)
     try:
-        return asyncio.run(ask(locations.server_socket, question, result))
+        return asyncio.run(ask(locations.server_socket, request, result))
     except NotRunning as error:
         if locations.server_settings.exists():
-            raise FleetError(f"the fleet server does not answer: {error}") from None
+            raise FleetError(f"the fleet server is not responding: {error}") from None
         raise FleetError(
-            f"the gateway with the state {locations.state} keeps no fleet: its configuration has no "
-            "`fleet: server:`. `gateway fleet local` shows its own updates"
+            f"the gateway with the state directory {locations.state} is not a fleet server: its "
+            "configuration has no `fleet: server:`. `gateway fleet local` shows its own updates"
         ) from None
 
 
 def fleet_view(state: Path | None, words: Sequence[str], *, is_all: bool) -> FleetView:
-    """Of a larger fleet only the gateways that need attention, unless asked. Raises `FleetError`."""
+    """Return the fleet's status. Raises `FleetError`.
+
+    A large fleet lists only the gateways that need attention, unless `is_all` or `words` is given.
+    """
     from gateway.fleet.server.views import FleetView
 
     if is_all or words:
@@ -161,22 +183,25 @@ def fleet_view(state: Path | None, words: Sequence[str], *, is_all: bool) -> Fle
 
 
 def steer(state: Path | None, action: str, number: str, **arguments: str) -> str:
-    """How the roll-out is afterwards. Raises `FleetError`."""
+    """Apply `action` to a roll-out and return its resulting status as text. Raises `FleetError`."""
     from gateway.fleet.server.views import FleetView
 
     ask_server(state, action, type(None), rollout=number, **arguments)
     view = ask_server(state, "status", FleetView, limit="0")
-    rollout = next(one for one in view.rollouts if str(one.number) == number.strip().lstrip("#"))
+    rollout = next(rollout for rollout in view.rollouts if str(rollout.number) == number.strip().lstrip("#"))
     return "\n".join(_rollout_lines(rollout))
 
 
 def status_json(view: FleetView) -> str:
-    """As `GET /api/v1/fleet` has it."""
+    """Return the status as JSON, in the format of `GET /api/v1/fleet`."""
     return msgspec.json.encode(view).decode()
 
 
 def status_lines(view: FleetView, *, is_all: bool, words: Sequence[str]) -> Iterator[str]:
-    """With words, only the gateways that have them."""
+    """Yield the lines of the fleet's status.
+
+    With `words`, omit the summary and list only the matching gateways.
+    """
     if not words:
         yield from _summary(view, is_all=is_all)
     if view.gateways:
@@ -188,9 +213,11 @@ def status_lines(view: FleetView, *, is_all: bool, words: Sequence[str]) -> Iter
     elif words:
         yield f"no gateway has {' and '.join(words)} in its name, group, site, versions or reasons"
     elif not view.matching:
-        yield "no gateway has joined yet: `sudo gateway fleet pair URL` at a new one shows a code"
+        yield "no gateway has joined yet: run `sudo gateway fleet pair URL` on a new gateway to get a code"
     if view.matching > len(view.gateways):
-        yield f"{view.matching - len(view.gateways)} gateways are not listed: name them, or add --all"
+        yield (
+            f"{view.matching - len(view.gateways)} gateways are not listed: specify their names, or add --all"
+        )
 
 
 def _summary(view: FleetView, *, is_all: bool) -> Iterator[str]:
@@ -200,35 +227,46 @@ def _summary(view: FleetView, *, is_all: bool) -> Iterator[str]:
     yield f"{counted(view.members, 'gateway')}{attention if view.need_attention else ''}"
     left_s = (view.expires_ms - view.now_ms) / 1000
     if view.expires_ms and left_s < EXPIRY_WARNING_S:
-        when = f"expires in {duration(left_s)}" if left_s > 0 else "has expired"
-        yield f"the repository {when}: gateway fleet renew"
+        expiry = f"expires in {duration(left_s)}" if left_s > 0 else "has expired"
+        yield f"the repository {expiry}: gateway fleet renew"
     yield from view.troubles
-    for one in view.awaiting:
-        yield f"{one.title} for {one.group} waits for a second person: gateway fleet approve"
+    for pending in view.awaiting:
+        yield f"{pending.title} for {pending.group} is awaiting approval: gateway fleet approve"
     for rollout in view.rollouts:
         if is_all or rollout.state != "replaced":
             yield ""
             yield from _rollout_lines(rollout)
     if view.versions:
         yield ""
-        rows = [(f"{one.kind} {one.name}", one.version, str(one.gateways)) for one in view.versions]
+        rows = [
+            (f"{version.kind} {version.name}", version.version, str(version.gateways))
+            for version in view.versions
+        ]
         yield from table([("WHAT", "VERSION", "GATEWAYS"), *rows])
     yield ""
 
 
-def _rollout_lines(one: RolloutView) -> Iterator[str]:
-    yield f"roll-out {one.number}: {one.kind} {one.name} {one.version}, to {', '.join(one.groups)}"
-    counts = {"under way": one.under_way, "returned": one.returned, "failed": one.failed}
-    parts = [f"{one.kept} of {one.gateways} run it", *(f"{n} {what}" for what, n in counts.items() if n)]
-    if len(one.stages) > 1 and one.state in {"running", "pausing", "stopped"}:
-        parts.append(f"stage {one.stage} of {len(one.stages)} ({', then '.join(one.stages)})")
+def _rollout_lines(rollout: RolloutView) -> Iterator[str]:
+    yield (
+        f"roll-out {rollout.number}: {rollout.kind} {rollout.name} {rollout.version}, "
+        f"to {', '.join(rollout.groups)}"
+    )
+    counts = {"in progress": rollout.under_way, "returned": rollout.returned, "failed": rollout.failed}
+    parts = [
+        f"{rollout.kept} of {rollout.gateways} run it",
+        *(f"{n} {label}" for label, n in counts.items() if n),
+    ]
+    if len(rollout.stages) > 1 and rollout.state in {"running", "pausing", "stopped"}:
+        parts.append(f"stage {rollout.stage} of {len(rollout.stages)} ({', then '.join(rollout.stages)})")
     yield f"  {', '.join(parts)}"
-    joint = " " if one.reason.startswith("by ") else ": "
-    yield f"  {one.state}{joint}{_one_line(one.reason)}" if one.reason else f"  {one.state}"
-    for failure in one.failures[:FAILURES_SHOWN]:
+    separator = " " if rollout.reason.startswith("by ") else ": "
+    yield (
+        f"  {rollout.state}{separator}{_one_line(rollout.reason)}" if rollout.reason else f"  {rollout.state}"
+    )
+    for failure in rollout.failures[:FAILURES_SHOWN]:
         yield f"    {failure.gateway}: {_one_line(failure.reason)}"
-    if one.failed > FAILURES_SHOWN and one.failures:
-        yield f"    and {one.failed - FAILURES_SHOWN} more: gateway fleet status failed"
+    if rollout.failed > FAILURES_SHOWN and rollout.failures:
+        yield f"    and {rollout.failed - FAILURES_SHOWN} more: gateway fleet status failed"
 
 
 def _gateway_row(gateway: GatewayView, now_ms: int) -> tuple[str, ...]:
@@ -260,8 +298,9 @@ def _gateway_row(gateway: GatewayView, now_ms: int) -> tuple[str, ...]:
 
 
 def _gateway_details(gateway: GatewayView) -> Iterator[str]:
-    """Yield why it needs attention, what it runs, and what it waits for."""
-    reasons = gateway.attention or ((gateway.trouble,) if gateway.trouble else ())  # of an older server
+    """Yield the reasons why a gateway needs attention, its installed versions and its pending updates."""
+    # an older server sends only `trouble`
+    reasons = gateway.attention or ((gateway.trouble,) if gateway.trouble else ())
     yield from (f"  ! {_one_line(reason)}" for reason in reasons)
     for part in gateway.installed:
         since = f", since {local_minute(part.since_ms)}" if part.since_ms else ""
@@ -272,24 +311,30 @@ def _gateway_details(gateway: GatewayView) -> Iterator[str]:
 
 
 def audit_lines(state: Path | None, *, as_json: bool) -> Iterator[str]:
-    """A line for each. Raises `FleetError`."""
+    """Return the lines of the audit log, one per record. Raises `FleetError`."""
     from gateway.fleet.server.views import AuditLine
 
     lines = ask_server(state, "audit", list[AuditLine])
     if as_json:
         return (msgspec.json.encode(line).decode() for line in lines)
     return table(
-        [("TIME", "WHO", "DID"), *((local_minute(one.time_ms), one.by, _one_line(one.did)) for one in lines)]
+        [
+            ("TIME", "WHO", "DID"),
+            *((local_minute(record.time_ms), record.by, _one_line(record.did)) for record in lines),
+        ]
     )
 
 
 def _one_line(text: str) -> str:
-    """Gateways write reasons: none of them adds a row to a table."""
+    """Collapse whitespace, so that a reason sent by a gateway cannot add rows to a table."""
     return " ".join(text.split())
 
 
 def fetch_file(state: Path | None, gateway: str, kind: FileKind, wait_s: float) -> bytes:
-    """Return the content of the file. Raises `FleetError`."""
+    """Request a log or support file from a gateway, wait for it and return its content.
+
+    Raises `FleetError`.
+    """
     from gateway.fleet.diagnostics import FileContent, FileView
 
     view = ask_server(state, "request-file", FileView, gateway=gateway, kind=kind)
@@ -314,9 +359,9 @@ def fetch_file(state: Path | None, gateway: str, kind: FileKind, wait_s: float) 
 def save_support_file(state: Path | None, gateway: str, file: Path, wait_s: float) -> None:
     """Write the support file to a new file that only its owner can read. Raises `FleetError`."""
     if os.path.lexists(file):
-        raise FleetError(f"{file}: exists already, expected a new file")
+        raise FleetError(f"{file}: already exists, expected a new file")
     if not os.access(file.parent, os.W_OK):
-        raise FleetError(f"{file.parent}: found no folder that you can write to, expected one")
+        raise FleetError(f"{file.parent}: found no writable folder, expected one")
     data = fetch_file(state, gateway, "support", wait_s)
     try:
         with open(file, "xb", opener=lambda path, flags: os.open(path, flags, 0o600)) as output:

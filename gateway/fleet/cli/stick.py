@@ -1,4 +1,4 @@
-"""Commands for updates on a stick."""
+"""Commands for updates on a USB stick."""
 
 from __future__ import annotations
 
@@ -21,28 +21,34 @@ if TYPE_CHECKING:
     from gateway.fleet.stick.reports import SignedReport
 
 _STATE: Final = state_option()
-_PATH: Final = click.Path(path_type=Path, readable=False)  # the commands say why they cannot read it
+_PATH: Final = click.Path(path_type=Path, readable=False)  # the commands report read errors themselves
 _ADMIT: Final = "add --admit with the fingerprint that it showed when it joined"
 _NOT_TAKEN: Final = {
-    "unknown": f"the server does not know this gateway. To admit it, {_ADMIT}",
-    "other_key": f"the server knows a gateway of this name with another key. If it was replaced, {_ADMIT}",
+    "unknown": f"the gateway is not registered with the server. To admit it, {_ADMIT}",
+    "other_key": f"a gateway with this name is registered with a different key. If it was replaced, {_ADMIT}",
 }
-_HELD: Final = {"stopped": "is stopped", "returning": "is being sent back", "returned": "was sent back"}
+_HELD: Final = {"stopped": "is stopped", "returning": "is being rolled back", "returned": "was rolled back"}
 _TAKEN: Final = {
     "taken": "taken",
-    "admitted": "admitted to the group {group}, and taken",
-    "old": "the server has this report already, or a newer one",
+    "admitted": "admitted to the group {group}; report accepted",
+    "old": "the server already has this report, or a newer one",
 }
 
 
-@click.command("export", short_help="Put updates on a stick.")
+@click.command("export", short_help="Export updates to a USB stick.")
 @click.argument("repository", type=_PATH, metavar="REPO")
 @click.argument("stick", type=_PATH)
-@click.option("--group", "groups", multiple=True, metavar="GROUP", help="All that this group runs.")
 @click.option(
-    "--gateway", "gateways", multiple=True, metavar="NAME", help="Only what it lacks, by its last report."
+    "--group", "groups", multiple=True, metavar="GROUP", help="Export everything that this group runs."
 )
-@click.option("--force", is_flag=True, help="Also export a roll-out that was stopped or sent back.")
+@click.option(
+    "--gateway",
+    "gateways",
+    multiple=True,
+    metavar="NAME",
+    help="Export only what this gateway lacks, according to its last report.",
+)
+@click.option("--force", is_flag=True, help="Also export roll-outs that were stopped or rolled back.")
 @_STATE
 def export_command(
     repository: Path,
@@ -53,23 +59,27 @@ def export_command(
     *,
     force: bool,
 ) -> None:
-    """Make the folder edge-gateway-updates on STICK, or bring it up to date. It needs no key.
+    """Export updates to a USB stick.
 
-    Without options it has everything for all groups. Options may be repeated. Reports are taken from the
-    stick, and from the fleet server on this machine.
+    Creates or updates the folder edge-gateway-updates on STICK. No key is needed.
+
+    Without options, everything is exported for all groups. Options may be repeated. Gateway reports are read
+    from the stick and from the fleet server on this machine.
     """
     export_stick(repository, stick, groups=groups, gateways=gateways, state=state, force=force)
 
 
-@click.command("import", short_help="Install the updates on a stick.")
+@click.command("import", short_help="Install the updates from a USB stick.")
 @click.argument("stick", type=_PATH, required=False)
-@click.option("--now", is_flag=True, help="Wait for no window, and try again what has failed.")
+@click.option("--now", is_flag=True, help="Skip maintenance windows, and retry failed updates.")
 @_STATE
 def import_(stick: Path | None, state: Path | None, *, now: bool) -> None:
-    """Verify STICK, install its updates, and write this gateway's report on it. Needs root.
+    """Install the updates from a USB stick.
 
-    Without STICK it takes the one that is plugged in. It shows each step until every update is kept or has
-    gone back, and exits with 1 where one was refused or has failed.
+    Verifies STICK, installs its updates, and writes this gateway's report to it. Needs root.
+
+    Without STICK, uses the stick that is plugged in. Shows each step until every update is kept or rolled
+    back. Exits with 1 if an update was rejected or failed.
     """
     from gateway.fleet.cli.stick_import import import_and_follow
 
@@ -77,17 +87,21 @@ def import_(stick: Path | None, state: Path | None, *, now: bool) -> None:
         raise SystemExit(1)
 
 
-@click.command("hand-in", short_help="Give the reports on a stick to the fleet server.")
+@click.command("hand-in", short_help="Submit the reports on a stick to the fleet server.")
 @click.argument("stick", type=_PATH)
 @click.option(
-    "--admit", "fingerprints", multiple=True, metavar="FINGERPRINT", help="Admit the gateway that showed it."
+    "--admit",
+    "fingerprints",
+    multiple=True,
+    metavar="FINGERPRINT",
+    help="Admit the gateway with this fingerprint.",
 )
 @_STATE
 def hand_in(stick: Path, fingerprints: tuple[str, ...], state: Path | None) -> None:
-    """Give the reports on STICK to the fleet server on this machine.
+    """Submit the reports on STICK to the local fleet server.
 
-    A gateway that the server does not know is admitted only with the fingerprint that it showed when it
-    joined. Exits with 1 where a report was not taken.
+    An unregistered gateway is admitted only with the fingerprint that it showed when it joined. Exits with 1
+    if a report was not accepted.
     """
     hand_in_reports(stick, fingerprints, state)
 
@@ -96,7 +110,10 @@ def hand_in(stick: Path, fingerprints: tuple[str, ...], state: Path | None) -> N
 @click.argument("device", type=_PATH)
 @_STATE
 def mount(device: Path, state: Path | None) -> None:
-    """Mount DEVICE for the agent if it has updates. edge-gateway-stick@.service runs this."""
+    """Mount DEVICE for the agent if it contains updates.
+
+    This is run by edge-gateway-stick@.service.
+    """
     from gateway.fleet.stick.mounting import mount_stick
 
     echo(mount_stick(device, _locations(state)))
@@ -121,28 +138,36 @@ def export_stick(
     state: Path | None,
     force: bool = False,
 ) -> None:
-    """Raises `FleetError`."""
+    """Export updates to a stick and print a summary. Raises `FleetError`."""
     from gateway.fleet.stick.exporting import export
     from gateway.fleet.trust.layout import day
 
     reports = _last_reports(gateways, stick, state) if gateways else []
-    held, unchecked = _held_rollouts(repository, state)
+    suspended, unchecked = _held_rollouts(repository, state)
     now_ms = time.time_ns() // 1_000_000
-    made = export(
-        repository, stick, groups=groups, reports=reports, held={} if force else held, now_ms=now_ms
+    exported = export(
+        repository, stick, groups=groups, reports=reports, held={} if force else suspended, now_ms=now_ms
     )
-    for line in table([("FOR", "UPDATE", "ON THE STICK"), *map(_cargo_row, made.cargo)]):
+    for line in table([("FOR", "UPDATE", "ON THE STICK"), *map(_cargo_row, exported.cargo)]):
         echo(line)
-    echo(f"{made.folder} has publication {made.publication}: {size(made.size_bytes)}, read back and sound.")
-    echo(f"Gateways take it until {day(made.expires_ms)}.")
-    for number, title in {item.number: item.title for item in made.cargo if item.number in held}.items():
-        echo(f"warning: roll-out {number} ({title}) {held[number]}", err=True)
+    echo(
+        f"{exported.folder} has publication {exported.publication}: {size(exported.size_bytes)}, read back "
+        "and verified."
+    )
+    echo(f"Gateways accept it until {day(exported.expires_ms)}.")
+    for number, title in {
+        item.number: item.title for item in exported.cargo if item.number in suspended
+    }.items():
+        echo(f"warning: roll-out {number} ({title}) {suspended[number]}", err=True)
     if unchecked:
-        echo(f"Not checked whether a roll-out was stopped or sent back: {unchecked}.", err=True)
+        echo(f"Could not check whether a roll-out was stopped or rolled back: {unchecked}.", err=True)
 
 
 def _held_rollouts(repository: Path, state: Path | None) -> tuple[dict[int, str], str]:
-    """Return the roll-outs that the fleet server here holds back, and why it could not be asked."""
+    """Return the roll-outs that the local fleet server has stopped or rolled back, and an error text.
+
+    The text is empty unless the server could not be queried.
+    """
     from gateway.fleet.cli.status import ask_server
     from gateway.fleet.locations import Locations
     from gateway.fleet.repository.published import read_published
@@ -153,7 +178,7 @@ def _held_rollouts(repository: Path, state: Path | None) -> tuple[dict[int, str]
         view = ask_server(state, "status", FleetView, limit="0")
     except FleetError as error:
         has_server = Locations.of(state or usual_state()).server_settings.exists()
-        return {}, str(error) if has_server else "no fleet server runs on this machine"
+        return {}, str(error) if has_server else "no fleet server is running on this machine"
     plans = read_published(repository).plans.values()
     published = {(rollout.number, rollout.published_ms) for plan in plans for rollout in plan.rollouts}
     return {
@@ -174,52 +199,64 @@ def _last_reports(gateways: Sequence[str], stick: Path, state: Path | None) -> l
     from gateway.fleet.stick.folder import update_folders
     from gateway.fleet.stick.reports import read_reports
 
-    found = [one.report for one in read_reports(stick).reports] if update_folders(stick) else []
+    reports = [signed.report for signed in read_reports(stick).reports] if update_folders(stick) else []
     try:
-        found += ask_server(state, "reports", list[Report])
-        where = "on the stick or at the fleet server"
+        reports += ask_server(state, "reports", list[Report])
+        searched = "on the stick or on the fleet server"
     except FleetError as error:
-        where = f"on the stick, and got none from a fleet server ({error})"
-    newest = {report.gateway: report for report in sorted(found, key=lambda report: report.serial)}
+        searched = f"on the stick, and the fleet server could not be queried ({error})"
+    newest = {report.gateway: report for report in sorted(reports, key=lambda report: report.serial)}
     for name in gateways:
         if name not in newest:
-            alike = "".join(f" (there is {one})" for one in newest if one.lower() == name.strip().lower())
-            raise FleetError(f"found no report of {name!r}{alike} {where}: use --group for a complete stick")
+            alike = "".join(
+                f" (did you mean {other_name}?)"
+                for other_name in newest
+                if other_name.lower() == name.strip().lower()
+            )
+            raise FleetError(
+                f"found no report from {name!r}{alike} {searched}: use --group for a complete stick"
+            )
     return [newest[name] for name in dict.fromkeys(gateways)]
 
 
 def hand_in_reports(stick: Path, fingerprints: Sequence[str], state: Path | None) -> None:
-    """Exits with 1 where a report was not taken. Raises `FleetError`."""
+    """Submit the reports on a stick to the fleet server, and exit with 1 if any is not accepted.
+
+    Raises `FleetError`.
+    """
     from gateway.fleet.cli.status import ask_server
     from gateway.fleet.report import Report
     from gateway.fleet.stick.reports import is_fingerprint_of, read_reports
 
-    found = read_reports(stick)
-    if not found.reports and not found.faults:
+    contents = read_reports(stick)
+    if not contents.reports and not contents.faults:
         raise FleetError(f"{stick}: found no reports, expected those that `gateway fleet import` writes")
-    ask_server(state, "reports", list[Report])  # without a server there is one message, not one for each
-    lines, refused = [], list(found.faults)
-    for signed in found.reports:
-        typed = [one for one in fingerprints if is_fingerprint_of(signed.member, one)]
+    ask_server(state, "reports", list[Report])  # if there is no server, fail once instead of once per report
+    lines, errors = [], list(contents.faults)
+    for signed in contents.reports:
+        typed = [fingerprint for fingerprint in fingerprints if is_fingerprint_of(signed.member, fingerprint)]
         arguments = {"fingerprint": typed[0]} if typed else {}
         try:
             outcome = ask_server(state, "hand-in", str, report=signed.text, **arguments)
         except FleetError as error:
-            refused.append(f"{signed.member.gateway}: {error}")
+            errors.append(f"{signed.member.gateway}: {error}")
         else:
             if outcome in _NOT_TAKEN:
-                refused.append(f"{signed.member.gateway}: {_NOT_TAKEN[outcome]}")
+                errors.append(f"{signed.member.gateway}: {_NOT_TAKEN[outcome]}")
             else:
                 lines.append(_taken_line(signed, outcome))
-    refused += [
-        f"found no report with the fingerprint {one!r}: it is mistyped, or the report is not of that gateway"
-        for one in fingerprints
-        if not any(is_fingerprint_of(signed.member, one) for signed in found.reports)
+    errors += [
+        f"found no report with the fingerprint {fingerprint!r}: it is mistyped, or the report is from a "
+        "different gateway"
+        for fingerprint in fingerprints
+        if not any(is_fingerprint_of(signed.member, fingerprint) for signed in contents.reports)
     ]
-    tell_done(lines, refused)
+    tell_done(lines, errors)
 
 
 def _taken_line(signed: SignedReport, outcome: str) -> str:
-    runs = ", ".join(f"{one.kind} {one.name} {one.version}" for one in signed.report.installed)
-    said = _TAKEN[outcome].format(group=signed.member.group)
-    return f"{signed.member.gateway}: {said}" + (f"; it runs {runs}" if runs and outcome != "old" else "")
+    runs = ", ".join(
+        f"{component.kind} {component.name} {component.version}" for component in signed.report.installed
+    )
+    message = _TAKEN[outcome].format(group=signed.member.group)
+    return f"{signed.member.gateway}: {message}" + (f"; it runs {runs}" if runs and outcome != "old" else "")

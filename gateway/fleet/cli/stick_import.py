@@ -1,4 +1,4 @@
-"""`gateway fleet import`: hands a stick to the agent, and tells each step until its updates have ended."""
+"""The `gateway fleet import` command: passes a stick to the agent and prints the progress of its updates."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ from gateway.terminal.text import echo
 
 IMPORT_S: Final = 1800.0
 LOOK_S: Final = 0.5
-SETTLE_S: Final = 3.0  # the agent decides each second: what stays so long is no step between two others
-MOVE_S: Final = 20.0  # a gateway that is to leave its group has no updates until the installer has moved it
-PATIENCE_S: Final = 180.0  # for an agent that restarts with a new release, and for the installer to begin
+SETTLE_S: Final = 3.0  # the agent runs once a second, so a phase that lasts this long is not transient
+MOVE_S: Final = 20.0  # a gateway that is changing groups has no updates until the installer has moved it
+PATIENCE_S: Final = 180.0  # time for the agent to restart with a new release, and for the installer to start
 
 _GOES_ON: Final[frozenset[Phase]] = UNDER_WAY | {"fetching", "ready"}
 _WORDS: Final[dict[Phase, str]] = {
@@ -34,23 +34,26 @@ _WORDS: Final[dict[Phase, str]] = {
     "waiting": "waits",
     "ready": "is ready",
     "installing": "is being installed",
-    "watching": "runs on trial",
-    "kept": "is kept",
-    "retrying": "went back, and will be tried again",
-    "refused": "is refused",
-    "failed": "has failed, and the version of before runs again",
-    "returned": "was sent back",
+    "watching": "is on probation",
+    "kept": "was kept",
+    "retrying": "was rolled back, and will be retried",
+    "refused": "was rejected",
+    "failed": "failed, and the previous version is running again",
+    "returned": "was rolled back",
 }
 
 
 def import_and_follow(stick: Path | None, locations: Locations, *, is_now: bool) -> bool:
-    """False where an update was refused or has failed. Raises `FleetError`."""
+    """Import a stick, print the progress of its updates, and write the gateway's report to it.
+
+    Return False if an update was rejected or failed, or if the report cannot be written. Raises `FleetError`.
+    """
     if read_identity(locations) is None:
-        raise FleetError("this gateway has joined no fleet: run `sudo gateway fleet join STICK` first")
+        raise FleetError("this gateway has not joined a fleet: run `sudo gateway fleet join STICK` first")
     agent = _Agent(locations)
     before = agent.view()
     if before.stick_rule == "never":
-        raise FleetError("this gateway takes no sticks: its configuration says `fleet: stick: never`")
+        raise FleetError("this gateway does not accept sticks: its configuration has `fleet: stick: never`")
     folder = update_folder(stick.absolute()) if stick else _plugged_in(locations)
     echo(f"Reading {folder} …")
     view = _install(agent, folder, before, is_now=is_now)
@@ -61,7 +64,10 @@ def import_and_follow(stick: Path | None, locations: Locations, *, is_now: bool)
     if not updates:
         echo(f"The stick has nothing for the group {_report_of(view).group}.")
     if not is_now and any(update.phase == "waiting" for update in updates):
-        echo("What waits is installed later, without the stick. With --now it does not wait for its window.")
+        echo(
+            "Pending updates will be installed later, without the stick. Use --now to skip the "
+            "maintenance window."
+        )
     return _leave_report(folder, view, locations) and not any(update.phase in FAILURES for update in updates)
 
 
@@ -69,15 +75,15 @@ class _Agent:
     def __init__(self, locations: Locations) -> None:
         self.locations: Final = locations
 
-    def view(self, patience_s: float = 0.0) -> AgentView:
-        give_up_s = time.monotonic() + patience_s
+    def view(self, timeout_s: float = 0.0) -> AgentView:
+        deadline_s = time.monotonic() + timeout_s
         while True:
             try:
                 return asyncio.run(ask(self.locations.agent_socket, Question(action="status"), AgentView))
             except NotRunning as error:
-                if time.monotonic() >= give_up_s:
+                if time.monotonic() >= deadline_s:
                     raise FleetError(
-                        f"the agent does not answer ({error}): see `systemctl status edge-gateway-agent`"
+                        f"the agent is not responding ({error}): see `systemctl status edge-gateway-agent`"
                     ) from None
             time.sleep(LOOK_S)
 
@@ -91,35 +97,39 @@ class _Agent:
     def demand_all(self) -> None:
         view = self.view()
         ended = {
-            one.rollout for one in _report_of(view).updates if one.phase in UNDER_WAY | {"kept", "returned"}
+            update.rollout
+            for update in _report_of(view).updates
+            if update.phase in UNDER_WAY | {"kept", "returned"}
         }
         for offer in view.offers:
             if offer.rollout not in ended:
-                # If the agent refuses, the phase that is printed next has the reason.
+                # If the agent rejects the request, the next phase that is printed includes the reason.
                 with contextlib.suppress(FleetError), windows_waived(self.locations, offer.rollout):
                     self._tell("install", rollout=str(offer.rollout))
 
     def _tell(self, action: str, **arguments: str) -> None:
-        question = Question(action=action, by=who(), arguments=arguments)
-        asyncio.run(ask(self.locations.agent_socket, question, object, within_s=IMPORT_S))
+        request = Question(action=action, by=who(), arguments=arguments)
+        asyncio.run(ask(self.locations.agent_socket, request, object, within_s=IMPORT_S))
 
 
 def _plugged_in(locations: Locations) -> Path:
-    found = find_sticks(locations)
-    if len(found) > 1:
-        raise FleetError(f"found updates in {found[0]} and in {found[1]}, expected one folder: name it")
-    if not found:
+    folders = find_sticks(locations)
+    if len(folders) > 1:
         raise FleetError(
-            f"found no stick with updates in {locations.sticks}. Plug in one with FAT or exFAT, or name its "
-            "folder. `journalctl -u 'edge-gateway-stick@*'` says why a stick was left alone"
+            f"found updates in {folders[0]} and in {folders[1]}, expected one folder: specify which"
         )
-    return found[0]
+    if not folders:
+        raise FleetError(
+            f"found no stick with updates in {locations.sticks}. Plug in a FAT or exFAT stick, or specify "
+            "its folder. `journalctl -u 'edge-gateway-stick@*'` shows why a stick was ignored"
+        )
+    return folders[0]
 
 
 def _install(agent: _Agent, folder: Path, before: AgentView, *, is_now: bool) -> AgentView:
     try:
         agent.take(folder)
-    except FleetError:  # the next stick is made from the report
+    except FleetError:  # the next export is based on the report
         _leave_report(folder, before, agent.locations)
         raise
     if is_now:
@@ -127,34 +137,40 @@ def _install(agent: _Agent, folder: Path, before: AgentView, *, is_now: bool) ->
     try:
         return _follow(agent, _report_of(before).group)
     except KeyboardInterrupt:
-        echo("\nThe update goes on. Run this again later, so that the stick gets the report.", err=True)
+        echo(
+            "\nThe update continues. Run this command again later to write the report to the stick.", err=True
+        )
         raise
 
 
 def _follow(agent: _Agent, group: str) -> AgentView:
-    """Until nothing goes on any more, or the gateway has left `group`."""
-    told: dict[int, str] = {}
+    """Print progress until no update is in progress or the gateway has left `group`, and
+    return the status.
+    """
+    printed: dict[int, str] = {}
     changed_s = time.monotonic()
     while True:
         view = agent.view(PATIENCE_S)
-        for line in _news(view, told):
+        for line in _news(view, printed):
             echo(line)
             changed_s = time.monotonic()
-        report, still_s = _report_of(view), time.monotonic() - changed_s
-        going_on = {update.phase for update in report.updates} & _GOES_ON
-        if report.group != group or (not going_on and still_s >= (SETTLE_S if report.updates else MOVE_S)):
+        report, unchanged_s = _report_of(view), time.monotonic() - changed_s
+        active_phases = {update.phase for update in report.updates} & _GOES_ON
+        if report.group != group or (
+            not active_phases and unchanged_s >= (SETTLE_S if report.updates else MOVE_S)
+        ):
             return view
-        if going_on == {"ready"} and still_s >= PATIENCE_S:
-            why = report.trouble or "see `systemctl status edge-gateway-installer`"
-            raise FleetError(f"the installer has not begun within {PATIENCE_S:g} s: {why}")
+        if active_phases == {"ready"} and unchanged_s >= PATIENCE_S:
+            reason = report.trouble or "see `systemctl status edge-gateway-installer`"
+            raise FleetError(f"the installer did not start within {PATIENCE_S:g} s: {reason}")
         time.sleep(LOOK_S)
 
 
-def _news(view: AgentView, told: dict[int, str]) -> Iterator[str]:
+def _news(view: AgentView, printed: dict[int, str]) -> Iterator[str]:
     for update in _report_of(view).updates:
         line = _line_of(view, update)
-        if told.get(update.rollout) != line:
-            told[update.rollout] = line
+        if printed.get(update.rollout) != line:
+            printed[update.rollout] = line
             yield line
 
 
@@ -169,11 +185,13 @@ def _leave_report(folder: Path, view: AgentView, locations: Locations) -> bool:
     except FleetError as error:
         echo(f"warning: {error}", err=True)
         return False
-    echo("The stick has this gateway's report. You can pull it out.")
+    echo("This gateway's report was written to the stick. You can remove the stick now.")
     return True
 
 
 def _report_of(view: AgentView) -> Report:
     if view.report is None:
-        raise FleetError("the agent has not noticed yet that this gateway has joined: try again in a minute")
+        raise FleetError(
+            "the agent has not yet detected that this gateway joined a fleet: try again in a minute"
+        )
     return view.report

@@ -1,4 +1,4 @@
-"""`gateway fleet pair --token-file`: pair unattended and idempotently."""
+"""Unattended, idempotent pairing with `gateway fleet pair --token-file`."""
 
 from __future__ import annotations
 
@@ -32,23 +32,27 @@ def pair_with_token(
     wait_s: float,
     remove_token: bool,
 ) -> None:
-    """Pair, unless this gateway is in the token's fleet already. Raises `FleetError`."""
+    """Pair with an enrolment token, unless this gateway is already in its fleet. Raises `FleetError`."""
     require_tuf()
     locations, token = Locations.of(state or usual_state()), _read_token(token_file)
     url = fleet_server_url(url or token.url)
-    known = joining.read_identity(locations)
-    if known is not None and not again:
-        _check_unchanged(locations, known, token, name and expand_name(name))
-        echo(f"This gateway is in the fleet already, as {known.gateway} in the group {known.group}.")
-        if url != known.url:
-            echo(f"It keeps the server's address {known.url}. Add --again to use {url}.", err=True)
+    identity = joining.read_identity(locations)
+    if identity is not None and not again:
+        _check_unchanged(locations, identity, token, name and expand_name(name))
+        echo(f"This gateway is already in the fleet, as {identity.gateway} in the group {identity.group}.")
+        if url != identity.url:
+            echo(f"It keeps the server address {identity.url}. Add --again to use {url}.", err=True)
     else:
-        template = name or (known.gateway if known else token.names)
+        template = name or (identity.gateway if identity else token.names)
         attempt = partial(enrol, locations, token, url=url, template=template)
         member = retry_while_unavailable(attempt, on_new_error=_report_retry, timeout_s=wait_s)
         report_joined(member, locations)
         origin = (
-            "given by --name" if name else "kept from before" if known else f"from the token ({template})"
+            "given by --name"
+            if name
+            else "kept from the previous pairing"
+            if identity
+            else f"from the token ({template})"
         )
         _report_other_name(locations, member.gateway, origin)
     if remove_token:
@@ -65,15 +69,17 @@ def _report_other_name(locations: Locations, name: str, origin: str) -> None:
         )
 
 
-def _check_unchanged(locations: Locations, known: Identity, token: EnrolmentToken, name: str) -> None:
+def _check_unchanged(locations: Locations, identity: Identity, token: EnrolmentToken, name: str) -> None:
     if not is_enrolled(locations, token):
         raise FleetError(
-            f"this gateway is not paired with the token's server, but in a fleet as {known.gateway} in the "
-            f"group {known.group}: add --again, or run `sudo gateway fleet leave` first"
+            "this gateway is not paired with the token's server, but is already in a fleet "
+            f"as {identity.gateway} in the group {identity.group}: add --again, or run `sudo gateway fleet "
+            "leave` first"
         )
-    if name and name != known.gateway:
+    if name and name != identity.gateway:
         raise FleetError(
-            f"found the name {name}, but this gateway is in the fleet as {known.gateway}: to rename it, run "
+            f"found the name {name}, but this gateway is in the fleet as {identity.gateway}: to rename "
+            "it, run "
             "`sudo gateway fleet leave` first"
         )
 
@@ -88,7 +94,7 @@ def _read_token(file: str) -> EnrolmentToken:
             return parse_token(sys.stdin.buffer.read(TOKEN_BYTES_MAX + 1))
         return parse_token(read_whole(Path(file), TOKEN_BYTES_MAX))
     except OSError as error:
-        raise FleetError(f"{file} cannot be read: {error.strerror}") from error
+        raise FleetError(f"cannot read {file}: {error.strerror}") from error
     except FleetError as error:
         raise FleetError(f"{'standard input' if file == '-' else file}: {error}") from None
 

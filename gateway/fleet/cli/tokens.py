@@ -1,4 +1,4 @@
-"""`gateway fleet token`: create, list and revoke enrolment tokens at the fleet server."""
+"""The `gateway fleet token` commands, which create, list and revoke enrolment tokens on the fleet server."""
 
 from __future__ import annotations
 
@@ -15,20 +15,27 @@ from gateway.terminal.text import echo, table
 _STATE: Final = state_option()
 
 
-@click.group(short_help="Manage tokens with which gateways pair unattended.")
+@click.group(short_help="Manage enrolment tokens for unattended pairing.")
 def token() -> None:
-    """At the fleet server: manage the enrolment tokens for `gateway fleet pair --token-file`."""
+    """Manage enrolment tokens for unattended pairing.
+
+    Run these commands on the fleet server. Gateways use a token with `gateway fleet pair --token-file`.
+    """
 
 
 @token.command(short_help="Create a token, and print it once.")
 @click.option("--group", required=True, help="The group that the gateways join.")
 @click.option("--uses", type=click.IntRange(min=1), default=1, help="How many gateways may pair. Default: 1.")
-@click.option("--valid", "valid_ns", type=DURATION, default="1d", help="Its lifetime. Default: 1d.")
 @click.option(
-    "--url", default="", help="Where gateways reach this server. Default: its address or host name."
+    "--valid", "valid_ns", type=DURATION, default="1d", help="How long the token is valid. Default: 1d."
 )
-@click.option("--names", default="", help="Their names, such as pump-{machine-id}. Default: {hostname}.")
-@click.option("--note", default="", help="Its purpose, for the list.")
+@click.option(
+    "--url", default="", help="URL at which gateways reach this server. Default: its address or host name."
+)
+@click.option(
+    "--names", default="", help="Template for gateway names, such as pump-{machine-id}. Default: {hostname}."
+)
+@click.option("--note", default="", help="A description to show in the token list.")
 @JSON_OPTION
 @_STATE
 def create(
@@ -42,7 +49,10 @@ def create(
     as_json: bool,
     state: Path | None,
 ) -> None:
-    """Create a token, and print it on standard output. The server stores only its hash."""
+    """Create a token and print it on standard output.
+
+    The server stores only its hash.
+    """
     import msgspec
 
     from gateway.core.figures import counted
@@ -74,7 +84,10 @@ def create(
 @JSON_OPTION
 @_STATE
 def list_tokens(*, as_json: bool, state: Path | None) -> None:
-    """List the tokens, oldest first, and the last request that each one has rejected."""
+    """List the tokens, oldest first.
+
+    Also shows the last rejected request for each token.
+    """
     import msgspec
 
     from gateway.fleet.cli.status import ask_server
@@ -110,7 +123,10 @@ def list_tokens(*, as_json: bool, state: Path | None) -> None:
 @click.argument("identifier", metavar="ID")
 @_STATE
 def revoke(identifier: str, state: Path | None) -> None:
-    """Revoke the token with this ID. Gateways that have paired with it stay in the fleet."""
+    """Revoke the token with this ID.
+
+    Gateways that have already paired with it stay in the fleet.
+    """
     from gateway.core.figures import counted
     from gateway.fleet.cli.status import ask_server
     from gateway.fleet.server.token_views import EnrolmentTokenView

@@ -1,4 +1,4 @@
-"""The value of `--wait`."""
+"""The parameter type of the `--wait` option."""
 
 from __future__ import annotations
 

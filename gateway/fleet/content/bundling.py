@@ -1,4 +1,4 @@
-"""Which files go into one bundle, and which older files a bundle is patched against. No I/O."""
+"""Groups files into bundles and chooses the older files that each bundle is patched against. No I/O."""
 
 from __future__ import annotations
 
@@ -13,27 +13,27 @@ from gateway.fleet.content.tree import Entry, Tree
 BUNDLE_BYTES_USUAL: Final = 2 << 20
 NO_BASE: Final = Extent((), 0, 0)
 
-# A version or a build's hash: `idna-3.10.dist-info`, `libssl-5f3c9a1b.so.3`, `cpython-311`.
+# Matches a version or build hash: `idna-3.10.dist-info`, `libssl-5f3c9a1b.so.3`, `cpython-311`.
 _VERSION: Final = re.compile(r"-[0-9a-f]{8}\b|[0-9]+(?:\.?(?:a|b|rc|post|dev)?[0-9]+)*")
 _LIKENESSES: Final[tuple[Callable[[str], str], ...]] = (
     lambda path: path,
     lambda path: _VERSION.sub("#", path),
-    lambda path: path.rpartition("/")[2],  # it was moved
+    lambda path: path.rpartition("/")[2],  # same file name: the file was moved
 )
 
 
 def whole_bundles(tree: Tree) -> Iterator[tuple[Extent, Extent]]:
-    """Output and base of each bundle, for a gateway that has nothing.
+    """Yield the output and the (empty) base of each bundle, for a gateway that has no older version.
 
-    A file's own path and size decide whether a bundle ends with it. So a change leaves the other bundles
-    as they were, and versions share their pieces.
+    Only a file's own path and size decide whether a bundle ends with it. A change therefore leaves the other
+    bundles unchanged, and versions share their pieces.
     """
     for group in _groups(tree, _new_files(tree, set()), lambda file: 0, _ends_bundle):  # noqa: ARG005
         yield from ((chunk, NO_BASE) for chunk in _chunks(tree, group))
 
 
 def delta_bundles(tree: Tree, older: Tree) -> Iterator[tuple[Extent, Extent]]:
-    """Output and base of each bundle, for a gateway that has `older`."""
+    """Yield the output and the base of each patch bundle, for a gateway that has the tree `older`."""
     files = _new_files(tree, {entry.sha256 for entry in older.entries})
     bases = _older_versions(tree, files, older)
 
@@ -47,27 +47,30 @@ def delta_bundles(tree: Tree, older: Tree) -> Iterator[tuple[Extent, Extent]]:
             yield chunk, _around(middle, base, _size_of(older, base))
 
 
-def _new_files(tree: Tree, known: set[str]) -> list[int]:
-    """Each content once. A compiled module comes beside its source, as they have the same words."""
+def _new_files(tree: Tree, existing_hashes: set[str]) -> list[int]:
+    """Return the indices of the non-empty files with new content, one index per distinct hash.
+
+    A compiled module is sorted next to its source, because they contain the same strings.
+    """
     order = sorted(range(len(tree.entries)), key=lambda n: tree.entries[n].path.replace("__pycache__/", ""))
     first: dict[str, int] = {}
     for file in order:
         entry = tree.entries[file]
-        if entry.size_bytes and entry.sha256 not in known:
+        if entry.size_bytes and entry.sha256 not in existing_hashes:
             first.setdefault(entry.sha256, file)
     return list(first.values())
 
 
 def _older_versions(tree: Tree, files: list[int], older: Tree) -> dict[int, int]:
     bases: dict[int, int] = {}
-    for likeness in _LIKENESSES:
-        alike: dict[str, list[int]] = {}
+    for match_key in _LIKENESSES:
+        by_key: dict[str, list[int]] = {}
         for file, entry in enumerate(older.entries):
             if entry.size_bytes:
-                alike.setdefault(likeness(entry.path), []).append(file)
+                by_key.setdefault(match_key(entry.path), []).append(file)
         for file in files:
             entry = tree.entries[file]
-            if file not in bases and (candidates := alike.get(likeness(entry.path))):
+            if file not in bases and (candidates := by_key.get(match_key(entry.path))):
                 bases[file] = min(
                     (abs(older.entries[n].size_bytes - entry.size_bytes), n) for n in candidates
                 )[1]
@@ -93,8 +96,8 @@ def _groups(
 
 
 def _ends_bundle(entry: Entry) -> bool:
-    lot = int.from_bytes(hashlib.sha256(entry.path.encode()).digest()[:4]) % BUNDLE_BYTES_USUAL
-    return lot < entry.size_bytes
+    threshold = int.from_bytes(hashlib.sha256(entry.path.encode()).digest()[:4]) % BUNDLE_BYTES_USUAL
+    return threshold < entry.size_bytes
 
 
 def _chunks(tree: Tree, group: tuple[int, ...]) -> Iterator[Extent]:
@@ -104,10 +107,12 @@ def _chunks(tree: Tree, group: tuple[int, ...]) -> Iterator[Extent]:
 
 
 def _around(middle: float, files: tuple[int, ...], size_bytes: int) -> Extent:
-    """Of a base that is too large, the part at the same relative place as the chunk."""
-    taken = min(size_bytes, BASE_BYTES_MAX)
-    start = min(max(0, int(middle * size_bytes) - taken // 2), size_bytes - taken)
-    return Extent(files, start, taken)
+    """Return the part of a base, at most `BASE_BYTES_MAX` long, that is centred on the relative position
+    `middle`.
+    """
+    length = min(size_bytes, BASE_BYTES_MAX)
+    start = min(max(0, int(middle * size_bytes) - length // 2), size_bytes - length)
+    return Extent(files, start, length)
 
 
 def _size_of(tree: Tree, files: tuple[int, ...]) -> int:

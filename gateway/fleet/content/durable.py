@@ -1,4 +1,4 @@
-"""Make many files durable with one call."""
+"""Flushes many files to disk with one system call."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from pathlib import Path
 
 
 def sync_file_system(folder: Path) -> None:
-    """Return once all that was written to the folder's file system is on its disk. Raises `OSError`.
+    """Flush all pending writes of the file system that contains `folder` to disk. Raises `OSError`.
 
-    One syncfs(2) in place of a sync for each of 10,000 files, which takes minutes on an SD card.
+    One syncfs(2) replaces an fsync for each of 10,000 files, which takes minutes on an SD card.
     """
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:

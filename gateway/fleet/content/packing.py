@@ -1,4 +1,4 @@
-"""Put a folder into a repository: whole, and as deltas for gateways that have an older version."""
+"""Packs a folder into a repository, both in full and as deltas against older versions."""
 
 from __future__ import annotations
 
@@ -36,9 +36,10 @@ THREADS_MAX: Final = 4
 
 
 def pack(folder: Path, repository: Path, older: Sequence[Content] = ()) -> Content:
-    """Write the pieces of a folder. The pieces of each of `older` must be in the repository.
+    """Write the pieces of `folder` to the repository and return the `Content` that describes them.
 
-    The same files give the same pieces. Raises `FleetError`.
+    The pieces of each version in `older` must already be in the repository. Identical files produce identical
+    pieces. Raises `FleetError`.
     """
     tree = tree_of(folder)
     bases = {content.tree: content for content in older if content.tree != tree.digest}
@@ -47,16 +48,19 @@ def pack(folder: Path, repository: Path, older: Sequence[Content] = ()) -> Conte
         recipe = packer.whole()
         deltas = {digest: packer.delta(content) for digest, content in bases.items()}
     except OSError as error:
-        raise FleetError(f"{folder} cannot be packed: {error.filename}: {error.strerror}") from error
+        raise FleetError(f"cannot pack {folder}: {error.filename}: {error.strerror}") from error
     if tree_of(folder) != tree:
-        raise FleetError(f"{folder} changed while it was packed; try again")
+        raise FleetError(f"{folder} changed while it was being packed; try again")
     return Content(
         tree=tree.digest, files=len(tree.entries), size_bytes=tree.size_bytes, recipe=recipe, deltas=deltas
     )
 
 
 def all_pieces(content: Content, source: Source) -> Sequence[Piece]:
-    """Every piece that any gateway may ask for, each once. Raises as `read_piece`."""
+    """Return every piece that a gateway may request, without duplicates.
+
+    Raises the errors of `read_piece`.
+    """
     recipes = (content.recipe, *content.deltas.values())
     named = (piece for recipe in recipes for piece in read_recipe(source, recipe).pieces)
     return tuple(dict.fromkeys((*recipes, *named)))
@@ -76,11 +80,11 @@ class _Packer:
         recipe = read_recipe(source, content.recipe)
         older = read_tree(source, content, recipe)
         extents = list(delta_bundles(self._tree, older))
-        wanted = {entry.sha256 for _, base in extents for entry in base.entries(older)}
+        base_hashes = {entry.sha256 for _, base in extents for entry in base.entries(older)}
         with tempfile.TemporaryDirectory(prefix="gateway-pack-") as bases:
             for bundle in recipe.bundles:
-                if bundle.makes_any(older, wanted):
-                    extract(source, bundle, older, base=b"", wanted=wanted, folder=Path(bases))
+                if bundle.makes_any(older, base_hashes):
+                    extract(source, bundle, older, base=b"", wanted=base_hashes, folder=Path(bases))
             return self._write(extents, DELTA_LEVEL, older, Path(bases))
 
     def _write(
@@ -89,8 +93,8 @@ class _Packer:
         def bundle(output_and_base: tuple[Extent, Extent]) -> Bundle:
             output, base = output_and_base
             data = output.read(self._tree, lambda entry: self._folder / entry.path)
-            known = base.read(older, lambda entry: bases / entry.sha256) if older else b""
-            return Bundle(write_pieces(self._repository, _compress(data, known, level)), output, base)
+            base_data = base.read(older, lambda entry: bases / entry.sha256) if older else b""
+            return Bundle(write_pieces(self._repository, _compress(data, base_data, level)), output, base)
 
         with ThreadPoolExecutor(min(THREADS_MAX, os.cpu_count() or 1)) as threads:
             bundles = tuple(threads.map(bundle, extents))
@@ -100,11 +104,11 @@ class _Packer:
 
 
 def _compress(data: bytes, base: bytes, level: int) -> bytes:
-    reach_log = max(zstandard.WINDOWLOG_MIN, (len(data) + len(base)).bit_length())
-    # A level's own tables forget the start of a large base.
-    reach = {"window_log": reach_log, "chain_log": reach_log + 1} if base else {}
+    window_log = max(zstandard.WINDOWLOG_MIN, (len(data) + len(base)).bit_length())
+    # With a compression level's default window and chain sizes, the start of a large base is out of reach.
+    window_options = {"window_log": window_log, "chain_log": window_log + 1} if base else {}
     parameters = zstandard.ZstdCompressionParameters.from_level(
-        level, source_size=len(data), dict_size=len(base), write_content_size=True, **reach
+        level, source_size=len(data), dict_size=len(base), write_content_size=True, **window_options
     )
     return zstandard.ZstdCompressor(compression_params=parameters, dict_data=as_dictionary(base)).compress(
         data

@@ -1,4 +1,4 @@
-"""Pieces: written under their hash, and checked against it before anything looks into them."""
+"""Reads and writes pieces: files that are named by their hash and verified against it before use."""
 
 from __future__ import annotations
 
@@ -12,32 +12,37 @@ from gateway.fleet.errors import FleetError, UpdateRefused
 from gateway.fleet.manifest import Piece
 from gateway.fleet.source import Source
 
-PIECE_BYTES: Final = 1 << 20  # longer data is cut to this size
-PIECE_BYTES_MAX: Final = 16 << 20  # a configuration is one piece, however long it is
+PIECE_BYTES: Final = 1 << 20  # longer data is split into pieces of this size
+PIECE_BYTES_MAX: Final = 16 << 20  # a configuration is never split, so its piece may be larger
 
 
 class AlteredPiece(UpdateRefused):
-    """A piece has other bytes than its signed name says."""
+    """The content of a piece does not match its signed hash or size."""
 
 
 def read_piece(source: Source, piece: Piece) -> bytes:
-    """The bytes, checked. Raises `NotPublished`, `SourceUnavailable` and `UpdateRefused`."""
+    """Read a piece, verify its size and hash, and return its bytes.
+
+    Raises `NotPublished`, `SourceUnavailable` and `UpdateRefused`.
+    """
     _check_size(piece)
     try:
         data = source.read(piece.path, piece.size_bytes)
-    except UpdateRefused as refusal:
-        raise AlteredPiece(str(refusal)) from refusal
+    except UpdateRefused as error:
+        raise AlteredPiece(str(error)) from error
     if len(data) != piece.size_bytes:
         raise AlteredPiece(
-            f"{piece.path} is cut short: found {len(data):,} bytes, expected {piece.size_bytes:,}"
+            f"{piece.path} is truncated: found {len(data):,} bytes, expected {piece.size_bytes:,}"
         )
-    if (found := hashlib.sha256(data).hexdigest()) != piece.sha256:
-        raise AlteredPiece(f"{piece.path} is altered: found the hash {found}, expected that of its name")
+    if (digest := hashlib.sha256(data).hexdigest()) != piece.sha256:
+        raise AlteredPiece(
+            f"{piece.path} was altered: found the hash {digest}, expected the hash in its file name"
+        )
     return data
 
 
 def has_piece(source: Source, piece: Piece) -> bool:
-    """False also where it is damaged or cannot be read."""
+    """Return whether `source` has an intact, readable copy of the piece."""
     try:
         read_piece(source, piece)
     except FleetError:
@@ -46,12 +51,12 @@ def has_piece(source: Source, piece: Piece) -> bool:
 
 
 def read_pieces(source: Source, pieces: Iterable[Piece]) -> bytes:
-    """The reverse of `write_pieces`. Raises as `read_piece`."""
+    """Read and concatenate pieces that `write_pieces` wrote. Raises the errors of `read_piece`."""
     return b"".join(read_piece(source, piece) for piece in pieces)
 
 
 def write_piece(repository: Path, data: bytes) -> Piece:
-    """Put bytes into a repository, unless they are there. Not synced. Raises `FleetError`."""
+    """Store `data` as a piece unless the repository already has it. Does not sync. Raises `FleetError`."""
     piece = Piece.of(data)
     _check_size(piece)
     path = repository / piece.path
@@ -64,20 +69,20 @@ def write_piece(repository: Path, data: bytes) -> Piece:
             new.write_bytes(data)
             new.replace(path)
     except OSError as error:
-        raise FleetError(f"{path} cannot be written: {error.strerror}") from error
+        raise FleetError(f"cannot write {path}: {error.strerror}") from error
     return piece
 
 
 def write_pieces(repository: Path, data: bytes) -> tuple[Piece, ...]:
-    """Cut bytes of any length into pieces. Raises `FleetError`."""
+    """Split data of any length into pieces and store them. Raises `FleetError`."""
     starts = range(0, len(data), PIECE_BYTES)
     return tuple(write_piece(repository, data[start : start + PIECE_BYTES]) for start in starts)
 
 
 def is_file_with(path: Path, data: bytes) -> bool:
-    """Whether a plain file with just these bytes is there. Raises `OSError`."""
-    is_plain = path.is_file() and not path.is_symlink()
-    return is_plain and path.stat().st_size == len(data) and path.read_bytes() == data
+    """Return whether `path` is a regular file that contains exactly `data`. Raises `OSError`."""
+    is_regular = path.is_file() and not path.is_symlink()
+    return is_regular and path.stat().st_size == len(data) and path.read_bytes() == data
 
 
 def _check_size(piece: Piece) -> None:

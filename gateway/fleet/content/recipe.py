@@ -1,4 +1,4 @@
-"""A recipe: from which pieces, and from which files of an older tree, the files of a tree are made."""
+"""Recipes, which describe how to build a tree's files from pieces and from the files of an older tree."""
 
 from __future__ import annotations
 
@@ -23,27 +23,30 @@ RECIPE_BYTES_MAX: Final = 8 << 20
 _FRAME_BYTES_MAX: Final = LISTING_BYTES_MAX + PIECE_BYTES
 
 Locate: TypeAlias = Callable[[Entry], Path]
-"""Where the bytes of a file lie."""
+"""A function that returns the path at which an entry's content is stored."""
 
 
 class Extent(msgspec.Struct, frozen=True, array_like=True):
-    """A range of the bytes of some files, taken one after the other. `files`: places in `Tree.entries`."""
+    """A byte range within the concatenation of several files. `files` holds indices into `Tree.entries`."""
 
     files: tuple[Count, ...]
     start: Count
     size_bytes: Annotated[int, msgspec.Meta(ge=0, le=BASE_BYTES_MAX)]
 
     def entries(self, tree: Tree) -> list[Entry]:
-        """Its files. Raises `UpdateRefused` where the tree has no such files or bytes."""
+        """Return the entries of the extent's files.
+
+        Raises `UpdateRefused` if the extent lies outside the tree.
+        """
         entries = [tree.entries[file] for file in self.files if file < len(tree.entries)]
         size_bytes = sum(entry.size_bytes for entry in entries)
         are_files = len(entries) == len(self.files) and all(entry.size_bytes for entry in entries)
         if not are_files or self.start + self.size_bytes > size_bytes:
-            raise UpdateRefused(f"a recipe names bytes that the tree {tree.digest[:12]} does not have")
+            raise UpdateRefused(f"a recipe refers to bytes outside the tree {tree.digest[:12]}")
         return entries
 
     def spans(self, tree: Tree) -> Iterator[tuple[Entry, int, int]]:
-        """For each file: its entry, the offset in it, and the number of bytes."""
+        """Yield the entry, offset and byte count of each part of a file that the extent covers."""
         skip, left = self.start, self.size_bytes
         for entry in self.entries(tree):
             size_bytes = min(entry.size_bytes - skip, left)
@@ -53,7 +56,7 @@ class Extent(msgspec.Struct, frozen=True, array_like=True):
             skip = max(0, skip - entry.size_bytes)
 
     def read(self, tree: Tree, locate: Locate) -> bytes:
-        """Its bytes. Raises `OSError`."""
+        """Read the extent's bytes from the files. Raises `OSError`."""
         parts = []
         for entry, offset, size_bytes in self.spans(tree):
             with locate(entry).open("rb") as file:
@@ -67,44 +70,48 @@ class Bundle(msgspec.Struct, frozen=True, array_like=True):
 
     pieces: tuple[Piece, ...]
     output: Extent
-    base: Extent  # in the older tree; it has no files where there is none
+    base: Extent  # in the older tree; empty if the bundle is not a patch
 
     def makes_any(self, tree: Tree, hashes: Container[str]) -> bool:
-        """Whether it holds bytes of one of these files."""
+        """Return whether the bundle contains bytes of any file whose hash is in `hashes`."""
         return any(entry.sha256 in hashes for entry in self.output.entries(tree))
 
 
 class Recipe(msgspec.Struct, frozen=True):
-    """`listing`: the tree's list of files. In the recipe of a delta it is a patch to the older list."""
+    """The pieces and bundles from which a tree is built.
+
+    `listing` holds the tree's file list. In a delta recipe it is a patch against the older file list.
+    """
 
     listing: tuple[Piece, ...]
     bundles: tuple[Bundle, ...]
 
     @property
     def pieces(self) -> list[Piece]:
-        """All that it names."""
+        """All pieces that the recipe refers to."""
         return [*self.listing, *(piece for bundle in self.bundles for piece in bundle.pieces)]
 
 
 def read_recipe(source: Source, piece: Piece) -> Recipe:
-    """Raises as `read_piece`."""
+    """Read and decode the recipe stored in `piece`. Raises the errors of `read_piece`."""
     text = _decompress(source, (piece,), b"", RECIPE_BYTES_MAX)
     try:
         return msgspec.json.decode(text, type=Recipe)
     except DECODE_ERRORS as error:
-        raise UpdateRefused(f"{piece.path} is no recipe that this release can read: {error}") from error
+        raise UpdateRefused(f"{piece.path} is not a recipe that this release can read: {error}") from error
 
 
 def read_tree(source: Source, content: Content, recipe: Recipe, older: Tree | None = None) -> Tree:
-    """The list of files, held against what the manifest says. Raises as `read_piece`."""
+    """Read a tree's file list and verify it against the manifest. Raises the errors of `read_piece`."""
     base = older.listing() if older else b""
     tree = Tree.from_listing(_decompress(source, recipe.listing, base, LISTING_BYTES_MAX))
-    found = tree.digest, len(tree.entries), tree.size_bytes
+    actual = tree.digest, len(tree.entries), tree.size_bytes
     expected = content.tree, content.files, content.size_bytes
-    if found != expected:
-        words = "{:.12} with {:,} files of {:,} bytes"
+    if actual != expected:
+        template = "{:.12} with {:,} files of {:,} bytes"
         raise UpdateRefused(
-            f"found the tree {words.format(*found)}, expected {words.format(*expected)}, as the manifest says"
+            f"found the tree {template.format(*actual)}, expected {template.format(*expected)} as in the "
+            "manifest"
         )
     return tree
 
@@ -112,9 +119,9 @@ def read_tree(source: Source, content: Content, recipe: Recipe, older: Tree | No
 def extract(
     source: Source, bundle: Bundle, tree: Tree, *, base: bytes, wanted: Container[str], folder: Path
 ) -> None:
-    """Write what a bundle has of the wanted files into a folder, each under its hash.
+    """Write the bundle's data for the files in `wanted` into `folder`, naming each file by its hash.
 
-    Raises as `read_piece`, and `OSError`.
+    Raises `OSError` and the errors of `read_piece`.
     """
     data = memoryview(
         _decompress(source, bundle.pieces, base, min(bundle.output.size_bytes, BUNDLE_BYTES_MAX))
@@ -127,7 +134,10 @@ def extract(
 
 
 def as_dictionary(base: bytes) -> zstandard.ZstdCompressionDict | None:
-    """A patch is a frame that may copy from its base (RFC 8878 §5, a dictionary of raw content)."""
+    """Return `base` as a zstd raw-content dictionary (RFC 8878 §5), or None if it is empty.
+
+    A patch is a frame that may copy from this dictionary.
+    """
     return zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT) if base else None
 
 
@@ -136,11 +146,13 @@ def _decompress(source: Source, pieces: tuple[Piece, ...], base: bytes, bytes_ma
         raise UpdateRefused(f"a recipe has a bundle that is empty or longer than {_FRAME_BYTES_MAX:,} bytes")
     frame = read_pieces(source, pieces)
     try:
-        size_bytes = zstandard.frame_content_size(frame)  # -1: not stated. zstd writes no more than this
+        # -1 if not stated; zstd never outputs more than this
+        size_bytes = zstandard.frame_content_size(frame)
         if not 0 <= size_bytes <= bytes_max:
             raise UpdateRefused(
-                f"{pieces[0].path}: found data of another size, expected at most {bytes_max:,} bytes unpacked"
+                f"{pieces[0].path}: found an unknown or excessive size, expected at most {bytes_max:,} bytes "
+                "unpacked"
             )
         return zstandard.ZstdDecompressor(dict_data=as_dictionary(base)).decompress(frame)
     except zstandard.ZstdError as error:
-        raise UpdateRefused(f"{pieces[0].path} cannot be unpacked: {error}") from error
+        raise UpdateRefused(f"cannot unpack {pieces[0].path}: {error}") from error

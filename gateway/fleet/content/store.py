@@ -1,7 +1,7 @@
-"""One store of files by their hash. Releases and maps are hard links into it.
+"""A content-addressed file store. Installed releases and maps are hard links into it.
 
-`files/ab/HASH` has mode 644 and `files/ab/HASH.x` has 755, as links share their mode. `trees/DIGEST` is a
-list of files; it is written when all of them are durable. The installer is the only writer.
+`files/ab/HASH` has mode 644 and `files/ab/HASH.x` has mode 755, because hard links share their mode.
+`trees/DIGEST` is a file list, written once all of its files are durable. The installer is the only writer.
 """
 
 from __future__ import annotations
@@ -25,38 +25,43 @@ _CANNOT_LINK: Final = frozenset({errno.EXDEV, errno.EMLINK, errno.EPERM})
 
 
 class FileStore:
-    """Every method blocks and raises `UpdateRefused`. Those that only read work for any user."""
+    """A store of files by hash, and of the trees that list them.
+
+    All methods block and can raise `UpdateRefused`. The read-only methods work for any user.
+    """
 
     def __init__(self, path: Path) -> None:
         self.path: Final = path
-        self._sound: set[tuple[str, int, int]] = set()  # name, inode and mtime of files that were hashed
+        self._sound: set[tuple[str, int, int]] = set()  # name, inode and mtime of verified files
 
     def trees(self) -> frozenset[str]:
-        """The digests of the trees that it has."""
+        """Return the digests of the stored trees."""
         with _refusing("read", self.path), contextlib.suppress(FileNotFoundError):
             return frozenset(child.name for child in (self.path / "trees").iterdir())
         return frozenset()
 
     def tree(self, digest: str) -> Tree:
-        """One of `trees`."""
+        """Load and verify the stored tree with this digest."""
         path = self.path / "trees" / digest
         with _refusing("read", path):
             listing = path.read_bytes()
         with contextlib.suppress(UpdateRefused):
             if (tree := Tree.from_listing(listing)).digest == digest:
                 return tree
-        raise UpdateRefused(f"{path} is damaged: its hash is not that of its name")
+        raise UpdateRefused(f"{path} is corrupt: its hash does not match its name")
 
     def find(self, entry: Entry) -> Path | None:
-        """A file with these bytes, in either mode. None where it is missing or damaged."""
+        """Return the path of a stored file with the entry's content, in either mode, or None if missing or
+        corrupt.
+        """
         paths = (self._path_of(entry.sha256, is_executable=mode) for mode in (False, True))
         return next((path for path in paths if self._is_sound(path)), None)
 
     def adopt(self, folder: Path) -> Tree:
-        """Take a folder in, so that patches can build on it.
+        """Add an existing folder to the store, so that patches can use it as their base.
 
-        Files that only this user can write become hard links, so they must not be edited in place
-        afterwards. Others are copied.
+        Files that only the current user can write are hard-linked, so they must not be edited in place
+        afterwards. Other files are copied.
         """
         tree = tree_of(folder)
         with self.adding(tree) as incoming:
@@ -65,15 +70,15 @@ class FileStore:
                     continue
                 status = (folder / entry.path).lstat()
                 is_ours = status.st_uid == os.geteuid() and stat.S_IMODE(status.st_mode) == _mode_of(entry)
-                place = _link_or_copy if is_ours else _copy
-                place(folder / entry.path, incoming / _name_of(entry), _mode_of(entry))
+                transfer = _link_or_copy if is_ours else _copy
+                transfer(folder / entry.path, incoming / _name_of(entry), _mode_of(entry))
         return tree
 
     @contextlib.contextmanager
     def adding(self, tree: Tree) -> Iterator[Path]:
-        """A folder into which the caller writes the files that `find` does not find, named by their hash.
+        """Yield a staging folder into which the caller writes the tree's missing files, named by hash.
 
-        At the end they are checked and the tree is durable. After an error the store is as it was.
+        On exit, the files are verified and the tree is stored durably. After an error the store is unchanged.
         """
         incoming = self.path / "incoming"
         with _refusing("written", self.path):
@@ -83,9 +88,9 @@ class FileStore:
                 self._commit(tree, incoming)
 
     def link(self, tree: Tree, destination: Path) -> None:
-        """Make a new folder with the tree's files. It appears whole and durable, or not at all.
+        """Create the folder `destination` with the tree's files, atomically and durably.
 
-        The files are hard links; on another file system they are copies.
+        The files are hard links, or copies if `destination` is on another file system.
         """
         new = destination.with_name(f".{destination.name}.new")
         with _refusing("written", destination):
@@ -103,37 +108,37 @@ class FileStore:
             sync_file_system(destination)
 
     def verify(self, tree: Tree, folder: Path) -> None:
-        """Read a folder from the disk again: it must have the tree's files and nothing else.
+        """Re-read `folder` from disk and check that it contains exactly the tree's files.
 
-        Damaged files leave the store, so the next try fetches and writes them anew.
+        Corrupt files are removed from the store, so that the next attempt downloads and writes them again.
         """
         with _refusing("read", folder):
-            found = dict(walk(folder))
-        faults = []
+            on_disk = dict(walk(folder))
+        problems = []
         for entry in tree.entries:
-            if fault := _fault_of(entry, folder / entry.path, found.pop(entry.path, None)):
-                faults.append(f"{entry.path} {fault}")
+            if problem := _fault_of(entry, folder / entry.path, on_disk.pop(entry.path, None)):
+                problems.append(f"{entry.path} {problem}")
                 self._sound.clear()
                 if not entry.link:
-                    self.find(entry)  # removes it from the store where it is damaged there too
-        faults += [f"{path!r} does not belong there" for path in sorted(found)]
-        if faults:
-            more = f" (and {len(faults) - 1:,} more)" if len(faults) > 1 else ""
-            raise UpdateRefused(f"{folder} is not what was signed: {faults[0]}{more}")
+                    self.find(entry)  # removes the stored file if that is corrupt too
+        problems += [f"{path!r} is an unexpected file" for path in sorted(on_disk)]
+        if problems:
+            more = f" (and {len(problems) - 1:,} more)" if len(problems) > 1 else ""
+            raise UpdateRefused(f"{folder} does not match the signed content: {problems[0]}{more}")
 
     def collect(self, keep: Collection[str]) -> None:
-        """Remove all trees but those in `keep`, and the files that none of them has.
+        """Remove all trees except those in `keep`, and all files that the remaining trees do not list.
 
-        A file that some folder still links to stays.
+        A file that still has another hard link is kept.
         """
-        known = self.trees()
+        stored = self.trees()
         used: set[str] = set()
-        for digest in known.intersection(keep):
-            with contextlib.suppress(UpdateRefused):  # a damaged list: links protect its files
+        for digest in stored.intersection(keep):
+            with contextlib.suppress(UpdateRefused):  # corrupt file list: hard links still protect its files
                 used.update(_name_of(entry) for entry in self.tree(digest).files)
         with _refusing("written", self.path):
             _remove(self.path / "incoming")
-            for digest in known.difference(keep):
+            for digest in stored.difference(keep):
                 (self.path / "trees" / digest).unlink()
             for path in self.path.glob("files/*/*"):
                 if path.name not in used and path.lstat().st_nlink == 1:
@@ -155,31 +160,38 @@ class FileStore:
         sync_file_system(incoming)
 
     def _complete(self, entry: Entry, incoming: Path, path: Path, *, is_plain_used: bool) -> None:
-        """Give a new file its name and mode, from the same bytes in the other mode if need be."""
+        """Create `path` with the entry's content and mode, copying the other mode's file if necessary."""
         if not path.exists():
-            plain, executable = incoming / entry.sha256, incoming / f"{entry.sha256}.x"
-            if plain.exists() and not is_plain_used:
-                plain.rename(path)
-            elif twin := next((twin for twin in (plain, executable) if twin.exists()), self.find(entry)):
+            non_executable, executable = incoming / entry.sha256, incoming / f"{entry.sha256}.x"
+            if non_executable.exists() and not is_plain_used:
+                non_executable.rename(path)
+            elif twin := next(
+                (twin for twin in (non_executable, executable) if twin.exists()), self.find(entry)
+            ):
                 shutil.copyfile(twin, path)
             else:
-                path.touch()  # right for an empty file; any other fails the check below
+                path.touch()  # correct for an empty file; any other file fails the check below
         if hash_of(path) != entry.sha256:
-            raise UpdateRefused(f"{entry.path}: found other bytes after writing, expected the signed ones")
+            raise UpdateRefused(
+                f"{entry.path}: found different content after writing, expected the signed content"
+            )
         path.chmod(_mode_of(entry))
 
     def _is_sound(self, path: Path) -> bool:
-        """The writer removes a damaged file. So a reader that has hashed it earlier finds it missing too."""
-        with contextlib.suppress(OSError):  # missing, or a bad block
+        """Return whether a stored file has the right hash and mode, and try to delete it if not.
+
+        Because the writer deletes a corrupt file, a reader that verified it earlier also finds it missing.
+        """
+        with contextlib.suppress(OSError):  # the file is missing, or the disk has a bad block
             status = path.lstat()
-            known = path.name, status.st_ino, status.st_mtime_ns
+            cache_key = path.name, status.st_ino, status.st_mtime_ns
             has_mode = status.st_mode == stat.S_IFREG | (0o755 if path.suffix else 0o644)
-            if has_mode and (known in self._sound or hash_of(path) == path.stem):
+            if has_mode and (cache_key in self._sound or hash_of(path) == path.stem):
                 if len(self._sound) >= 2 * FILES_MAX:
                     self._sound.clear()
-                self._sound.add(known)
+                self._sound.add(cache_key)
                 return True
-        with contextlib.suppress(OSError):  # missing, or this is a reader
+        with contextlib.suppress(OSError):  # the file is missing, or this process has read-only access
             path.unlink()
         return False
 
@@ -203,12 +215,12 @@ def _fault_of(entry: Entry, path: Path, status: os.stat_result | None) -> str:
         return "is missing"
     try:
         if entry.link:
-            is_right = stat.S_ISLNK(status.st_mode) and os.readlink(path) == entry.link  # noqa: PTH115 - as it is
-            return "" if is_right else f"is no link to {entry.link}"
+            is_right = stat.S_ISLNK(status.st_mode) and os.readlink(path) == entry.link  # noqa: PTH115 - raw
+            return "" if is_right else f"is not a symlink to {entry.link}"
         if status.st_mode != stat.S_IFREG | _mode_of(entry):
             expected = stat.filemode(stat.S_IFREG | _mode_of(entry))
             return f"has the mode {stat.filemode(status.st_mode)}, expected {expected}"
-        return "" if hash_of(path, from_disk=True) == entry.sha256 else "has other bytes on the disk"
+        return "" if hash_of(path, from_disk=True) == entry.sha256 else "has different content on disk"
     except OSError as error:
         return f"cannot be read: {error.strerror}"
 
@@ -228,7 +240,7 @@ def _copy(source: Path, path: Path, mode: int) -> None:
 
 
 def _make_folder(folder: Path) -> None:
-    """Readable by all, whatever the umask is."""
+    """Create a folder and its parents, readable by all users regardless of the umask."""
     if not folder.is_dir():
         _make_folder(folder.parent)
         folder.mkdir(_FOLDER_MODE)
@@ -242,7 +254,7 @@ def _remove(folder: Path) -> None:
 
 @contextlib.contextmanager
 def _scratch(folder: Path) -> Iterator[None]:
-    _remove(folder)  # left by a power cut
+    _remove(folder)  # left over from a power cut
     _make_folder(folder)
     try:
         yield
@@ -256,6 +268,6 @@ def _refusing(action: str, path: Path) -> Iterator[None]:
         yield
     except OSError as error:
         if error.errno in NO_ROOM:
-            raise UpdateRefused(f"{path}: the disk is full; make room and try again") from error
+            raise UpdateRefused(f"{path}: the disk is full; free some space and try again") from error
         other = f" ({error.filename})" if error.filename and error.filename != str(path) else ""
         raise UpdateRefused(f"{path} cannot be {action}: {error.strerror or error}{other}") from error

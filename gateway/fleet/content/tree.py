@@ -1,4 +1,7 @@
-"""A tree: the list of the files and links of a folder, with their hashes. No tree can write elsewhere."""
+"""Trees: lists of the files and symlinks in a folder, with their hashes.
+
+Validation ensures that unpacking a tree cannot write outside its folder.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +19,8 @@ from gateway.core.decoding import DECODE_ERRORS
 from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.manifest import Count
 
-# Limit (Fleet): Files in one folder that is published.
-# Beyond: The update is refused.
+# Limit (Fleet): Files in one published folder.
+# Beyond: The update is rejected.
 FILES_MAX: Final = 60_000
 FILE_BYTES_MAX: Final = 1 << 30
 TREE_BYTES_MAX: Final = 4 << 30
@@ -27,12 +30,13 @@ NAME_BYTES_MAX: Final = 255
 DEPTH_MAX: Final = 64
 
 _SHA256: Final = re.compile(r"[0-9a-f]{64}")
-_NO_TEXT: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")  # surrogates: a name that is no UTF-8
+# surrogates indicate a name that is not UTF-8
+_NO_TEXT: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 _SYSTEM_INTERPRETER: Final = re.compile(r"/usr/bin/python3(\.[0-9]{1,2})?")
 
 
 class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A file, or a symbolic link where `link` is set. Folders have no entry, so empty ones are left out."""
+    """A file, or a symbolic link if `link` is set. Folders have no entry, so empty folders are omitted."""
 
     path: str
     sha256: str = ""
@@ -42,7 +46,7 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Tree:
-    """Checked when it is made: raises `UpdateRefused`, which names the entry."""
+    """A validated list of files and symlinks. The constructor raises `UpdateRefused` for an invalid entry."""
 
     __slots__ = ("digest", "entries", "size_bytes")
 
@@ -60,25 +64,25 @@ class Tree:
         listing = self.listing()
         if len(listing) > LISTING_BYTES_MAX:
             raise UpdateRefused(
-                f"found a list of files of {len(listing):,} bytes, expected at most {LISTING_BYTES_MAX:,}"
+                f"found a file list of {len(listing):,} bytes, expected at most {LISTING_BYTES_MAX:,}"
             )
         self.digest: Final = hashlib.sha256(listing).hexdigest()
 
     @classmethod
     def from_listing(cls, listing: bytes) -> Tree:
-        """The reverse of `listing`."""
+        """Parse a tree from the JSON that `listing` returns."""
         try:
             return cls(msgspec.json.decode(listing, type=list[Entry]))
         except DECODE_ERRORS as error:
-            raise UpdateRefused(f"the list of files cannot be read: {error}") from error
+            raise UpdateRefused(f"cannot parse the file list: {error}") from error
 
     def listing(self) -> bytes:
-        """The entries as JSON, ordered by path. `digest` is the SHA-256 of these bytes."""
+        """Return the entries as JSON, ordered by path. `digest` is the SHA-256 of these bytes."""
         return msgspec.json.encode(self.entries)
 
     @property
     def files(self) -> list[Entry]:
-        """The entries that are no links."""
+        """The entries that are regular files, not symlinks."""
         return [entry for entry in self.entries if not entry.link]
 
     def __eq__(self, other: object) -> bool:
@@ -92,34 +96,40 @@ class Tree:
 
 
 def tree_of(folder: Path) -> Tree:
-    """Read every file below a folder. Links are listed, never followed. Raises `UpdateRefused`."""
+    """Hash every file under `folder` and return the tree. Raises `UpdateRefused`.
+
+    Symlinks are listed, never followed.
+    """
     try:
-        found = []
-        for place in walk(folder):
-            found.append(place)
-            _check_count(len(found))
-        return Tree(_entry_of(folder, path, status) for path, status in found)
+        items = []
+        for item in walk(folder):
+            items.append(item)
+            _check_count(len(items))
+        return Tree(_entry_of(folder, path, status) for path, status in items)
     except OSError as error:
-        raise UpdateRefused(f"{error.filename or folder} cannot be read: {error.strerror}") from error
-    except UpdateRefused as refusal:
-        raise UpdateRefused(f"{folder}: {refusal}") from None
+        raise UpdateRefused(f"cannot read {error.filename or folder}: {error.strerror}") from error
+    except UpdateRefused as rejection:
+        raise UpdateRefused(f"{folder}: {rejection}") from None
 
 
 def walk(folder: Path) -> Iterator[tuple[str, os.stat_result]]:
-    """All that is no folder, by its path below `folder`. Raises `OSError`."""
-    waiting = [""]
-    while waiting:
-        parent = waiting.pop()
+    """Yield the relative path and status of everything under `folder` except folders. Raises `OSError`."""
+    pending = [""]
+    while pending:
+        parent = pending.pop()
         with os.scandir(folder / parent) as children:
             for child in children:
                 if child.is_dir(follow_symlinks=False):
-                    waiting.append(f"{parent}{child.name}/")
+                    pending.append(f"{parent}{child.name}/")
                 else:
                     yield parent + child.name, child.stat(follow_symlinks=False)
 
 
 def hash_of(path: Path, *, from_disk: bool = False) -> str:
-    """SHA-256 of a file that is no link. `from_disk`: not from the kernel's cache. Raises `OSError`."""
+    """Return the SHA-256 of a file, without following a symlink. Raises `OSError`.
+
+    With `from_disk`, drop the file from the kernel's page cache first.
+    """
     with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb", buffering=0) as file:
         if from_disk:  # drops the pages that are synced and that no process has mapped
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
@@ -130,14 +140,14 @@ def hash_of(path: Path, *, from_disk: bool = False) -> str:
 
 
 def folders_of(path: str) -> Iterator[str]:
-    """`a/b/c` lies in `a/b` and in `a`."""
+    """Yield the parent folders of `path`: for `a/b/c`, first `a/b` and then `a`."""
     while path := path.rpartition("/")[0]:
         yield path
 
 
 def _entry_of(folder: Path, path: str, status: os.stat_result) -> Entry:
     if stat.S_ISLNK(status.st_mode):
-        return Entry(path, link=os.readlink(folder / path))  # noqa: PTH115 - the text as it is
+        return Entry(path, link=os.readlink(folder / path))  # noqa: PTH115 - the raw link text
     if not stat.S_ISREG(status.st_mode):
         _refuse(path, "a device, pipe or socket", "a file, a folder or a link")
     if status.st_mode & (stat.S_ISUID | stat.S_ISGID):
@@ -148,7 +158,7 @@ def _entry_of(folder: Path, path: str, status: os.stat_result) -> Entry:
 
 def _check_count(count: int) -> None:
     if count > FILES_MAX:
-        raise UpdateRefused(f"found more than {FILES_MAX:,} files, expected no more")
+        raise UpdateRefused(f"found too many files, expected at most {FILES_MAX:,}")
 
 
 def _check_size(path: str, size_bytes: int) -> None:
@@ -165,7 +175,7 @@ def _check_entry(entry: Entry) -> None:
     if not {"", ".", ".."}.isdisjoint(names):
         _refuse(path, "'..', '.' or an empty name in the path", "a path inside the folder")
     if max(len(path.encode()), len(entry.link.encode())) > PATH_BYTES_MAX or len(names) > DEPTH_MAX:
-        _refuse(path, "a path that is too long", f"at most {PATH_BYTES_MAX} bytes and {DEPTH_MAX} names")
+        _refuse(path, "a path that is too long", f"at most {PATH_BYTES_MAX} bytes and {DEPTH_MAX} components")
     if any(len(name.encode()) > NAME_BYTES_MAX for name in names):
         _refuse(path, "a name that is too long", f"at most {NAME_BYTES_MAX} bytes")
     if entry.link:
@@ -180,7 +190,8 @@ def _check_link(entry: Entry) -> None:
         _refuse(entry.path, "a link with the hash, size or mode of a file", "one or the other")
     if _SYSTEM_INTERPRETER.fullmatch(entry.link):
         return
-    # `..` is allowed only at the start, where it climbs real folders. Behind a name it might climb a link.
+    # `..` is allowed only at the start, where it ascends real folders. After a name it could ascend from a
+    # symlink's target.
     names = entry.link.split("/")
     climbs = names.count("..")
     if entry.link.startswith("/") or climbs > entry.path.count("/") or ".." in names[climbs:]:
@@ -190,13 +201,13 @@ def _check_link(entry: Entry) -> None:
 
 def _check_places(entries: tuple[Entry, ...]) -> None:
     by_path: dict[str, Entry] = {}
-    for entry in entries:  # in order, so a folder's name comes before what lies in it
+    for entry in entries:  # sorted by path, so a parent comes before its children
         if entry.path in by_path:
-            _refuse(entry.path, "this path twice", "it once")
+            _refuse(entry.path, "a duplicate path", "each path once")
         for folder in folders_of(entry.path):
             if folder in by_path:
                 kind = "link" if by_path[folder].link else "file"
-                _refuse(entry.path, f"a path through the {kind} {folder!r}", "only folders on the way")
+                _refuse(entry.path, f"a path through the {kind} {folder!r}", "only folders as parents")
         by_path[entry.path] = entry
 
 

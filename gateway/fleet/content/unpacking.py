@@ -1,4 +1,4 @@
-"""Find the pieces that a gateway needs for a tree, and put the tree together from them in its store."""
+"""Determines the pieces that a gateway needs for a tree, and assembles the tree from them in its store."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from gateway.fleet.source import Source
 __all__ = ["needed_pieces", "pieces_for_trees", "read_piece", "room_needed", "unpack"]
 
 _BLOCK_BYTES: Final = 4096
-_OTHER_FOLDERS: Final = 5  # of an empty store, and the linked one
-_NAMES_BYTES: Final = 256  # of one file, in the folders that list it
+_OTHER_FOLDERS: Final = 5  # the folders of an empty store, plus the destination folder
+_NAMES_BYTES: Final = 256  # estimated size of one file's directory entries
 _NO_TREE: Final = Tree(())
 
 
 def needed_pieces(manifest: Manifest, gateway: str, store: FileStore, source: Source) -> Sequence[Piece]:
-    """What a gateway needs for a manifest, whether `source` has it or not.
+    """Return the pieces that a gateway needs for a manifest, whether or not `source` has them.
 
-    The list ends at the first recipe or list of files that `source` lacks or has in a damaged form: fetch
-    what is missing and call again, until nothing is. Keep one `FileStore`: it hashes each file once.
-    Raises `UpdateRefused` and `SourceUnavailable`.
+    The list ends at the first recipe or file list that is missing or corrupt in `source`. Download the
+    missing pieces and call again until none are missing. Reuse one `FileStore`, so that each file is hashed
+    only once. Raises `UpdateRefused` and `SourceUnavailable`.
     """
     if manifest.content is None:
         return (_configuration_of(manifest, gateway),)
@@ -41,7 +41,10 @@ def needed_pieces(manifest: Manifest, gateway: str, store: FileStore, source: So
 def pieces_for_trees(
     manifest: Manifest, gateway: str, trees: Collection[str], source: Source
 ) -> Sequence[Piece]:
-    """What a gateway needs of which one knows only that it has these trees. Raises as `read_piece`."""
+    """Return the pieces that a gateway needs, given only the digests of the trees that it has.
+
+    Raises the errors of `read_piece`.
+    """
     content = manifest.content
     if content is None:
         return (_configuration_of(manifest, gateway),)
@@ -52,7 +55,10 @@ def pieces_for_trees(
 
 
 def room_needed(content: Content, store: FileStore, source: Source) -> int:
-    """Bytes that `unpack` and a `link` within the store's file system will take. Raises as `unpack`."""
+    """Return the disk space in bytes needed to `unpack` a tree and `link` it on the store's file system.
+
+    Raises the errors of `unpack`.
+    """
     plan = _Plan(content, store, source)
     plan.work_out()
     folders = {folder for entry in plan.tree.entries for folder in folders_of(entry.path)}
@@ -63,9 +69,9 @@ def room_needed(content: Content, store: FileStore, source: Source) -> int:
 
 
 def unpack(content: Content, store: FileStore, source: Source) -> Tree:
-    """Bring a tree into the store, durably. Damaged files of it are written anew.
+    """Unpack a tree durably into the store, rewriting any of its files that are corrupt.
 
-    Raises `UpdateRefused`, and `NotPublished` where a piece is missing. The store is then as it was.
+    Raises `UpdateRefused`, or `NotPublished` if a piece is missing. The store is then unchanged.
     """
     plan = _Plan(content, store, source)
     plan.work_out()
@@ -73,18 +79,21 @@ def unpack(content: Content, store: FileStore, source: Source) -> Tree:
     def locate(entry: Entry) -> Path:
         path = store.find(entry)
         if path is None:
-            raise UpdateRefused(f"{entry.path} left {store.path} while it was in use; try again")
+            raise UpdateRefused(f"{entry.path} was removed from {store.path} while it was in use; try again")
         return path
 
     with store.adding(plan.tree) as incoming:
-        for bundle, wanted in plan.bundles:
+        for bundle, hashes in plan.bundles:
             base = bundle.base.read(plan.older, locate)
-            extract(source, bundle, plan.tree, base=base, wanted=wanted, folder=incoming)
+            extract(source, bundle, plan.tree, base=base, wanted=hashes, folder=incoming)
     return plan.tree
 
 
 class _Plan:
-    """`pieces` names each piece before it is read, so it is of use also where `work_out` raises."""
+    """The pieces and bundles needed to unpack a tree.
+
+    Each piece is added to `pieces` before it is read, so the list is useful even if `work_out` raises.
+    """
 
     def __init__(self, content: Content, store: FileStore, source: Source) -> None:
         self._content = content
@@ -92,26 +101,29 @@ class _Plan:
         self._source = source
         self.pieces: list[Piece] = []
         self.tree = self.older = _NO_TREE
-        self.missing: dict[str, Entry] = {}  # by hash
-        self.bundles: list[tuple[Bundle, set[str]]] = []  # each with the hashes to take from it
+        self.missing: dict[str, Entry] = {}  # files that the store lacks, by hash
+        # each bundle with the hashes of the files to extract from it
+        self.bundles: list[tuple[Bundle, set[str]]] = []
 
     def work_out(self) -> None:
-        known = self._stored_tree(self._content.tree)
-        if known:
-            self._set_tree(known)
+        stored = self._stored_tree(self._content.tree)
+        if stored:
+            self._set_tree(stored)
             if not self.missing:
                 return
         older, recipe = self._choose_recipe()
         self.older = older or _NO_TREE
-        if not known:
+        if not stored:
             self.pieces += recipe.listing
             self._set_tree(read_tree(self._source, self._content, recipe, older))
         rest = self._take(recipe, set(self.missing))
-        if rest and older:  # a file of the older tree is damaged
+        if rest and older:  # a file of the older tree is corrupt: fall back to the full recipe
             self.pieces.append(self._content.recipe)
             rest = self._take(read_recipe(self._source, self._content.recipe), rest)
         if rest:
-            raise UpdateRefused(f"{self.missing[min(rest)].path}: found it in no recipe, expected it in one")
+            raise UpdateRefused(
+                f"{self.missing[min(rest)].path}: found no recipe that contains this file, expected one"
+            )
 
     def _set_tree(self, tree: Tree) -> None:
         self.tree = tree
@@ -121,11 +133,14 @@ class _Plan:
     def _stored_tree(self, digest: str) -> Tree | None:
         try:
             return self._store.tree(digest)
-        except UpdateRefused:  # missing or damaged: it comes from the repository
+        except UpdateRefused:  # missing or corrupt: it is read from the repository instead
             return None
 
     def _choose_recipe(self) -> tuple[Tree | None, Recipe]:
-        """The best one that the source has: a stick may carry only one."""
+        """Return the best recipe that the source has, with its older tree.
+
+        A stick may carry only one recipe.
+        """
         first: tuple[Piece, Exception] | None = None
         for digest, piece in _recipes_for(self._content, self._store.trees()):
             older = self._stored_tree(digest) if digest else None
@@ -138,28 +153,33 @@ class _Plan:
             else:
                 self.pieces.append(piece)
                 return older, recipe
-        assert first  # the whole is always tried
+        assert first  # the full recipe is always tried
         self.pieces.append(first[0])
         raise first[1]
 
     def _take(self, recipe: Recipe, hashes: set[str]) -> set[str]:
-        """Plan the bundles that make these files. Returns those that the recipe cannot make."""
-        made: set[str] = set()
-        spoiled: set[str] = set()
+        """Plan the bundles that produce the files in `hashes`, and return the hashes that the recipe cannot
+        produce.
+        """
+        buildable: set[str] = set()
+        missing_base: set[str] = set()
         for bundle in recipe.bundles:
             if files := {entry.sha256 for entry in bundle.output.entries(self.tree)} & hashes:
                 has_base = all(self._store.find(entry) for entry in bundle.base.entries(self.older))
-                (made if has_base else spoiled).update(files)
-        made -= spoiled
+                (buildable if has_base else missing_base).update(files)
+        buildable -= missing_base
         for bundle in recipe.bundles:
-            if bundle.makes_any(self.tree, made):
-                self.bundles.append((bundle, made))
+            if bundle.makes_any(self.tree, buildable):
+                self.bundles.append((bundle, buildable))
                 self.pieces += bundle.pieces
-        return hashes - made
+        return hashes - buildable
 
 
 def _recipes_for(content: Content, trees: Collection[str]) -> list[tuple[str, Piece]]:
-    """With the older tree of each, the best first. A short recipe has few changes; the whole comes last."""
+    """Return the usable recipes, each with the digest of its older tree, best first.
+
+    A shorter recipe has fewer changes. The full recipe comes last.
+    """
     deltas = [(digest, recipe) for digest, recipe in content.deltas.items() if digest in trees]
     return [*sorted(deltas, key=lambda delta: (delta[1].size_bytes, delta[0])), ("", content.recipe)]
 
@@ -168,6 +188,6 @@ def _configuration_of(manifest: Manifest, gateway: str) -> Piece:
     piece = manifest.configurations.get(gateway, manifest.configuration)
     if piece is None:
         raise UpdateRefused(
-            f"{manifest.kind} {manifest.name} {manifest.version} has nothing for the gateway {gateway}"
+            f"{manifest.kind} {manifest.name} {manifest.version} does not include the gateway {gateway}"
         )
     return piece

@@ -1,4 +1,4 @@
-"""The installer: verifies an update, applies it on trial, and keeps it or rolls it back.
+"""The installer, which verifies an update, applies it on probation, and keeps it or rolls it back.
 
-Start with `installer`.
+Start reading at `installer`.
 """

@@ -1,4 +1,4 @@
-"""`python -m gateway.fleet.installer`: as `gateway fleet install`, without loading any other command."""
+"""`python -m gateway.fleet.installer`: like `gateway fleet install`, but loads no other command."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from gateway.fleet.installer.machine import Machine
 from gateway.fleet.locations import Locations
 
 if __name__ == "__main__":
-    parser = argparse.ArgumentParser(description="Install the update that the agent has asked for.")
+    parser = argparse.ArgumentParser(description="Install the update that the agent has requested.")
     parser.add_argument("--state", type=Path, default=INSTALLED_STATE)
     parser.add_argument("--config", type=Path)
     parser.add_argument("--restart", type=shlex.split, default=())

@@ -1,7 +1,8 @@
-"""`python -m gateway.fleet.installer.check`: what one release makes of one configuration.
+"""`python -m gateway.fleet.installer.check`: validates a configuration with a particular release.
 
-It runs as the gateway's user, and by the release that is to run. `Question` comes on the standard input and
-`CheckResult` goes to the standard output, as JSON. Releases of two versions meet here: fields are only added.
+It runs as the gateway's user, with the interpreter of the release that is going to run. It reads a `Question`
+from standard input and writes a `CheckResult` to standard output, both as JSON. Different releases exchange
+these structures, so fields may only be added.
 """
 
 from __future__ import annotations
@@ -23,46 +24,46 @@ if TYPE_CHECKING:
     from gateway.config.site import Site
     from gateway.pipeline.plan.compiled import Compiled
 
-# A release in which these do not load would be the last one that the gateway takes.
+# A release that cannot import these modules could never install another update.
 _OF_NEXT_UPDATE: Final = ("gateway.fleet.installer.installer", "gateway.fleet.trust.client")
 
 
 class Question(msgspec.Struct, frozen=True, kw_only=True):
-    """All paths are absolute."""
+    """The input of a configuration check. All paths are absolute."""
 
     configuration: str
     state: str
-    maps: str = ""  # a folder: the cases of its maps are run too
-    firmware_folder: str = ""  # the boards that take their images from here are asked for
-    images: str = ""  # a folder with what they are to get
+    maps: str = ""  # a folder of maps whose test cases are run too
+    firmware_folder: str = ""  # list the boards that get their images from this folder
+    images: str = ""  # a folder with the new images for those boards
 
 
 class Board(msgspec.Struct, frozen=True, kw_only=True):
-    """A device that is to get new firmware."""
+    """A device that will receive new firmware."""
 
     device: str
-    version: str  # of its image, as it will tell it
+    version: str  # version of the new image, as the device will report it
 
 
 class CheckResult(msgspec.Struct, frozen=True, kw_only=True):
-    """With `errors`, only `release` is known."""
+    """The result of a configuration check. If there are `errors`, the only other valid field is `release`."""
 
-    release: str  # the version of the software
+    release: str  # software version
     errors: tuple[str, ...] = ()  # as `gateway check` prints them
-    left_out: tuple[str, ...] = ()  # parts that would not run, as their driver is missing
-    version: str = ""  # of the configuration
+    left_out: tuple[str, ...] = ()  # components that would not run because their driver is missing
+    version: str = ""  # configuration version
     time_zone: str | None = None
-    at_start: str = ""  # a digest of what a reload does not take over
+    at_start: str = ""  # digest of the settings that need a restart to take effect
     journal_directory: str | None = None  # as configured, empty for the default; None if unknown
-    idle_uplinks: tuple[str, ...] = ()  # that no rule of `publish` names
+    idle_uplinks: tuple[str, ...] = ()  # uplinks that no `publish` rule refers to
     has_fleet_section: bool = False
     keeps_fleet: bool = False
     takes_sticks: bool = True
     boards: tuple[Board, ...] = ()
 
 
-def answer(question: Question) -> CheckResult:
-    """Opens no connection and writes nothing."""
+def answer(request: Question) -> CheckResult:
+    """Check the configuration and return the result. Opens no connections and writes no files."""
     from gateway.config.load import ConfigErrors, check
     from gateway.pipeline.maps.folder import faults_of_maps
     from gateway.pipeline.plan.compiled import compile_site
@@ -71,17 +72,17 @@ def answer(question: Question) -> CheckResult:
 
     for module in _OF_NEXT_UPDATE:
         importlib.import_module(module)
-    report = check(Path(question.configuration), kinds(state=Path(question.state)))
+    report = check(Path(request.configuration), kinds(state=Path(request.state)))
     errors = list(report.errors)
-    if question.maps:
-        errors += [fault for fault in faults_of_maps(Path(question.maps)) if fault not in errors]
+    if request.maps:
+        errors += [error for error in faults_of_maps(Path(request.maps)) if error not in errors]
     site = report.site
     boards: tuple[Board, ...] = ()
     try:
         if site is not None:
-            boards = _boards(compile_site(site), question)
-    except ConfigErrors as found:
-        errors += found.errors
+            boards = _boards(compile_site(site), request)
+    except ConfigErrors as failure:
+        errors += failure.errors
     if site is None or errors:
         return CheckResult(release=own_version(), errors=tuple(errors))
     fleet = None if (spec := site.section(FleetSpec)) is None else spec.section
@@ -101,7 +102,7 @@ def answer(question: Question) -> CheckResult:
 
 
 def _at_start(site: Site) -> str:
-    """Of the sections of which a reload may leave a part to the next start."""
+    """Return a digest of the sections that a reload may not apply completely without a restart."""
     sections = (
         site.name,
         site.site,
@@ -111,25 +112,24 @@ def _at_start(site: Site) -> str:
         site.section(CacheSection),
     )
     text = repr(sections)
-    for copy in (str(site.directory), os.environ.get("CREDENTIALS_DIRECTORY", "")):  # others for each check
+    # these paths differ between checks
+    for copy in (str(site.directory), os.environ.get("CREDENTIALS_DIRECTORY", "")):
         text = text.replace(copy, "")
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-def _boards(compiled: Compiled, question: Question) -> tuple[Board, ...]:
-    """Raises `ConfigErrors` where one cannot take any of the images."""
+def _boards(compiled: Compiled, request: Question) -> tuple[Board, ...]:
+    """Return the boards that use the firmware folder. Raises `ConfigErrors` if no image fits one of them."""
     from gateway.config.load import ConfigErrors
     from gateway.core.firmware import FirmwareLink
 
     boards = []
-    for link in compiled.links.values() if question.images else ():
-        if isinstance(link, FirmwareLink) and Path(link.firmware_folder) == Path(question.firmware_folder):
+    for link in compiled.links.values() if request.images else ():
+        if isinstance(link, FirmwareLink) and Path(link.firmware_folder) == Path(request.firmware_folder):
             try:
-                boards.append(
-                    Board(device=link.board_name, version=link.firmware_version_in(question.images))
-                )
-            except ValueError as fault:
-                raise ConfigErrors([f"device {link.board_name}: {fault}"]) from None
+                boards.append(Board(device=link.board_name, version=link.firmware_version_in(request.images)))
+            except ValueError as error:
+                raise ConfigErrors([f"device {link.board_name}: {error}"]) from None
     return tuple(boards)
 
 

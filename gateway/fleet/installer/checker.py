@@ -1,4 +1,4 @@
-"""Checks a configuration as it would be after a switch, before anything is changed."""
+"""Checks a configuration as it would be after an update, before anything is changed."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from gateway.fleet.locations import Locations
 CHECK_S: Final = 600.0
 FAULTS_SHOWN: Final = 5
 _MODULE: Final = "gateway.fleet.installer.check"
-_IN_MEMORY: Final = Path("/dev/shm")  # noqa: S108 - only the parent of a folder that tempfile makes
+_IN_MEMORY: Final = Path("/dev/shm")  # noqa: S108 - only the parent of a folder that tempfile creates
 
 Changes: TypeAlias = Mapping[str, bytes | Path | None]
-"""By their names below the configuration: contents of files, targets of links, None for what is gone."""
+"""Changes by path relative to the configuration folder: file content, a symlink target, or None to delete."""
 
 
 class Checker:
-    """Runs `check` as the gateway's user, on a copy of the configuration that is made of links."""
+    """Runs `check` as the gateway's user, on a copy of the configuration that consists of symlinks."""
 
     def __init__(self, locations: Locations, user: GatewayUser, credentials: CredentialFolder) -> None:
         self._locations: Final = locations
@@ -47,38 +47,39 @@ class Checker:
         maps: str = "",
         firmware: tuple[Path, Path] | None = None,
     ) -> CheckResult:
-        """Raises `UpdateRefused` where the check itself does not work, and `OSError`.
+        """Check the configuration with `changes` applied, using the interpreter `python`.
 
-        `maps`: a name among `changes`. `firmware`: the folder that boards name, and that with new images.
+        `maps` is a key of `changes`. `firmware` is the folder that the boards refer to and the folder with
+        the new images. Raises `OSError`, or `UpdateRefused` if the check cannot be run.
         """
         with self._user.acting():
             main = main_file(self._locations.configuration).absolute()
-            home = main.parent.resolve()
-        with self._secrets(credentials or {}) as secrets, self._copy(home, changes or {}) as copy:
-            question = Question(
+            config_dir = main.parent.resolve()
+        with self._secrets(credentials or {}) as secrets, self._copy(config_dir, changes or {}) as copy:
+            request = Question(
                 configuration=str(copy / main.name),
                 state=str(self._locations.state.absolute()),
                 maps=str(copy / maps) if maps else "",
                 firmware_folder=str(firmware[0]) if firmware else "",
                 images=str(firmware[1]) if firmware else "",
             )
-            checked = self._ask(python, question, secrets)
+            checked = self._ask(python, request, secrets)
 
         def shortened(lines: Iterable[str]) -> tuple[str, ...]:
             return tuple(
-                one.replace(f"{copy}/", "").replace(f"{secrets}/{PREFIX}", f"{FOLDER}/") for one in lines
+                line.replace(f"{copy}/", "").replace(f"{secrets}/{PREFIX}", f"{FOLDER}/") for line in lines
             )
 
         return msgspec.structs.replace(
             checked, errors=shortened(checked.errors), left_out=shortened(checked.left_out)
         )
 
-    def _ask(self, python: Path, question: Question, secrets: Path) -> CheckResult:
+    def _ask(self, python: Path, request: Question, secrets: Path) -> CheckResult:
         user = self._user if self._user.is_another else None
         try:
-            done = subprocess.run(  # noqa: S603 - the interpreter of a release that is verified
-                ["nice", python, "-I", "-B", "-m", _MODULE],  # noqa: S607 - of coreutils
-                input=msgspec.json.encode(question),
+            process = subprocess.run(  # noqa: S603 - the interpreter of a verified release
+                ["nice", python, "-I", "-B", "-m", _MODULE],  # noqa: S607 - from coreutils
+                input=msgspec.json.encode(request),
                 capture_output=True,
                 check=False,
                 timeout=CHECK_S,
@@ -88,23 +89,26 @@ class Checker:
                 group=None if user is None else user.gid,
                 extra_groups=None if user is None else user.groups,
             )
-            return msgspec.json.decode(done.stdout, type=CheckResult)
+            return msgspec.json.decode(process.stdout, type=CheckResult)
         except subprocess.TimeoutExpired:
-            raise UpdateRefused(f"the check of the configuration did not end within {CHECK_S:g} s") from None
+            raise UpdateRefused(f"the configuration check timed out after {CHECK_S:g} s") from None
         except msgspec.DecodeError:
-            lines = done.stderr.decode(errors="replace").strip().splitlines()
-            said = lines[-1] if lines else f"exit code {done.returncode}"
-            if "No module named 'gateway.fleet" in said:
-                raise UpdateRefused("that release has no installer: no further update would come") from None
-            raise UpdateRefused(f"the check of the configuration does not run: {said}") from None
+            lines = process.stderr.decode(errors="replace").strip().splitlines()
+            last_line = lines[-1] if lines else f"exit code {process.returncode}"
+            if "No module named 'gateway.fleet" in last_line:
+                raise UpdateRefused(
+                    "the release has no installer, so no further updates could be installed"
+                ) from None
+            raise UpdateRefused(f"cannot run the configuration check: {last_line}") from None
 
     @contextlib.contextmanager
     def _secrets(self, changes: Mapping[str, bytes | None]) -> Iterator[Path]:
-        """A folder like that in which systemd hands the gateway its credentials."""
-        wanted = {**self._credentials.read(), **changes}
-        files = {f"{PREFIX}{name}": data for name, data in wanted.items() if data is not None}
-        if handed := os.environ.get("CREDENTIALS_DIRECTORY"):  # an administrator has added them to both units
-            files |= {path.name: path.read_bytes() for path in Path(handed).iterdir()}
+        """Yield a temporary folder like the one in which systemd passes credentials to the gateway."""
+        merged = {**self._credentials.read(), **changes}
+        files = {f"{PREFIX}{name}": data for name, data in merged.items() if data is not None}
+        # an administrator has added these credentials to both units
+        if systemd_folder := os.environ.get("CREDENTIALS_DIRECTORY"):
+            files |= {path.name: path.read_bytes() for path in Path(systemd_folder).iterdir()}
         with tempfile.TemporaryDirectory(dir=_IN_MEMORY if os.access(_IN_MEMORY, os.W_OK) else None) as name:
             folder = Path(name)
             for file, data in files.items():
@@ -116,37 +120,46 @@ class Checker:
             yield folder
 
     @contextlib.contextmanager
-    def _copy(self, home: Path, changes: Changes) -> Iterator[Path]:
-        """The folder of the configuration with these changes. Its parents are there too, for `../ca.pem`."""
+    def _copy(self, config_dir: Path, changes: Changes) -> Iterator[Path]:
+        """Yield a copy of the configuration folder with `changes` applied.
+
+        Its parent folders are mirrored too, so that paths such as `../ca.pem` work.
+        """
         if not changes:
-            yield home
+            yield config_dir
             return
         with self._user.acting():
             top = tempfile.TemporaryDirectory()
         try:
             with self._user.acting():
-                by_path = {home / name: one for name, one in changes.items()}
-                files = (*by_path, *yaml_files(home, self._locations.state))  # `**` follows no link
+                by_path = {config_dir / name: change for name, change in changes.items()}
+                # `**` does not follow symlinks
+                files = (*by_path, *yaml_files(config_dir, self._locations.state))
                 _mirror(
                     Path("/"), Path(top.name), by_path, {folder for file in files for folder in file.parents}
                 )
-            yield Path(top.name, *home.parts[1:])
+            yield Path(top.name, *config_dir.parts[1:])
         finally:
             with self._user.acting():
                 top.cleanup()
 
 
-def refuse_faults(checked: CheckResult, what: str, *, present: CheckResult | None = None) -> None:
-    """Raises `UpdateRefused` with the faults of `what`; also where more is left out than at `present`."""
+def refuse_faults(checked: CheckResult, subject: str, *, present: CheckResult | None = None) -> None:
+    """Raise `UpdateRefused` if the check found errors, or more omitted components than `present` has.
+
+    `subject` is the subject of the error message.
+    """
     has_lost_parts = present is not None and len(checked.left_out) > len(present.left_out)
-    if faults := checked.errors or (checked.left_out if has_lost_parts else ()):
-        more = len(faults) - FAULTS_SHOWN
-        lines = [*faults[:FAULTS_SHOWN], *([f"and {more} more"] if more > 0 else [])]
-        raise UpdateRefused("\n".join([f"{what} has faults:", *lines]))
+    if errors := checked.errors or (checked.left_out if has_lost_parts else ()):
+        more = len(errors) - FAULTS_SHOWN
+        lines = [*errors[:FAULTS_SHOWN], *([f"and {more} more"] if more > 0 else [])]
+        raise UpdateRefused("\n".join([f"{subject} has errors:", *lines]))
 
 
 def _mirror(real: Path, copy: Path, changes: Mapping[Path, bytes | Path | None], folders: set[Path]) -> None:
-    """`folders` are made anew; all else that does not change is a link to the real thing."""
+    """Mirror `real` into `copy` with `changes` applied: create `folders`, and symlink
+    everything unchanged.
+    """
     try:
         paths = set(real.iterdir())
     except (FileNotFoundError, PermissionError):

@@ -1,4 +1,4 @@
-"""A configuration as an update: its files and credentials replace those on the disk."""
+"""Configuration updates, which replace the configuration files and credentials on disk."""
 
 from __future__ import annotations
 
@@ -36,16 +36,19 @@ from gateway.fleet.installer.running_gateway import NoAnswer
 from gateway.fleet.manifest import Manifest
 from gateway.fleet.trust.configurations import open_configuration
 
-SNAPSHOTS: Final = "configurations"  # in the installer's folder
-_BY: Final = "the fleet's installer"  # as the console's record of a change has it
+SNAPSHOTS: Final = "configurations"  # subfolder of the installer's folder
+_BY: Final = "the fleet's installer"  # author of the change in the console's change record
 _SECRETS: Final = f"{FOLDER}/"
 
 Files: TypeAlias = Mapping[str, bytes | None]
-"""By their names below the configuration. None: it is not there."""
+"""File contents by path relative to the configuration folder. None means that the file does not exist."""
 
 
 class ConfigurationUpdate(KindOfUpdate):
-    """Files that no configuration of the fleet names stay. Those changed by hand stay as NAME.by-hand."""
+    """Installs a configuration.
+
+    Files that no fleet configuration contains are left alone. Locally edited files are saved as NAME.by-hand.
+    """
 
     def __init__(self, machine: Machine) -> None:
         self._machine: Final = machine
@@ -53,81 +56,95 @@ class ConfigurationUpdate(KindOfUpdate):
         self._change: Final = FileSet(machine.filesystem, configuration_change(machine.locations.state))
 
     def prepare(self, manifest: Manifest, present: BeforeSwitch) -> Switch:
-        """As `KindOfUpdate.prepare`."""
+        """Decrypt and check the new configuration, and save snapshots of the old and new files."""
         machine, gateway = self._machine, present.identity.gateway
         [piece] = needed_pieces(manifest, gateway, machine.store, machine.inbox)
         key = machine.locations.decryption_key.read_bytes()
         files = open_configuration(read_piece(machine.inbox, piece), key, gateway)
         sent = {} if present.kept is None else self._load(present.kept.switch.after)
-        gone = [name for name, data in sent.items() if data is not None and BY_HAND not in name]
-        return self._switch_to({**dict.fromkeys(gone), **files}, sent, present, is_new=True)
+        previous_files = [name for name, data in sent.items() if data is not None and BY_HAND not in name]
+        return self._switch_to({**dict.fromkeys(previous_files), **files}, sent, present, is_new=True)
 
-    def prepare_undoing(self, kept: Version, present: BeforeSwitch) -> Switch:
-        """As `KindOfUpdate.prepare_undoing`."""
+    def prepare_undoing(self, version: Version, present: BeforeSwitch) -> Switch:
+        """Prepare the switch back to the configuration that preceded `version`."""
         return self._switch_to(
-            self._load(kept.switch.before), self._load(kept.switch.after), present, is_new=False
+            self._load(version.switch.before), self._load(version.switch.after), present, is_new=False
         )
 
-    def apply(self, name: str, switch: Switch, tell: Callable[[str], None]) -> None:  # noqa: ARG002 - as all kinds
-        """As `KindOfUpdate.apply`. A secret is there before a file names it, and until none does."""
-        machine, wanted = self._machine, self._load(switch.after)
-        secrets = _secrets_of(wanted)
+    # unused
+    def apply(self, name: str, switch: Switch, on_progress: Callable[[str], None]) -> None:  # noqa: ARG002
+        """Write the configuration of `switch.after` and make the gateway apply it.
+
+        A secret is written before any file refers to it, and removed only after no file does.
+        """
+        machine, desired = self._machine, self._load(switch.after)
+        secrets = _secrets_of(desired)
         machine.credentials.write({name: data for name, data in secrets.items() if data is not None})
         with machine.user.acting(), self._keeping_starts_out():
-            self._change.put_back()  # half of an earlier try, or what the console has begun since
-        found = self._read(wanted)
-        changes = {**wanted, **self._copies(found, wanted, self._load(switch.before))}
-        changes = {name: data for name, data in _plain_of(changes).items() if data != found.get(name)}
+            # undo a partial earlier attempt, or a change that the console has started since
+            self._change.put_back()
+        on_disk = self._read(desired)
+        changes = {**desired, **self._copies(on_disk, desired, self._load(switch.before))}
+        changes = {name: data for name, data in _plain_of(changes).items() if data != on_disk.get(name)}
         if changes:
-            # After a power cut the gateway itself puts back half a change, before it reads its files.
+            # After a power cut, the gateway itself rolls back a partial change before it reads its files.
             with machine.user.acting(), self._keeping_starts_out():
                 private = [name for name in changes if PurePosixPath(name).suffix not in SUFFIXES]
                 self._change.replace(machine.home, changes, {"by": _BY}, secrets=private)
                 self._change.keep()
         machine.credentials.write(secrets)
-        if other := self._first_other(wanted):
+        if other := self._first_other(desired):
             raise StorageError(
-                f"{machine.home / other}: found other bytes after writing, expected the signed ones"
+                f"{machine.home / other}: found different content after writing, expected the signed content"
             )
         self._running.take_over(switch)
 
-    def absence(self, switch: Switch, look: GatewaySnapshot | None) -> str:
-        """As `KindOfUpdate.absence`."""
-        is_another = look is not None and look.configuration != switch.after.configuration
-        if is_another and (other := self._first_other(self._load(switch.after))):
-            raise UpdateFailed(f"somebody changed {other} while the configuration was on trial")
-        return self._running.absence(switch, look)
+    def absence(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
+        """Return why the new configuration is not running, or an empty string.
 
-    def _switch_to(self, wanted: Files, sent: Files, present: BeforeSwitch, *, is_new: bool) -> Switch:
-        """`sent`: what the fleet wrote last. `is_new`: it is not the configuration of before."""
+        Raises `UpdateFailed` if one of its files was changed in the meantime.
+        """
+        is_another = snapshot is not None and snapshot.configuration != switch.after.configuration
+        if is_another and (other := self._first_other(self._load(switch.after))):
+            raise UpdateFailed(f"{other} was changed while the configuration was on probation")
+        return self._running.absence(switch, snapshot)
+
+    def _switch_to(self, desired: Files, sent: Files, present: BeforeSwitch, *, is_new: bool) -> Switch:
+        """Check the files `desired` and return the switch to them.
+
+        `sent` holds the files that the fleet wrote last. `is_new` is False for a rollback.
+        """
         machine = self._machine
         with machine.user.acting():
             if self._change.pending() is not None:
-                raise UpdatePostponed("a change of the configuration is on trial in the console")
-            for name in wanted:
+                raise UpdatePostponed("a configuration change in the console is pending confirmation")
+            for name in desired:
                 self._check_place(name)
         if present.look is not None:
             refuse_faults(
-                present.checked, "there is no way back: the gateway runs, but its configuration on disk"
+                present.checked,
+                "rollback would be impossible: the gateway is running, but its configuration on disk",
             )
-        checked = machine.checker.check(machine.python(), _plain_of(wanted), credentials=_secrets_of(wanted))
+        checked = machine.checker.check(
+            machine.python(), _plain_of(desired), credentials=_secrets_of(desired)
+        )
         refuse_faults(checked, "the configuration", present=present.checked)
         if is_new:
             _check_stays_in_fleet(checked, present)
             _check_still_publishes(checked, present)
             _check_keeps_backlog(checked, present, machine)
-        found = self._read(wanted)
-        copies = self._copies(found, wanted, sent)
-        size = sum(len(data or b"") for files in (found, wanted, copies) for data in files.values())
+        on_disk = self._read(desired)
+        copies = self._copies(on_disk, desired, sent)
+        size = sum(len(data or b"") for files in (on_disk, desired, copies) for data in files.values())
         for folder in (machine.home, machine.locations.state, machine.locations.installer):
             machine.check_room(folder, 3 * size)
         return Switch(
-            before=self._save({**found, **dict.fromkeys(copies)}, present.checked),
-            after=self._save({**wanted, **copies}, checked),
+            before=self._save({**on_disk, **dict.fromkeys(copies)}, present.checked),
+            after=self._save({**desired, **copies}, checked),
             needs_restart=present.look is None
             or present.look.configuration != present.checked.version
             or checked.at_start != present.checked.at_start
-            or _secrets_of(found) != _secrets_of(wanted),  # systemd hands them over at a start
+            or _secrets_of(on_disk) != _secrets_of(desired),  # systemd passes credentials only at startup
         )
 
     def _check_place(self, name: str) -> None:
@@ -138,57 +155,60 @@ class ConfigurationUpdate(KindOfUpdate):
             return
         path = machine.home / name
         if parts[0] in {FOLDER, FLEET_DIRECTORY} or path.is_relative_to(machine.locations.state.absolute()):
-            raise UpdateRefused(f"found the file {name!r}, expected one of the configuration")
-        for place in (machine.home.joinpath(*parts[: count + 1]) for count in range(len(parts))):
-            if place.is_symlink() or (
-                place.exists() and not (place.is_file() if place == path else place.is_dir())
+            raise UpdateRefused(f"found the file {name!r}, expected a configuration file")
+        for component in (machine.home.joinpath(*parts[: count + 1]) for count in range(len(parts))):
+            if component.is_symlink() or (
+                component.exists() and not (component.is_file() if component == path else component.is_dir())
             ):
-                expected = "a plain file" if place == path else "a folder"
-                raise UpdateRefused(f"{place}: found a link or something else, expected {expected}")
+                expected = "a regular file" if component == path else "a folder"
+                raise UpdateRefused(f"{component}: found a symlink or another file type, expected {expected}")
         folder = next(parent for parent in path.parents if parent.exists())
         if not os.access(folder, os.W_OK, effective_ids=True):
             raise UpdateRefused(
-                f"the gateway's user may not write {folder}: "
-                f"`sudo chgrp edge-gateway {folder}; sudo chmod g+w {folder}`"
+                f"the gateway's user cannot write to {folder}: `sudo chgrp edge-gateway {folder}; sudo chmod "
+                f"g+w {folder}`"
             )
 
-    def _copies(self, found: Files, wanted: Files, known: Files) -> dict[str, bytes | None]:
-        """Of files that were changed by hand and are replaced now, by the names that the copies get."""
+    def _copies(self, on_disk: Files, desired: Files, deployed: Files) -> dict[str, bytes | None]:
+        """Return backup copies of the locally edited files that are about to be replaced, keyed by backup
+        name.
+        """
         copies: dict[str, bytes | None] = {}
         with self._machine.user.acting():
-            for name, data in _plain_of(found).items():
-                if data not in {None, wanted[name], known.get(name)}:
+            for name, data in _plain_of(on_disk).items():
+                if data not in {None, desired[name], deployed.get(name)}:
                     names = (
                         f"{name}{BY_HAND}{f'-{count}' if count > 1 else ''}" for count in itertools.count(1)
                     )
                     copies[
                         next(
-                            one
-                            for one in names
-                            if one not in wanted and not os.path.lexists(self._machine.home / one)
+                            candidate
+                            for candidate in names
+                            if candidate not in desired
+                            and not os.path.lexists(self._machine.home / candidate)
                         )
                     ] = data
         return copies
 
     def _read(self, names: Files) -> dict[str, bytes | None]:
-        """As they are on the disk."""
+        """Read the named files and credentials from disk. A missing one maps to None."""
         secrets = self._machine.credentials.read() if _secrets_of(names) else {}
-        found = {f"{_SECRETS}{name}": secrets.get(name) for name in _secrets_of(names)}
+        on_disk = {f"{_SECRETS}{name}": secrets.get(name) for name in _secrets_of(names)}
         with self._machine.user.acting():
             for name in _plain_of(names):
                 path = self._machine.home / name
-                found[name] = read_whole(path) if path.is_file() else None
-        return found
+                on_disk[name] = read_whole(path) if path.is_file() else None
+        return on_disk
 
-    def _first_other(self, wanted: Files) -> str:
-        return next((name for name, data in self._read(wanted).items() if data != wanted[name]), "")
+    def _first_other(self, desired: Files) -> str:
+        return next((name for name, data in self._read(desired).items() if data != desired[name]), "")
 
     @contextlib.contextmanager
     def _keeping_starts_out(self) -> Iterator[None]:
-        """A gateway that starts just now would put back the change that is being written."""
+        """Prevent the gateway from starting, because it would roll back the change that is being written."""
         try:
             lock = self._machine.filesystem.lock(self._machine.locations.state / LOCK)
-        except StorageError:  # a gateway runs, so none starts
+        except StorageError:  # a gateway is already running, so no other can start
             yield
             return
         with contextlib.closing(lock):
@@ -204,7 +224,7 @@ class ConfigurationUpdate(KindOfUpdate):
     def _load(self, side: Side) -> dict[str, bytes | None]:
         data = WholeFile(self._machine.filesystem, self._path_of(side)).read()
         if data is None:
-            raise StorageError(f"{self._path_of(side)} is missing, expected a configuration")
+            raise StorageError(f"{self._path_of(side)} is missing, expected a configuration snapshot")
         return msgspec.msgpack.decode(data, type=dict[str, bytes | None])
 
     def _path_of(self, side: Side) -> Path:
@@ -220,20 +240,22 @@ def _secrets_of(files: Files) -> dict[str, bytes | None]:
 
 
 def _check_stays_in_fleet(checked: CheckResult, present: BeforeSwitch) -> None:
-    """Nobody could send the configuration that mends this."""
+    """Reject a configuration that would cut the gateway off from the fleet, as no update
+    could repair that.
+    """
     if present.checked.keeps_fleet and not checked.keeps_fleet:
-        lacks = "found no `fleet: server`, but this gateway keeps the fleet"
+        problem = "found no `fleet: server`, but this gateway is the fleet server"
     elif present.checked.has_fleet_section and not checked.has_fleet_section:
-        lacks = "found no section `fleet`, expected one as the running configuration has"
+        problem = "found no `fleet` section, expected one as in the running configuration"
     elif not present.identity.url and not checked.takes_sticks:
-        lacks = "found `fleet: stick: never`, but this gateway gets its updates only by stick"
+        problem = "found `fleet: stick: never`, but this gateway receives updates only by stick"
     else:
         return
-    raise UpdateRefused(f"the configuration would take the gateway out of the fleet: {lacks}")
+    raise UpdateRefused(f"the configuration would disconnect the gateway from the fleet: {problem}")
 
 
 def _check_keeps_backlog(checked: CheckResult, present: BeforeSwitch, machine: Machine) -> None:
-    """Postpone a move of the journal while something waits in it."""
+    """Postpone an update that moves the journal directory while the journal has a backlog."""
     directories = {checked.journal_directory, present.checked.journal_directory}
     is_moving = None not in directories and len(directories) > 1
     if not is_moving or present.look is None:
@@ -245,17 +267,20 @@ def _check_keeps_backlog(checked: CheckResult, present: BeforeSwitch, machine: M
         machine.sleep(RECHECK_S)
         try:
             backlog.see(machine.gateway.look())
-        except NoAnswer:  # the last snapshot decides
+        except NoAnswer:  # use the last snapshot
             break
     if backlog.why:
         raise UpdatePostponed(backlog.why)
 
 
 def _check_still_publishes(checked: CheckResult, present: BeforeSwitch) -> None:
-    """The watch cannot tell an uplink without rules from one whose values do not change."""
+    """Reject a configuration that removes all publish rules of an uplink that is delivering values.
+
+    Probation cannot distinguish an uplink without rules from one whose values do not change.
+    """
     for name in checked.idle_uplinks:
         if name in Baseline.of(present.look).delivering and name not in present.checked.idle_uplinks:
             raise UpdateRefused(
-                f"no values would reach the uplink {name} any more: found no rule of `publish` for it, "
-                "expected one; if that is meant, remove the uplink too"
+                f"the uplink {name} would receive no more values: found no `publish` rule for it, expected "
+                "one; if this is intended, remove the uplink too"
             )

@@ -1,4 +1,6 @@
-"""The folder `credentials` of the configuration, which is root's although its parent is not."""
+"""Access to the configuration's `credentials` folder, which root owns although its parent folder is not
+root's.
+"""
 
 from __future__ import annotations
 
@@ -15,20 +17,23 @@ from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.whole import replace_file
 from gateway.fleet.errors import UpdateRefused
 
-_UNFINISHED: Final = ".unfinished"  # no credential is called so
+_UNFINISHED: Final = ".unfinished"  # not a valid credential name
 
 
 class CredentialFolder:
-    """Methods raise `OSError`, and `UpdateRefused` where something else stands in the folder's place."""
+    """The `credentials` folder of a configuration.
 
-    def __init__(self, filesystem: FileSystem, home: Path, user: GatewayUser) -> None:
-        """`home`: the folder of the configuration."""
+    Methods raise `OSError`, or `UpdateRefused` if the folder has the wrong owner or permissions.
+    """
+
+    def __init__(self, filesystem: FileSystem, config_dir: Path, user: GatewayUser) -> None:
+        """Use the `credentials` folder in the configuration folder `config_dir`."""
         self._filesystem: Final = filesystem
-        self._path: Final = home / FOLDER
+        self._path: Final = config_dir / FOLDER
         self._user: Final = user
 
     def read(self) -> dict[str, bytes]:
-        """All of them, by name."""
+        """Return all credentials by name."""
         with self._opened() as folder:
             paths = sorted(folder.iterdir()) if folder.is_dir() else []
             return {
@@ -37,12 +42,15 @@ class CredentialFolder:
                 if is_credential_name(path.name) and path.is_file()
             }
 
-    def write(self, wanted: Mapping[str, bytes | None]) -> None:
-        """None removes one. Each is durable, and has the old secret or the new one after a power cut."""
-        found = self.read()
+    def write(self, desired: Mapping[str, bytes | None]) -> None:
+        """Write credentials durably; a value of None deletes one.
+
+        After a power cut, each credential has either its old or its new content.
+        """
+        existing = self.read()
         with self._opened() as folder:
-            for name, data in wanted.items():
-                if data == found.get(name):
+            for name, data in desired.items():
+                if data == existing.get(name):
                     continue
                 if data is None:
                     self._filesystem.unlink(folder / name)
@@ -55,17 +63,21 @@ class CredentialFolder:
 
     @contextlib.contextmanager
     def _opened(self) -> Iterator[Path]:
-        """Root works only in a folder that is his alone, and holds it open so that nobody swaps it."""
+        """Yield the folder's path, with root's privileges only if root alone can access the folder.
+
+        In that case the folder is held open so that it cannot be swapped. Otherwise act as the gateway's
+        user.
+        """
         with contextlib.ExitStack() as stack:
             with self._user.acting():
                 try:
                     descriptor = os.open(self._path, os.O_PATH | os.O_NOFOLLOW | os.O_DIRECTORY)
-                except (FileNotFoundError, NotADirectoryError):  # a link is none
+                except (FileNotFoundError, NotADirectoryError):  # a symlink does not count as a directory
                     descriptor = None
             if descriptor is not None:
                 stack.callback(os.close, descriptor)
-                found = os.fstat(descriptor)
-                if self._user.is_another and found.st_uid == 0 and not found.st_mode & 0o077:
+                status = os.fstat(descriptor)
+                if self._user.is_another and status.st_uid == 0 and not status.st_mode & 0o077:
                     yield Path(f"/proc/self/fd/{descriptor}")
                     return
             with self._user.acting():
@@ -73,6 +85,6 @@ class CredentialFolder:
                     yield self._path
                 except PermissionError as error:
                     raise UpdateRefused(
-                        f"{self._path}: {error.strerror}; expected a folder of the gateway's user, or one "
-                        f"that only root can open: `sudo chmod 700 {self._path}`"
+                        f"{self._path}: {error.strerror}; expected a folder owned by the gateway's user, or "
+                        f"one that only root can open: `sudo chmod 700 {self._path}`"
                     ) from error

@@ -1,4 +1,4 @@
-"""Builds the snapshot of a release that has no snapshot route, from its `/v1/status`."""
+"""Builds a gateway snapshot from `/v1/status`, for older releases that have no snapshot route."""
 
 from __future__ import annotations
 
@@ -52,21 +52,21 @@ class _Services(msgspec.Struct):
 
 
 class EarlierStatus(StatusExcerpt, kw_only=True):
-    """The type to decode `/v1/status` with."""
+    """The `/v1/status` response of an older release."""
 
     cluster: _Cluster | None
     services: _Services | None = None
 
 
 def earlier_snapshot(status: EarlierStatus, *, pid: int, tags: Mapping[str, bool]) -> GatewaySnapshot:
-    """Return a snapshot without probes and clients. `tags` says whether each is good."""
+    """Return a snapshot without probes and clients. `tags` maps each tag to whether its quality is good."""
     absence = None if status.cluster is None else describe_absence(status.cluster)
     snapshot = snapshot_of(status, pid=pid, tags=tags, components=dict(_components(status)), absence=absence)
     return msgspec.structs.replace(snapshot, reports_console=False)
 
 
 def _components(status: EarlierStatus) -> Iterator[tuple[str, ComponentSnapshot]]:
-    """Yield what the status reveals of the components."""
+    """Yield the name and snapshot of each component that appears in the status."""
     for kind, links in (("link", status.links), ("server", status.servers)):
         for link in links:
             state = _STATES.get(link.state, "down")

@@ -1,4 +1,4 @@
-"""Firmware as an update, for each board whose `firmware: folder` is that of the update's name."""
+"""Firmware updates, which apply to every board whose `firmware: folder` matches the update's name."""
 
 from __future__ import annotations
 
@@ -18,53 +18,53 @@ from gateway.fleet.installer.rules import UpdatePostponed
 from gateway.fleet.installer.running_gateway import NoAnswer
 from gateway.fleet.manifest import Manifest
 
-BUSY_S_MAX: Final = 48 * 3600  # a board's own trial may last a day, and its restart waits for its condition
+BUSY_S_MAX: Final = 48 * 3600  # a board's own probation may last a day, and its restart waits for a condition
 LOOK_S: Final = 1.0
 
 
 class FirmwareUpdate(KindOfUpdate):
-    """One board after the other. The driver sends the image, and the board has a trial of its own."""
+    """Updates boards one at a time. The driver sends the image, and each board runs its own probation."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine: Final = machine
 
     def prepare(self, manifest: Manifest, present: BeforeSwitch) -> Switch:
-        """As `KindOfUpdate.prepare`."""
+        """Unpack and check the firmware images, and return the switch to them."""
         tree = self._machine.unpack(manifest)
         return self._switch_to(manifest.name, self._machine.folder_of(tree), (tree.digest,), present)
 
-    def prepare_undoing(self, kept: Version, present: BeforeSwitch) -> Switch:
-        """As `KindOfUpdate.prepare_undoing`."""
-        before = kept.switch.before
+    def prepare_undoing(self, version: Version, present: BeforeSwitch) -> Switch:
+        """Prepare the switch back to the firmware that preceded `version`."""
+        before = version.switch.before
         if not before.target:
-            raise UpdateRefused("the firmware of before did not come from the fleet: publish its image")
-        return self._switch_to(kept.installed.name, Path(before.target), before.trees, present)
+            raise UpdateRefused("the previous firmware did not come from the fleet: publish its image")
+        return self._switch_to(version.installed.name, Path(before.target), before.trees, present)
 
-    def apply(self, name: str, switch: Switch, tell: Callable[[str], None]) -> None:
-        """As `KindOfUpdate.apply`. Returns when each board has kept its image."""
+    def apply(self, name: str, switch: Switch, on_progress: Callable[[str], None]) -> None:
+        """Send the images of `switch.after` to the boards, and return once every board has kept its image."""
         link = self._link(name)
         self._machine.point_link(link, switch.after.target, by_way_of=link.with_name(".new"))
         for device, version in switch.after.boards.items():
-            found = self._await_rest(device, tell)
-            if found.version == version:
+            state = self._await_rest(device, on_progress)
+            if state.version == version:
                 continue
             if not switch.after.target:
                 raise UpdateFailed(
-                    f"{device} stays at version {found.version}: the fleet has no image of version {version}"
+                    f"{device} stays at version {state.version}: the fleet has no image for version {version}"
                 )
             self._machine.gateway.send_firmware(device, version)
-            self._await_rest(device, tell, version)
+            self._await_rest(device, on_progress, version)
 
-    def absence(self, switch: Switch, look: GatewaySnapshot | None) -> str:
-        """As `KindOfUpdate.absence`."""
-        for device, version in switch.after.boards.items() if look is not None else ():
+    def absence(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
+        """Return why a board is not running its new firmware, or an empty string."""
+        for device, version in switch.after.boards.items() if snapshot is not None else ():
             try:
-                found = self._machine.gateway.firmware(device)
+                state = self._machine.gateway.firmware(device)
             except NoAnswer as error:
                 return str(error)
-            if found.is_busy or found.version != version:
-                said = found.progress if found.is_busy else f"found version {found.version or 'none'}"
-                return f"{device}: {said}, expected that it runs version {version}"
+            if state.is_busy or state.version != version:
+                detail = state.progress if state.is_busy else f"found version {state.version or 'none'}"
+                return f"{device}: {detail}, expected version {version}"
         return ""
 
     def _switch_to(self, name: str, images: Path, trees: tuple[str, ...], present: BeforeSwitch) -> Switch:
@@ -74,48 +74,54 @@ class FirmwareUpdate(KindOfUpdate):
         refuse_faults(checked, "the firmware")
         if not checked.boards:
             raise UpdateRefused(
-                f"found no board for it, expected a device with `firmware: {{folder: {link}}}`"
+                f"found no board for this firmware, expected a device with `firmware: {{folder: {link}}}`"
             )
         running = {board.device: self._version_of(board.device) for board in checked.boards}
-        kept = () if present.kept is None else present.kept.switch.after.trees
+        previous_trees = () if present.kept is None else present.kept.switch.after.trees
         return Switch(
-            before=Side(target=target_of(link), trees=kept, boards=running),
+            before=Side(target=target_of(link), trees=previous_trees, boards=running),
             after=Side(
-                target=str(images), trees=trees, boards={one.device: one.version for one in checked.boards}
+                target=str(images),
+                trees=trees,
+                boards={board.device: board.version for board in checked.boards},
             ),
         )
 
     def _version_of(self, device: str) -> str:
         try:
-            found = self._machine.gateway.firmware(device)
+            state = self._machine.gateway.firmware(device)
         except NoAnswer as error:
             raise UpdatePostponed(str(error)) from error
-        if found.is_busy or not found.version:
+        if state.is_busy or not state.version:
             raise UpdatePostponed(
-                f"{device}: {found.progress}" if found.is_busy else f"{device} does not tell its version"
+                f"{device}: {state.progress}" if state.is_busy else f"{device} does not report its version"
             )
-        return found.version
+        return state.version
 
-    def _await_rest(self, device: str, tell: Callable[[str], None], wanted: str = "") -> FirmwareState:
-        """Until no update is under way and the board tells its version, which must be `wanted` if one is."""
+    def _await_rest(
+        self, device: str, on_progress: Callable[[str], None], expected_version: str = ""
+    ) -> FirmwareState:
+        """Wait until the board is idle and reports a version, which must equal `expected_version` if that is
+        given.
+        """
         machine = self._machine
-        began_s = active_s = machine.running_s()
+        started_s = active_s = machine.running_s()
         while True:
             try:
-                found = machine.gateway.firmware(device)
-                said = found.progress if found.is_busy else f"found version {found.version or 'none'}"
+                state = machine.gateway.firmware(device)
+                detail = state.progress if state.is_busy else f"found version {state.version or 'none'}"
             except NoAnswer as error:
-                found, said = FirmwareState(), str(error)
+                state, detail = FirmwareState(), str(error)
             now_s = machine.running_s()
-            if found.is_busy:
+            if state.is_busy:
                 active_s = now_s
-                tell(f"{device}: {said}")
-            elif wanted and found.fault:
-                raise UpdateFailed(f"{device}: {found.fault}")
-            elif found.version and wanted in {"", found.version}:
-                return found
-            if now_s - active_s > PATIENCE_S_MAX or now_s - began_s > BUSY_S_MAX:
-                raise UpdateFailed(f"{device} did not finish within {now_s - began_s:,.0f} s: {said}")
+                on_progress(f"{device}: {detail}")
+            elif expected_version and state.fault:
+                raise UpdateFailed(f"{device}: {state.fault}")
+            elif state.version and expected_version in {"", state.version}:
+                return state
+            if now_s - active_s > PATIENCE_S_MAX or now_s - started_s > BUSY_S_MAX:
+                raise UpdateFailed(f"{device} did not finish within {now_s - started_s:,.0f} s: {detail}")
             machine.sleep(LOOK_S)
 
     def _link(self, name: str) -> Path:

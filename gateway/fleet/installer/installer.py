@@ -1,4 +1,4 @@
-"""The installer: takes one request at a time, and first goes on with what a power cut has interrupted."""
+"""The installer, which first resumes any interrupted update and then handles one request at a time."""
 
 from __future__ import annotations
 
@@ -32,20 +32,20 @@ from gateway.fleet.report import Phase, Update
 
 _log = logging.getLogger("gateway.fleet")
 
-INTERRUPTIONS_MAX: Final = 10  # of one update: then it may be their cause
-ORDER: Final = "go-back"  # root's file for an installer that watches: the number of the roll-out
-ORDER_S_MAX: Final = 600.0  # for that one to go back
+INTERRUPTIONS_MAX: Final = 10  # per update; beyond this, the update itself may be causing them
+ORDER: Final = "go-back"  # file in which root gives a running installer the roll-out number to roll back
+ORDER_S_MAX: Final = 600.0  # time allowed for that rollback
 BY_SERVER: Final = "the fleet server"
 BY_ROOT: Final = "an administrator"
 _INTERRUPTED: Final = f"the installer was interrupted more than {INTERRUPTIONS_MAX} times"
 
 
 class InstallerBusy(UpdateRefused):
-    """Another installer is at work."""
+    """Another installer is already running."""
 
 
 class Installer:
-    """Public methods block, and raise `FleetError`."""
+    """Installs and rolls back updates. Public methods block and can raise `FleetError`."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine: Final = machine
@@ -64,7 +64,10 @@ class Installer:
         self._steps: Steps
 
     def run(self) -> InstallerStatus:
-        """Until nothing is left to do. An update that is refused or fails is told in the status."""
+        """Process requests until none are left.
+
+        Rejected and failed updates are reported in the returned status.
+        """
         with self._working():
             self._go_on()
             self._notice_package()
@@ -73,7 +76,10 @@ class Installer:
             return self._progress.record.status()
 
     def go_back(self, kind: Kind, name: str = "") -> Update:
-        """For root, whatever the policy says: from the version on trial, else from the one that was kept."""
+        """Roll back the version on probation, or else the kept one, regardless of its policy.
+
+        For use by root.
+        """
         try:
             with self._working():
                 self._go_on(unless_it_is=(kind, name))
@@ -87,7 +93,7 @@ class Installer:
     # Requests
 
     def _take_request(self) -> bool:
-        """Whether there was one."""
+        """Move the agent's next request into the record, and return whether there was one."""
         try:
             request = self._requests.read()
         except FleetError as error:
@@ -100,18 +106,18 @@ class Installer:
         return request is not None
 
     def _go_on(self, unless_it_is: tuple[Kind, str] | None = None) -> None:
-        """With what was interrupted. `unless_it_is`: an update that root orders back."""
+        """Resume interrupted work. `unless_it_is` names an update that root wants rolled back instead."""
         progress = self._progress
         request, job = progress.record.request, progress.record.job
         if request is None and job is None:
             return
         if request is not None:
             self._requests.remove(request)
-        with contextlib.suppress(StorageError, OSError):  # the way back must not depend on this count
+        with contextlib.suppress(StorageError, OSError):  # a rollback must not depend on storing this count
             progress.change(interruptions=progress.record.interruptions + 1, trouble="")
         if job is not None and job.step in {"switch", "watch"} and not job.is_undoing:
             if unless_it_is is not None and _is_meant(job.version, *unless_it_is):
-                self._steps.give_up(job, f"{BY_ROOT} said so", is_ordered=True)
+                self._steps.give_up(job, f"requested by {BY_ROOT}", is_ordered=True)
             elif progress.record.interruptions > INTERRUPTIONS_MAX:
                 self._steps.give_up(job, _INTERRUPTED)
         self._go_on_with_request()
@@ -126,8 +132,8 @@ class Installer:
         try:
             self._steps.finish()
         except (GatewayError, OSError) as error:
-            with contextlib.suppress(StorageError, OSError):  # the caller tells the first fault
-                self._progress.change(trouble=f"the installer cannot go on: {said(error)}")
+            with contextlib.suppress(StorageError, OSError):  # the caller reports the original error
+                self._progress.change(trouble=f"the installer cannot continue: {said(error)}")
             raise
         self._collect()
 
@@ -137,9 +143,9 @@ class Installer:
             return
 
         def end(phase: Phase, reason: str) -> None:
-            trouble = reason if slot == UNKNOWN_SLOT and phase == "refused" else ""
+            error_text = reason if slot == UNKNOWN_SLOT and phase == "refused" else ""
             progress.tell(
-                slot, request.rollout, request.attempt, phase, reason, request=None, trouble=trouble
+                slot, request.rollout, request.attempt, phase, reason, request=None, trouble=error_text
             )
 
         try:
@@ -166,54 +172,69 @@ class Installer:
     def _refresh(self, _request: InstallRequest) -> None:
         try:
             self._preparation.verify()
-        except SourceUnavailable as error:  # after a move: the agent has not fetched the new group's plan yet
-            _log.info("the inbox is not whole", extra={"reason": str(error)})
+        # after a group change, the agent has not downloaded the new group's plan yet
+        except SourceUnavailable as error:
+            _log.info("the inbox is incomplete", extra={"reason": str(error)})
         except (GatewayError, OSError) as error:
             self._progress.change(trouble=said(error))
 
-    # Going back
+    # Rollback
 
     def _undo(self, request: InstallRequest) -> None:
         record = self._progress.record
-        kept = next((one for one in record.kept.values() if one.installed.rollout == request.rollout), None)
-        if kept is None:
-            return  # it never ran, or it is back already
-        if kept.policy.may_return:
-            self._begin_undoing(kept, request.by or BY_SERVER)
+        version = next(
+            (
+                candidate
+                for candidate in record.kept.values()
+                if candidate.installed.rollout == request.rollout
+            ),
+            None,
+        )
+        if version is None:
+            return  # the roll-out was never installed, or is already rolled back
+        if version.policy.may_return:
+            self._begin_undoing(version, request.by or BY_SERVER)
         else:
-            self._tell_kept(kept, "kept", "it cannot go back: its signed policy does not allow that")
+            self._tell_kept(version, "kept", "cannot roll back: the signed policy does not allow it")
 
     def _undo_for_root(self, kind: Kind, name: str) -> Update:
         record = self._progress.record
-        found = [one for one in record.kept.values() if _is_meant(one, kind, name)]
-        if len(found) != 1:
-            titles = ", ".join(one.title for one in record.kept.values()) or "nothing"
+        matches = [candidate for candidate in record.kept.values() if _is_meant(candidate, kind, name)]
+        if len(matches) != 1:
+            titles = ", ".join(candidate.title for candidate in record.kept.values()) or "nothing"
             raise FleetError(
-                f"found {f'{kind} {name}'.strip()}, expected one of what the fleet has installed: {titles}"
+                f"found {f'{kind} {name}'.strip()}, expected one of the updates that the fleet has "
+                f"installed: {titles}"
             )
-        self._begin_undoing(found[0], BY_ROOT)
+        self._begin_undoing(matches[0], BY_ROOT)
         self._go_on_with_request()
-        return self._progress.record.updates[found[0].slot]
+        return self._progress.record.updates[matches[0].slot]
 
-    def _begin_undoing(self, kept: Version, by: str) -> None:
+    def _begin_undoing(self, version: Version, by: str) -> None:
         try:
-            job = self._preparation.job_for_undoing(kept, attempt=self._attempt_of(kept), by=by)
+            job = self._preparation.job_for_undoing(version, attempt=self._attempt_of(version), by=by)
         except (GatewayError, OSError) as error:
-            self._tell_kept(kept, "kept", f"it cannot go back: {said(error)}")
+            self._tell_kept(version, "kept", f"cannot roll back: {said(error)}")
         else:
-            self._tell_kept(kept, "installing", f"it goes back: {job.reason}", job)
+            self._tell_kept(version, "installing", f"rolling back: {job.reason}", job)
 
-    def _tell_kept(self, kept: Version, phase: Phase, reason: str, job: Job | None = None) -> None:
+    def _tell_kept(self, version: Version, phase: Phase, reason: str, job: Job | None = None) -> None:
         self._progress.tell(
-            kept.slot, kept.installed.rollout, self._attempt_of(kept), phase, reason, request=None, job=job
+            version.slot,
+            version.installed.rollout,
+            self._attempt_of(version),
+            phase,
+            reason,
+            request=None,
+            job=job,
         )
 
-    def _attempt_of(self, kept: Version) -> int:
-        update = self._progress.record.updates.get(kept.slot)
-        return update.attempt if update is not None and update.rollout == kept.installed.rollout else 1
+    def _attempt_of(self, version: Version) -> int:
+        update = self._progress.record.updates.get(version.slot)
+        return update.attempt if update is not None and update.rollout == version.installed.rollout else 1
 
     def _order_back(self, job: Job) -> Update:
-        """Tell the installer that watches, and wait for it."""
+        """Ask the running installer to roll back `job`, and wait until it has finished."""
         machine = self._machine
         self._order.write(b"%d" % job.version.installed.rollout)
         try:
@@ -221,7 +242,8 @@ class Installer:
             while (record := self._read_record()).job is not None and record.job.version == job.version:
                 if machine.running_s() > deadline_s:
                     raise FleetError(
-                        f"{job.version.title} is not back after {ORDER_S_MAX:g} s: see the installer's log"
+                        f"{job.version.title} was not rolled back within {ORDER_S_MAX:g} s: see the "
+                        "installer's log"
                     )
                 machine.sleep(1)
         finally:
@@ -232,33 +254,35 @@ class Installer:
         rollout, request = job.version.installed.rollout, self._requests.peek()
         if self._order.read() == b"%d" % rollout:
             return BY_ROOT
-        is_asked = request is not None and (request.action, request.rollout) == ("go_back", rollout)
+        is_requested = request is not None and (request.action, request.rollout) == ("go_back", rollout)
         return (
             (request.by or BY_SERVER)
-            if request is not None and is_asked and job.version.policy.may_return
+            if request is not None and is_requested and job.version.policy.may_return
             else ""
         )
 
     # Housekeeping
 
     def _notice_package(self) -> None:
-        """A Debian package that root has installed replaces the release that came by a roll-out."""
-        kept, releases = self._progress.record.kept, self._machine.releases
+        """Record that a Debian package installed by root has replaced the release from a roll-out."""
+        kept_versions, releases = self._progress.record.kept, self._machine.releases
         last_good = releases.state().last_good
-        if "release" not in kept or last_good is None:
+        if "release" not in kept_versions or last_good is None:
             return
-        known, found = kept["release"], releases.describe(last_good)
-        if found.base != known.installed.tree:
+        recorded, actual = kept_versions["release"], releases.describe(last_good)
+        if actual.base != recorded.installed.tree:
             installed = msgspec.structs.replace(
-                known.installed,
-                version=found.version,
-                tree=found.base,
+                recorded.installed,
+                version=actual.version,
+                tree=actual.base,
                 rollout=0,
                 since_ms=max(0, self._machine.now_ms()),
             )
-            switch = Switch(before=Side(), after=Side(target=last_good, trees=(found.base, *found.drivers)))
-            packaged = msgspec.structs.replace(known.without_way_back(), installed=installed, switch=switch)
-            self._progress.change(kept={**kept, "release": packaged})
+            switch = Switch(before=Side(), after=Side(target=last_good, trees=(actual.base, *actual.drivers)))
+            packaged = msgspec.structs.replace(
+                recorded.without_way_back(), installed=installed, switch=switch
+            )
+            self._progress.change(kept={**kept_versions, "release": packaged})
 
     @contextlib.contextmanager
     def _working(self) -> Iterator[None]:
@@ -271,22 +295,24 @@ class Installer:
                 lock = machine.filesystem.lock(folder / "lock")
             except StorageError:
                 job = self._read_record().job
-                what = "" if job is None else f": {job.version.title}"
-                raise InstallerBusy(f"another update is under way{what}; two at once are refused") from None
+                suffix = "" if job is None else f": {job.version.title}"
+                raise InstallerBusy(
+                    f"another update is in progress{suffix}; only one can run at a time"
+                ) from None
             with contextlib.closing(lock):
                 self._order.path.unlink(missing_ok=True)
                 self._progress = Progress(machine)
                 self._steps = Steps(machine, self._progress, self._kinds, self._order_to_go_back)
                 yield
         except (StorageError, OSError) as error:
-            hint = "; try it with sudo" if isinstance(error, PermissionError) else ""
-            raise FleetError(f"the installer cannot go on: {said(error)}{hint}") from error
+            hint = "; try again with sudo" if isinstance(error, PermissionError) else ""
+            raise FleetError(f"the installer cannot continue: {said(error)}{hint}") from error
 
     def _read_record(self) -> Record:
         return RecordFile(self._machine.filesystem, self._machine.locations).read()
 
     def _collect(self) -> None:
-        """Remove what neither runs nor is a way back. Files that stay by mistake do no harm."""
+        """Remove the files that are neither in use nor needed for a rollback. Leftover files are harmless."""
         machine, sides = self._machine, self._progress.record.sides()
         trees = {tree for side in sides for tree in side.trees}
         try:
@@ -300,7 +326,7 @@ class Installer:
                 machine.releases.collect()
                 machine.store.collect(trees | machine.releases.trees_in_use())
         except (GatewayError, OSError) as error:
-            _log.warning("unused files stay", extra={"reason": said(error)})
+            _log.warning("cannot remove unused files", extra={"reason": said(error)})
 
 
 def _is_meant(version: Version, kind: Kind, name: str) -> bool:

@@ -1,4 +1,4 @@
-"""What differs between the kinds of updates. The order of the steps is the same for all."""
+"""The interface for the work that differs between kinds of update. The order of steps is the same for all."""
 
 from __future__ import annotations
 
@@ -16,40 +16,52 @@ from gateway.fleet.manifest import Manifest
 
 
 class UpdateFailed(FleetError):
-    """A version does not run, and waiting or another try would not change that."""
+    """A version does not run, and neither waiting nor retrying would help."""
 
 
 class BeforeSwitch(msgspec.Struct, frozen=True, kw_only=True):
-    """The gateway before a switch."""
+    """The state of the gateway before an update is applied."""
 
     identity: Identity
-    checked: CheckResult  # its configuration on disk
-    look: GatewaySnapshot | None  # None where it does not run
-    kept: Version | None  # in the slot of the update
+    checked: CheckResult  # result of checking the configuration on disk
+    look: GatewaySnapshot | None  # None if the gateway is not running
+    kept: Version | None  # the version that is currently kept in the update's slot
 
 
 class KindOfUpdate(Protocol):
-    """Methods block, and raise `GatewayError` and `OSError`."""
+    """The operations specific to one kind of update.
+
+    Methods block and can raise `GatewayError` and `OSError`.
+    """
 
     def prepare(self, manifest: Manifest, present: BeforeSwitch) -> Switch:
-        """Do all slow work, and change nothing that the gateway reads. Raises `UpdatePostponed` too."""
-        ...
+        """Do all the slow work and return the switch, without changing anything that the gateway reads.
 
-    def prepare_undoing(self, kept: Version, present: BeforeSwitch) -> Switch:
-        """As `prepare`, for the way back from a version that was kept."""
-        ...
-
-    def apply(self, name: str, switch: Switch, tell: Callable[[str], None]) -> None:
-        """Put `switch.after` in place, and have the gateway take it over. It can be repeated.
-
-        `tell(text)`: what it waits for.
+        Can also raise `UpdatePostponed`.
         """
         ...
 
-    def absence(self, switch: Switch, look: GatewaySnapshot | None) -> str:
-        """Why `switch.after` does not run; empty where nothing tells so. Raises `UpdateFailed`."""
+    def prepare_undoing(self, version: Version, present: BeforeSwitch) -> Switch:
+        """Like `prepare`, but for rolling back a version that was kept."""
+        ...
+
+    def apply(self, name: str, switch: Switch, on_progress: Callable[[str], None]) -> None:
+        """Put `switch.after` in place and make the gateway apply it. This is idempotent.
+
+        `on_progress` is called with a description of what the method is waiting for.
+        """
+        ...
+
+    def absence(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
+        """Return why `switch.after` is not running, or an empty string if it appears to be.
+
+        Raises `UpdateFailed`.
+        """
         ...
 
     def keep(self) -> None:
-        """What is in place stays. Raises `UpdateFailed` where it has gone meanwhile."""
+        """Make the applied version permanent.
+
+        Raises `UpdateFailed` if it has been replaced in the meantime.
+        """
         return

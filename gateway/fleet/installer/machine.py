@@ -1,4 +1,4 @@
-"""What the installer works with: the disk, the gateway's user and process, the store, the time."""
+"""The installer's environment: the disk, the gateway's user and process, the file store and the clock."""
 
 from __future__ import annotations
 
@@ -30,27 +30,30 @@ from gateway.fleet.manifest import Manifest
 from gateway.fleet.releases.releases import Releases
 from gateway.fleet.source import FolderSource
 
-SPARE_BYTES: Final = 4 << 20  # for the installer's own records
+SPARE_BYTES: Final = 4 << 20  # disk space reserved for the installer's own records
 
 
 class Inbox:
-    """A `Source`. The gateway's user writes it, so it is read with his rights."""
+    """The agent's inbox as a `Source`.
+
+    The gateway's user writes it, so it is read with that user's permissions.
+    """
 
     def __init__(self, folder: Path, user: GatewayUser) -> None:
         self._source: Final = FolderSource(folder)
         self._user: Final = user
 
     def read(self, path: str, bytes_max: int) -> bytes:
-        """As `Source.read`."""
+        """Read a file from the inbox as the gateway's user. See `Source.read`."""
         with self._user.acting():
             return self._source.read(path, bytes_max)
 
 
 class Machine(msgspec.Struct, frozen=True, kw_only=True):
-    """Tests replace the file system, the gateway and the time."""
+    """The installer's dependencies. Tests replace the file system, the gateway and the clock."""
 
     locations: Locations
-    home: Path  # the folder of the configuration
+    home: Path  # the configuration folder
     user: GatewayUser
     filesystem: FileSystem
     inbox: Inbox
@@ -70,17 +73,19 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
         restart_command: Sequence[str] = (),
         filesystem: FileSystem | None = None,
     ) -> Machine:
-        """This one. Raises `FleetError`."""
+        """Return the `Machine` for the local host. Raises `FleetError`."""
         try:
             user = GatewayUser.of(locations.state)
         except OSError as error:
-            raise FleetError(f"{locations.state}: {error.strerror}; name the state with --state") from error
+            raise FleetError(
+                f"{locations.state}: {error.strerror}; specify the state directory with --state"
+            ) from error
         filesystem = filesystem or RealFileSystem()
-        home = main_file(locations.configuration).absolute().parent
-        credentials = CredentialFolder(filesystem, home, user)
+        config_dir = main_file(locations.configuration).absolute().parent
+        credentials = CredentialFolder(filesystem, config_dir, user)
         return cls(
             locations=locations,
-            home=home,
+            home=config_dir,
             user=user,
             filesystem=filesystem,
             inbox=Inbox(locations.inbox, user),
@@ -94,30 +99,33 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     def now_ms(self) -> int:
-        """By the gateway's clock, which may be wrong."""
+        """Return the wall-clock time in milliseconds. The gateway's clock may be wrong."""
         return self.clock.wall_ns() // 1_000_000
 
     def running_s(self) -> float:
-        """By a clock that nobody sets."""
+        """Return the monotonic time in seconds."""
         return self.clock.monotonic_ns() / 1e9
 
     def python(self) -> Path:
-        """The interpreter of the current release."""
+        """Return the Python interpreter of the current release."""
         current = self.releases.state().current
         return Path(sys.executable) if current is None else self.releases.python_of(current)
 
     def check_room(self, folder: Path, size_bytes: int, *, spare_bytes: int = SPARE_BYTES) -> None:
-        """Raises `UpdateRefused`, and `OSError`."""
+        """Raise `UpdateRefused` unless `folder` has `size_bytes` plus `spare_bytes` free.
+
+        Can raise `OSError`.
+        """
         free = self.filesystem.free_bytes(folder)
         if free < size_bytes + spare_bytes:
             raise UpdateRefused(
-                f"{folder}: the disk is full: found {free / 1e6:,.1f} MB free, expected "
-                f"{size_bytes / 1e6:,.1f} MB for the update and {spare_bytes / 1e6:,.0f} MB that stay free; "
-                "make room and try again"
+                f"{folder}: the disk is full: found {free / 1e6:,.1f} MB free, "
+                f"expected {size_bytes / 1e6:,.1f} MB for the update and {spare_bytes / 1e6:,.0f} MB in "
+                "reserve; free some space and try again"
             )
 
     def unpack(self, manifest: Manifest) -> Tree:
-        """Bring an update's files into the store. Raises `FleetError`, and `OSError`."""
+        """Unpack an update's files into the store. Raises `FleetError` and `OSError`."""
         if manifest.content is None:
             raise UpdateRefused(f"found no files in the manifest {manifest.path}, expected some")
         programs = self.locations.programs
@@ -129,7 +137,10 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
         return unpack(manifest.content, self.store, self.inbox)
 
     def folder_of(self, tree: Tree) -> Path:
-        """A folder with the tree's files, read from the disk again. Raises `UpdateRefused`."""
+        """Return a folder with the tree's files, verified by re-reading them from disk.
+
+        Raises `UpdateRefused`.
+        """
         folder = self.locations.unpacked.absolute() / tree.digest
         if not folder.exists():
             self.store.link(tree, folder)
@@ -137,7 +148,10 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
         return folder
 
     def point_link(self, link: Path, target: str, *, by_way_of: Path) -> None:
-        """Durably, in one step. Without a target the link goes. Raises `OSError`."""
+        """Point the symlink `link` to `target`, atomically and durably. Raises `OSError`.
+
+        An empty `target` removes the link. `by_way_of` is the temporary name of the new link.
+        """
         if target_of(link) == target:
             return
         if target:
@@ -151,12 +165,12 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def target_of(link: Path) -> str:
-    """Empty where it is no link."""
+    """Return the target of a symlink, or an empty string if `link` is not a symlink."""
     return os.fspath(link.readlink()) if link.is_symlink() else ""
 
 
 def make_public_folder(filesystem: FileSystem, folder: Path) -> None:
-    """Unless it is there. Everybody may read it, whatever the umask is."""
+    """Create `folder` if it does not exist, readable by all users regardless of the umask."""
     if not folder.is_dir():
         filesystem.make_directory(folder)
         folder.chmod(0o755)

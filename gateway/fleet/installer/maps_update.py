@@ -1,4 +1,4 @@
-"""Maps as an update: `fleet-maps/NAME` beside the configuration is a link to their folder."""
+"""Device map updates. `fleet-maps/NAME` in the configuration folder is a symlink to the installed maps."""
 
 from __future__ import annotations
 
@@ -20,48 +20,52 @@ from gateway.fleet.manifest import Manifest
 
 
 class MapsUpdate(KindOfUpdate):
-    """A folder that stands in the link's place, as after a restore, moves to `fleet-maps.by-hand`."""
+    """Installs device maps.
+
+    If a real folder is in place of the symlink, as after a restore, it is moved to `fleet-maps.by-hand`.
+    """
 
     def __init__(self, machine: Machine) -> None:
         self._machine: Final = machine
         self._running: Final = RunningConfiguration(machine)
 
     def prepare(self, manifest: Manifest, present: BeforeSwitch) -> Switch:
-        """As `KindOfUpdate.prepare`."""
+        """Unpack and check the maps, and return the switch to them."""
         tree = self._machine.unpack(manifest)
         after = Side(target=str(self._machine.folder_of(tree)), trees=(tree.digest,))
         return self._switch_to(manifest.name, after, present)
 
-    def prepare_undoing(self, kept: Version, present: BeforeSwitch) -> Switch:
-        """As `KindOfUpdate.prepare_undoing`."""
-        return self._switch_to(kept.installed.name, kept.switch.before, present)
+    def prepare_undoing(self, version: Version, present: BeforeSwitch) -> Switch:
+        """Prepare the switch back to the maps that preceded `version`."""
+        return self._switch_to(version.installed.name, version.switch.before, present)
 
-    def apply(self, name: str, switch: Switch, tell: Callable[[str], None]) -> None:  # noqa: ARG002 - as all kinds
-        """As `KindOfUpdate.apply`."""
+    # unused
+    def apply(self, name: str, switch: Switch, on_progress: Callable[[str], None]) -> None:  # noqa: ARG002
+        """Point the symlink to the maps of `switch.after` and make the gateway apply them."""
         machine, link = self._machine, self._link(name)
         with machine.user.acting():
             if _is_folder(link):
-                aside = self._place_aside(name)
-                make_public_folder(machine.filesystem, aside.parent)
-                machine.filesystem.rename(link, aside)
-                machine.filesystem.sync_directory(aside.parent)
+                backup = self._place_aside(name)
+                make_public_folder(machine.filesystem, backup.parent)
+                machine.filesystem.rename(link, backup)
+                machine.filesystem.sync_directory(backup.parent)
             machine.point_link(link, switch.after.target, by_way_of=machine.home / f".{FLEET_DIRECTORY}.new")
         self._running.take_over(switch)
 
-    def absence(self, switch: Switch, look: GatewaySnapshot | None) -> str:
-        """As `KindOfUpdate.absence`."""
-        return self._running.absence(switch, look)
+    def absence(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
+        """Return why the gateway is not running with the new maps, or an empty string."""
+        return self._running.absence(switch, snapshot)
 
     def _switch_to(self, name: str, after: Side, present: BeforeSwitch) -> Switch:
-        machine, link, place = self._machine, self._link(name), f"{FLEET_DIRECTORY}/{name}"
+        machine, link, relative_path = self._machine, self._link(name), f"{FLEET_DIRECTORY}/{name}"
         with machine.user.acting():
             folder = link.parent if link.parent.exists() else machine.home
             if not os.access(folder, os.W_OK, effective_ids=True):
-                raise UpdateRefused(f"the gateway's user may not write {folder}, expected that he may")
+                raise UpdateRefused(f"the gateway's user cannot write to {folder}, expected write permission")
             before = str(self._place_aside(name)) if _is_folder(link) else target_of(link)
-        change = {place: Path(after.target) if after.target else None}
-        checked = machine.checker.check(machine.python(), change, maps=place if after.trees else "")
-        refuse_faults(checked, "with these maps the configuration", present=present.checked)
+        change = {relative_path: Path(after.target) if after.target else None}
+        checked = machine.checker.check(machine.python(), change, maps=relative_path if after.trees else "")
+        refuse_faults(checked, "with these maps, the configuration", present=present.checked)
         trees = () if present.kept is None else present.kept.switch.after.trees
         return Switch(
             before=Side(target=before, trees=trees, configuration=present.checked.version),

@@ -1,4 +1,4 @@
-"""From a request to a job: verify, check, and do all slow work. The gateway notices nothing of it."""
+"""Turns a request into a job: verifies, checks and does all slow work without affecting the gateway."""
 
 from __future__ import annotations
 
@@ -32,19 +32,25 @@ from gateway.fleet.trust.verified import Offer, Verified
 from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND, is_clock_behind
 from gateway.pipeline.status.own_version import own_version
 
-MOVES_MAX: Final = 8  # from group to group in one go: plans may send a gateway in a circle
+MOVES_MAX: Final = 8  # consecutive group moves; plans could move a gateway in a cycle
 
 
 class Preparation:
-    """Methods raise `OSError` or a `GatewayError`, such as `UpdateRefused` and `UpdatePostponed`."""
+    """Prepares jobs.
+
+    Methods raise `OSError` or a `GatewayError`, such as `UpdateRefused` and `UpdatePostponed`.
+    """
 
     def __init__(self, machine: Machine, kinds: Mapping[Kind, KindOfUpdate]) -> None:
         self._machine: Final = machine
         self._kinds: Final = kinds
 
     def verify(self) -> Verified:
-        """The inbox, with the installer's own trust. Takes over new keys, and moves to other groups."""
-        from gateway.fleet.trust.verify import verify  # TUF: going back needs none of it
+        """Verify the inbox against the installer's own trusted metadata.
+
+        This also adopts rotated keys, and moves the gateway to another group if the plan says so.
+        """
+        from gateway.fleet.trust.verify import verify  # imported late: a rollback does not need TUF
 
         machine, locations = self._machine, self._machine.locations
         for _ in range(MOVES_MAX):
@@ -62,23 +68,23 @@ class Preparation:
                 return verified
             data = msgspec.json.encode(msgspec.structs.replace(identity, group=group))
             replace_file(machine.filesystem, locations.identity, data, mode=0o644)
-        raise UpdateRefused(f"the plans move {identity.gateway} from group to group without an end")
+        raise UpdateRefused(f"the plans move {identity.gateway} between groups in an endless loop")
 
     def job_for(self, offer: Offer, verified: Verified, request: InstallRequest, record: Record) -> Job:
-        """Ready to switch."""
+        """Check an offered roll-out and return a job that is ready to apply."""
         rollout, manifest, group = offer.rollout, offer.manifest, verified.plan.group
         if manifest is None:
             raise UpdateRefused(offer.unfit)
         check_is_newer(record, rollout, group)
-        kept = record.kept.get(slot_of(rollout.kind, rollout.name))
-        present = self._present(kept)
+        current = record.kept.get(slot_of(rollout.kind, rollout.name))
+        present = self._present(current)
         check_needs(manifest.needs, present.checked.release)
         switch = self._kinds[rollout.kind].prepare(manifest, present)
         is_waived = window_waiver.is_granted(self._machine.locations, rollout.number, self._machine.now_ms())
         has_window = rollout.policy.windows and not is_waived
         if has_window and is_clock_behind(self._machine.now_ms(), verified.published_ms):
             raise UpdatePostponed(CLOCK_IS_BEHIND)
-        now_ms = max(self._machine.now_ms(), verified.published_ms)  # a clock may not be set
+        now_ms = max(self._machine.now_ms(), verified.published_ms)  # the clock may not be set
         zone = zone_of(self._time_zone(present.checked))
         check_time(rollout.policy, request, now_ms, zone, is_waived=is_waived)
         installed = Installed(
@@ -88,48 +94,53 @@ class Preparation:
             rollout=rollout.number,
             tree=None if manifest.content is None else manifest.content.tree,
         )
-        previous = None if kept is None else kept.without_way_back()
+        previous = None if current is None else current.without_way_back()
         version = Version(
             installed=installed, group=group, policy=rollout.policy, switch=switch, previous=previous
         )
         if self._runs_already(version, present.look):
             return Job(version=version, switch=switch, attempt=request.attempt, step="keep")
-        look = self._look(Probing.ALL)
-        if look is not None and look.cluster_trouble:
-            raise UpdatePostponed(look.cluster_trouble)
-        return Job(version=version, switch=switch, attempt=request.attempt, baseline=Baseline.of(look))
+        snapshot = self._look(Probing.ALL)
+        if snapshot is not None and snapshot.cluster_trouble:
+            raise UpdatePostponed(snapshot.cluster_trouble)
+        return Job(version=version, switch=switch, attempt=request.attempt, baseline=Baseline.of(snapshot))
 
-    def job_for_undoing(self, kept: Version, *, attempt: int, by: str) -> Job:
-        """Needs neither the inbox nor a window: somebody wants it now."""
-        if not kept.has_way_back:
-            raise UpdateRefused("only one step back is kept: publish the older version anew")
-        switch = self._kinds[kept.installed.kind].prepare_undoing(kept, self._present(kept))
+    def job_for_undoing(self, version: Version, *, attempt: int, by: str) -> Job:
+        """Return a job that rolls back a kept version.
+
+        It needs neither the inbox nor a maintenance window.
+        """
+        if not version.has_way_back:
+            raise UpdateRefused("only one previous version is kept: publish the older version again")
+        switch = self._kinds[version.installed.kind].prepare_undoing(version, self._present(version))
         baseline = Baseline.of(self._look(Probing.ALL))
         return Job(
-            version=kept,
+            version=version,
             switch=switch,
             is_undoing=True,
             attempt=attempt,
             baseline=baseline,
-            reason=f"{by} said so",
+            reason=f"requested by {by}",
         )
 
-    def _runs_already(self, version: Version, look: GatewaySnapshot | None) -> bool:
-        """Return whether the update changes nothing, and so needs no trial."""
+    def _runs_already(self, version: Version, snapshot: GatewaySnapshot | None) -> bool:
+        """Return whether the update changes nothing, and so needs no probation."""
         switch = version.switch
-        if look is None or switch.before != switch.after or switch.needs_restart:
+        if snapshot is None or switch.before != switch.after or switch.needs_restart:
             return False
-        return not self._kinds[version.installed.kind].absence(switch, look)
+        return not self._kinds[version.installed.kind].absence(switch, snapshot)
 
-    def _present(self, kept: Version | None) -> BeforeSwitch:
+    def _present(self, current: Version | None) -> BeforeSwitch:
         try:
             checked = self._machine.checker.check(self._machine.python())
-        except UpdateRefused as error:  # the update may be what mends it
+        except UpdateRefused as error:  # the update may fix this error
             checked = CheckResult(release=own_version(), errors=(str(error),))
-        return BeforeSwitch(identity=self._identity(), checked=checked, look=self._look(), kept=kept)
+        return BeforeSwitch(identity=self._identity(), checked=checked, look=self._look(), kept=current)
 
     def _time_zone(self, checked: CheckResult) -> str | None:
-        """Of a configuration with faults: as it was when the gateway last ran."""
+        """Return the configured time zone or, if the configuration has errors, the one that the gateway last
+        used.
+        """
         if checked.errors:
             with self._machine.user.acting(), contextlib.suppress(FleetError):
                 settings = read_settings(self._machine.locations.settings, FleetSettings)
@@ -140,7 +151,7 @@ class Preparation:
         identity = read_identity(self._machine.locations)
         if identity is None:
             raise FleetError(
-                "this gateway has joined no fleet: see `gateway fleet pair` and `gateway fleet join`"
+                "this gateway has not joined a fleet: see `gateway fleet pair` and `gateway fleet join`"
             )
         return identity
 

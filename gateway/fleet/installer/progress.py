@@ -1,4 +1,4 @@
-"""The installer's record while it works: each change is on disk before the installer acts on it."""
+"""The installer's working record. Each change is written to disk before the installer acts on it."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from gateway.fleet.report import REASON_CHARACTERS_MAX, Phase, Update
 
 _log = logging.getLogger("gateway.fleet")
 
-UNKNOWN_SLOT: Final = ""  # of a roll-out that no verified plan names
+UNKNOWN_SLOT: Final = ""  # slot of a roll-out that is not in any verified plan
 
 
 class Progress:
-    """Methods raise `StorageError` and `OSError`."""
+    """Holds the installer's record and persists each change. Methods raise `StorageError` and `OSError`."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine: Final = machine
@@ -28,7 +28,7 @@ class Progress:
         self._publish()
 
     def change(self, **fields: Any) -> None:
-        """Give fields of the record other values."""
+        """Update fields of the record, and persist it if it changed."""
         record = msgspec.structs.replace(self.record, **fields)
         if record != self.record:
             self._file.write(record)
@@ -38,16 +38,17 @@ class Progress:
     def _publish(self) -> None:
         try:
             write_sent_files(self._machine, self.record)
-        except (StorageError, OSError) as error:  # no reason to fail an update: the agent reports "unknown"
-            _log.warning("changes by hand cannot be detected", extra={"reason": str(error)})
+        # no reason to fail an update: the agent reports drift as "unknown"
+        except (StorageError, OSError) as error:
+            _log.warning("cannot detect local configuration changes", extra={"reason": str(error)})
         self._file.publish(self.record)
 
     def tell(
         self, slot: str, rollout: int, attempt: int, phase: Phase, reason: str = "", **fields: Any
     ) -> None:
-        """As `change`, in one step with what is said of a roll-out."""
-        known = self.record.updates.get(slot)
-        is_same = known is not None and (known.rollout, known.attempt, known.phase) == (
+        """Record and log the phase of a roll-out, and update `fields` of the record in the same write."""
+        previous = self.record.updates.get(slot)
+        is_same = previous is not None and (previous.rollout, previous.attempt, previous.phase) == (
             rollout,
             attempt,
             phase,
@@ -57,15 +58,19 @@ class Progress:
             attempt=attempt,
             phase=phase,
             reason=reason[:REASON_CHARACTERS_MAX],
-            since_ms=known.since_ms if known is not None and is_same else max(0, self._machine.now_ms()),
+            since_ms=previous.since_ms
+            if previous is not None and is_same
+            else max(0, self._machine.now_ms()),
         )
         others = {
-            name: one
-            for name, one in self.record.updates.items()
-            if one.rollout != rollout and name != UNKNOWN_SLOT
+            name: other
+            for name, other in self.record.updates.items()
+            if other.rollout != rollout and name != UNKNOWN_SLOT
         }
         self.change(updates={**others, slot: update}, **fields)
-        if update != known:
+        if update != previous:
             level = logging.WARNING if phase in {"refused", "failed", "retrying"} else logging.INFO
-            facts = {"rollout": rollout, "what": slot, "reason": reason}
-            _log.log(level, "update: %s", phase, extra={name: one for name, one in facts.items() if one})
+            details = {"rollout": rollout, "what": slot, "reason": reason}
+            _log.log(
+                level, "update: %s", phase, extra={name: value for name, value in details.items() if value}
+            )

@@ -1,6 +1,6 @@
-"""What the installer knows, in one file that is replaced whole before each step is done.
+"""The installer's persistent state, in one file that is replaced atomically before each step.
 
-Releases of two versions read it in turn, so fields are only ever added, with a default.
+Different releases read the same file, so fields may only be added, and must have a default.
 """
 
 from __future__ import annotations
@@ -25,108 +25,115 @@ _ONLY_ONE: Final[frozenset[Kind]] = frozenset({"release", "configuration"})
 
 
 def slot_of(kind: Kind, name: str) -> str:
-    """What an update replaces. A gateway has one release and one configuration, whatever they are called."""
+    """Return the key of the slot that an update replaces.
+
+    A gateway has only one release and one configuration, regardless of their names.
+    """
     return kind if kind in _ONLY_ONE else f"{kind} {name}"
 
 
 class Side(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What is before a switch, or after it. Everything that it names is on disk."""
+    """The state before or after a switch. Everything that it refers to is on disk."""
 
-    target: str = ""  # a release's hash, the folder of maps or images, the file with a configuration
-    trees: tuple[str, ...] = ()  # that the store must keep for it
-    configuration: str = ""  # the version that the gateway shows with it
-    boards: dict[str, str] = {}  # the version of the firmware, by device
+    target: str = ""  # a release hash, a folder of maps or images, or a configuration snapshot file
+    trees: tuple[str, ...] = ()  # trees that the store must keep for this state
+    configuration: str = ""  # the configuration version that the gateway reports in this state
+    boards: dict[str, str] = {}  # firmware version by device
 
 
 class Switch(msgspec.Struct, frozen=True, kw_only=True):
-    """An update that is prepared: enough to switch in both directions without the inbox."""
+    """A prepared update, with everything needed to apply it or roll it back without the inbox."""
 
     before: Side
     after: Side
-    needs_restart: bool = False  # of the gateway: a reload does not suffice
+    needs_restart: bool = False  # the gateway must restart; a reload is not enough
 
     def reversed(self) -> Switch:
-        """The way back."""
+        """Return the switch that rolls this one back."""
         return Switch(before=self.after, after=self.before, needs_restart=self.needs_restart)
 
 
 class Version(msgspec.Struct, frozen=True, kw_only=True):
-    """One version of a slot, and how it came."""
+    """An installed version of a slot, with the roll-out and the switch that installed it."""
 
     installed: Installed
-    group: str  # in whose plan its roll-out stood
+    group: str  # the group whose plan contained the roll-out
     policy: Policy
     switch: Switch
-    previous: Version | None = None  # which it replaced
-    has_way_back: bool = True  # only one step back is kept
+    previous: Version | None = None  # the version that this one replaced
+    has_way_back: bool = True  # only one previous version is kept for rollback
 
     def without_rollout(self) -> Version:
-        """As if it had not come by one."""
+        """Return a copy without a roll-out number or rollback data."""
         installed = msgspec.structs.replace(self.installed, rollout=0)
         return msgspec.structs.replace(self.without_way_back(), installed=installed)
 
     def without_way_back(self) -> Version:
-        """As it is kept behind a newer version."""
+        """Return a copy without rollback data, to be stored as the predecessor of a newer version."""
         switch = Switch(before=Side(), after=self.switch.after)
         return msgspec.structs.replace(self, switch=switch, previous=None, has_way_back=False)
 
     @property
     def slot(self) -> str:
-        """See `slot_of`."""
+        """The slot that this version occupies. See `slot_of`."""
         return slot_of(self.installed.kind, self.installed.name)
 
     @property
     def title(self) -> str:
-        """As `Rollout.title`."""
+        """The kind, name and version for display, in the same format as `Rollout.title`."""
         return f"{self.installed.kind} {self.installed.name} {self.installed.version}"
 
 
 class Job(msgspec.Struct, frozen=True, kw_only=True):
-    """The update under way. `step` is what has to be done next; each can be done twice."""
+    """The update in progress. `step` is the next step to run; every step is idempotent."""
 
     version: Version
     switch: Switch
-    is_undoing: bool = False  # `version` was kept, and `switch` leads away from it
+    is_undoing: bool = False  # `version` was already kept, and `switch` rolls it back
     step: Step = "switch"
     attempt: int = 1
     baseline: Baseline = Baseline()
-    ending_run: str = ""  # of the gateway: it was told to start anew, so its answers do not count
-    reason: str = ""  # why it goes back
-    is_ordered: bool = False  # it goes back because somebody said so
-    may_be_outside: bool = False  # the reason may lie with a device or a broker
+    ending_run: str = ""  # id of the gateway run that was asked to restart; its snapshots are ignored
+    reason: str = ""  # the reason for the rollback
+    is_ordered: bool = False  # the rollback was requested, not caused by a failure
+    may_be_outside: bool = False  # the cause may be external, such as a device or a broker
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
-    """All of it. The dictionaries go by slot."""
+    """The installer's complete persistent state. The dictionaries are keyed by slot."""
 
     kept: dict[str, Version] = {}
     updates: dict[str, Update] = {}
-    request: InstallRequest | None = None  # that is being prepared
+    request: InstallRequest | None = None  # the request that is being prepared
     job: Job | None = None
-    interruptions: int = 0  # of `request` and the job that comes of it
+    interruptions: int = 0  # how often `request` and its job were interrupted
     trouble: str = ""
 
     def versions(self) -> list[Version]:
-        """All whose files must stay: those kept, those they replaced, and that on trial."""
+        """Return the versions whose files must stay: the kept ones, the one on probation, and their
+        predecessors.
+        """
         newest = [*self.kept.values(), *([] if self.job is None else [self.job.version])]
-        return [*newest, *(one.previous for one in newest if one.previous is not None)]
+        return [*newest, *(version.previous for version in newest if version.previous is not None)]
 
     def sides(self) -> list[Side]:
-        """All that the gateway can still be switched to."""
-        switches = [one.switch for one in self.versions()] + ([] if self.job is None else [self.job.switch])
+        """Return every state that the gateway can still be switched to."""
+        switches = [version.switch for version in self.versions()] + (
+            [] if self.job is None else [self.job.switch]
+        )
         return [side for switch in switches for side in (switch.before, switch.after)]
 
     def status(self) -> InstallerStatus:
-        """What the agent is told."""
+        """Return the status that is published to the agent."""
         return InstallerStatus(
-            installed=tuple(one.installed for one in self.kept.values()),
+            installed=tuple(version.installed for version in self.kept.values()),
             updates=tuple(self.updates.values()),
             trouble=self.trouble,
         )
 
 
 class RecordFile:
-    """The record, and `status.json`, which follows from it."""
+    """Reads and writes the record file and the `status.json` derived from it."""
 
     def __init__(self, filesystem: FileSystem, locations: Locations) -> None:
         self._filesystem: Final = filesystem
@@ -134,28 +141,32 @@ class RecordFile:
         self._status: Final = locations.installer_status
 
     def read(self) -> Record:
-        """Raises `StorageError`."""
+        """Read the record, or return an empty one if there is no file. Raises `StorageError`."""
         data = self._file.read()
         return Record() if data is None else msgspec.json.decode(data, type=Record)
 
     def write(self, record: Record) -> None:
-        """Raises `StorageError`."""
+        """Replace the record file atomically. Raises `StorageError`."""
         self._file.write(msgspec.json.encode(record))
 
     def forget_rollouts(self) -> None:
-        """The gateway leaves its fleet: another one counts roll-outs anew. Raises `FleetError` too."""
+        """Clear the roll-out numbers when the gateway leaves its fleet, as another fleet has its own numbers.
+
+        Raises `FleetError` if an update is in progress.
+        """
         record = self.read()
         if record.job is not None:
             raise FleetError(
-                f"{record.job.version.title} is on trial: wait for its end, or use `gateway fleet go-back`"
+                f"{record.job.version.title} is on probation: wait until it ends, or use `gateway fleet "
+                "go-back`"
             )
         if record != Record():
-            record = Record(kept={slot: one.without_rollout() for slot, one in record.kept.items()})
+            record = Record(kept={slot: version.without_rollout() for slot, version in record.kept.items()})
             self.write(record)
             self.publish(record)
 
     def publish(self, record: Record) -> None:
-        """Write `status.json`, unless it says so already. Raises `OSError`."""
+        """Write `status.json` unless it is already up to date. Raises `OSError`."""
         data, path = msgspec.json.encode(record.status()), self._status
         if not path.exists() or path.read_bytes() != data:
             replace_file(self._filesystem, path, data, mode=0o644)

@@ -1,4 +1,4 @@
-"""A release or a driver as an update. Either makes a new release: drivers go along with each one."""
+"""Release and driver updates. Both create a new release, because each release includes the drivers."""
 
 from __future__ import annotations
 
@@ -17,38 +17,49 @@ from gateway.fleet.releases.releases import Release
 
 
 class ReleaseUpdate(KindOfUpdate):
-    """The `trees` of a side are those of its release: the base, then the drivers."""
+    """Installs releases and drivers.
+
+    The `trees` of a `Side` are the release's base tree, then its drivers.
+    """
 
     def __init__(self, machine: Machine) -> None:
         self._machine: Final = machine
         self._releases: Final = machine.releases
 
     def prepare(self, manifest: Manifest, present: BeforeSwitch) -> Switch:
-        """As `KindOfUpdate.prepare`."""
+        """Unpack the release or driver, build and check a release with it, and return the switch to that
+        release.
+        """
         running = self._running()
         tree = self._machine.unpack(manifest).digest
         if manifest.kind == "release":
             return self._switch_to(tree, () if running is None else running.drivers, present)
         if running is None:
-            raise UpdateRefused("found no release that the driver could go with: install a release first")
+            raise UpdateRefused("found no release to add the driver to: install a release first")
         replaced = None if present.kept is None else present.kept.installed.tree
         return self._switch_to(
-            running.base, [*(one for one in running.drivers if one != replaced), tree], present
+            running.base, [*(digest for digest in running.drivers if digest != replaced), tree], present
         )
 
-    def prepare_undoing(self, kept: Version, present: BeforeSwitch) -> Switch:
-        """As `KindOfUpdate.prepare_undoing`. Drivers and releases that came since then stay."""
-        running, before = self._running(), kept.switch.before.trees
+    def prepare_undoing(self, version: Version, present: BeforeSwitch) -> Switch:
+        """Prepare the rollback of `version`.
+
+        Other drivers and releases that were installed since then stay.
+        """
+        running, before = self._running(), version.switch.before.trees
         if running is None or not before:
-            raise UpdateRefused("found no release of before")
-        if kept.installed.kind == "release":
+            raise UpdateRefused("found no previous release")
+        if version.installed.kind == "release":
             return self._switch_to(before[0], running.drivers, present)
-        drivers = [one for one in running.drivers if one != kept.installed.tree]
-        earlier = None if kept.previous is None else kept.previous.installed.tree
+        drivers = [digest for digest in running.drivers if digest != version.installed.tree]
+        earlier = None if version.previous is None else version.previous.installed.tree
         return self._switch_to(running.base, [*drivers, *filter(None, [earlier])], present)
 
-    def apply(self, name: str, switch: Switch, tell: Callable[[str], None]) -> None:  # noqa: ARG002 - as all kinds
-        """As `KindOfUpdate.apply`."""
+    # unused
+    def apply(self, name: str, switch: Switch, on_progress: Callable[[str], None]) -> None:  # noqa: ARG002
+        """Make the release of `switch.after` current, and restart the gateway unless it already runs that
+        release.
+        """
         release = switch.after.target or None
         if release is None or release == self._releases.state().last_good:
             self._releases.go_back()
@@ -56,27 +67,33 @@ class ReleaseUpdate(KindOfUpdate):
             self._releases.switch(release)
         try:
             if self._releases.release_of(self._machine.gateway.look().pid) == release:
-                return  # the launcher or a power cut has seen to it
+                return  # the launcher or a power cut has already restarted it
         except NoAnswer:
             pass
         self._machine.gateway.restart()
 
-    def absence(self, switch: Switch, look: GatewaySnapshot | None) -> str:
-        """As `KindOfUpdate.absence`."""
+    def absence(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
+        """Return why the gateway or its agent is not running the new release, or an empty string.
+
+        Raises `UpdateFailed` if the release is no longer the current one.
+        """
         release, state = switch.after.target or None, self._releases.state()
         if state.current != release:
-            raise UpdateFailed(state.returned or "somebody has put another release in its place")
-        running = release if look is None else self._releases.release_of(look.pid)
+            raise UpdateFailed(state.returned or "the release was replaced by another one")
+        running = release if snapshot is None else self._releases.release_of(snapshot.pid)
         if running != release:
             return f"the gateway runs {_named(running)}, expected {_named(release)}"
-        if look is not None and state.is_on_trial and self._machine.locations.is_installed:
+        if snapshot is not None and state.is_on_trial and self._machine.locations.is_installed:
             agent = self._machine.gateway.agent_pid()
             if agent is None or self._releases.release_of(agent) != release:
-                return "the agent of this release does not run: no further update would come"
+                return "the agent of this release is not running, so no further updates would be received"
         return ""
 
     def keep(self) -> None:
-        """As `KindOfUpdate.keep`."""
+        """Make the current release the last good one.
+
+        Raises `UpdateFailed` if the launcher has rolled it back.
+        """
         if returned := self._releases.state().returned:
             raise UpdateFailed(returned)
         self._releases.keep()
@@ -84,8 +101,8 @@ class ReleaseUpdate(KindOfUpdate):
     def _running(self) -> Release | None:
         if not self._machine.gateway.restart_command:
             raise UpdateRefused(
-                "a gateway that was started by hand cannot change its release: run it as the service, or "
-                "give the installer a command with --restart"
+                "a gateway that was started manually cannot change its release: run it as a service, or give "
+                "the installer a restart command with --restart"
             )
         self._releases.begin()
         current = self._releases.state().current
@@ -94,10 +111,10 @@ class ReleaseUpdate(KindOfUpdate):
     def _switch_to(self, base: str, drivers: Sequence[str], present: BeforeSwitch) -> Switch:
         machine = self._machine
         release = self._releases.prepare(
-            machine.store.tree(base), [machine.store.tree(one) for one in drivers]
+            machine.store.tree(base), [machine.store.tree(digest) for digest in drivers]
         )
         checked = machine.checker.check(self._releases.python_of(release))
-        refuse_faults(checked, f"for release {checked.release} the configuration", present=present.checked)
+        refuse_faults(checked, f"with release {checked.release}, the configuration", present=present.checked)
         return Switch(before=self._side(self._releases.state().current), after=self._side(release))
 
     def _side(self, release: str | None) -> Side:
@@ -108,4 +125,4 @@ class ReleaseUpdate(KindOfUpdate):
 
 
 def _named(release: str | None) -> str:
-    return "no release of the fleet" if release is None else f"release {release[:12]}"
+    return "a release that is not managed by the fleet" if release is None else f"release {release[:12]}"

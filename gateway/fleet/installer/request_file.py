@@ -1,4 +1,4 @@
-"""The file by which the agent asks the installer."""
+"""The file through which the agent sends requests to the installer."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ REQUEST_BYTES_MAX: Final = 4096
 
 
 class RequestFile:
-    """It belongs to the gateway's user, so it is read and removed with his rights."""
+    """The agent's request file.
+
+    The gateway's user owns it, so it is read and removed with that user's permissions.
+    """
 
     def __init__(self, machine: Machine) -> None:
         self._machine: Final = machine
@@ -22,7 +25,7 @@ class RequestFile:
         self._folder: Final = Inbox(self._path.parent, machine.user)
 
     def read(self) -> InstallRequest | None:
-        """None where there is none. Raises `FleetError` where it is no request."""
+        """Return the request, or None if there is no file. Raises `FleetError` if the file is invalid."""
         try:
             return msgspec.json.decode(
                 self._folder.read(self._path.name, REQUEST_BYTES_MAX), type=InstallRequest
@@ -30,17 +33,17 @@ class RequestFile:
         except NotPublished:
             return None
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise FleetError(f"{self._path}: found no request ({error})") from error
+            raise FleetError(f"{self._path}: found no valid request ({error})") from error
 
     def peek(self) -> InstallRequest | None:
-        """As `read`; what is no request waits for its turn to be refused."""
+        """Like `read`, but return None for an invalid file, which is rejected later when it is processed."""
         try:
             return self.read()
         except FleetError:
             return None
 
     def remove(self, request: InstallRequest | None) -> None:
-        """Unless the agent has written another one since. Raises `OSError`."""
+        """Remove the file unless the agent has replaced `request` with another one. Raises `OSError`."""
         if self.peek() != request:
             return
         with self._machine.user.acting():

@@ -1,4 +1,7 @@
-"""What a gateway may install, and when it may go back. Pure: each function raises, or lets it pass."""
+"""Rules for which updates a gateway may install, and when.
+
+Pure functions; a failed check raises an exception.
+"""
 
 from __future__ import annotations
 
@@ -16,12 +19,15 @@ from gateway.fleet.schedule import is_open, waiting_reason
 
 
 class UpdatePostponed(FleetError):
-    """Nothing is wrong with the update, and nothing was changed. It is tried again later."""
+    """The update cannot be installed now and will be retried later. It is valid, and nothing was changed."""
 
 
 def is_settled(record: Record, request: InstallRequest) -> bool:
-    """Whether this request has its answer: only a person or a higher attempt repeats what has failed."""
-    if any(one.installed.rollout == request.rollout for one in record.kept.values()):
+    """Return whether the request already has a final result.
+
+    A failed update is retried only at a user's request or with a higher attempt number.
+    """
+    if any(version.installed.rollout == request.rollout for version in record.kept.values()):
         return True
     return not request.by and any(
         update.rollout == request.rollout
@@ -32,19 +38,26 @@ def is_settled(record: Record, request: InstallRequest) -> bool:
 
 
 def check_is_newer(record: Record, rollout: Rollout, group: str) -> None:
-    """Roll-outs of two groups are not compared: a gateway that has moved takes what its new group runs."""
-    kept = record.kept.get(slot_of(rollout.kind, rollout.name))
-    if kept is not None and kept.group == group and kept.installed.rollout > rollout.number:
+    """Raise `UpdateRefused` if a newer roll-out of the same group is installed.
+
+    Roll-outs of different groups are not compared, so a gateway that has moved installs its new group's
+    versions.
+    """
+    current = record.kept.get(slot_of(rollout.kind, rollout.name))
+    if current is not None and current.group == group and current.installed.rollout > rollout.number:
         raise UpdateRefused(
-            f"roll-out {rollout.number} is older than roll-out {kept.installed.rollout}, which brought "
-            f"{kept.title}: to go back, publish the old version anew"
+            f"roll-out {rollout.number} is older than roll-out {current.installed.rollout}, which "
+            f"installed {current.title}: to roll back, publish the old version again"
         )
 
 
 def check_time(
     policy: Policy, request: InstallRequest, now_ms: int, zone: tzinfo, *, is_waived: bool = False
 ) -> None:
-    """`is_waived`: root has waived the windows. The roll-out's first moment applies even then."""
+    """Raise `UpdatePostponed` unless the policy allows installing now.
+
+    `is_waived` means that root has waived the maintenance windows. The roll-out's start time still applies.
+    """
     any_time = msgspec.structs.replace(policy, windows=())
     if is_waived:
         policy = any_time
@@ -56,19 +69,21 @@ def check_time(
 
 
 def check_needs(needs: Needs, release: str) -> None:
-    """`release`: the version that runs."""
+    """Raise `UpdateRefused` unless the running version `release` is within the range that the update
+    requires.
+    """
     if needs.release_min and _numbers(release) < _numbers(needs.release_min):
-        raise UpdateRefused(f"it needs release {needs.release_min} or a newer one, found {release}")
+        raise UpdateRefused(f"the update needs release {needs.release_min} or newer, found {release}")
     if needs.release_max and _numbers(release) > _numbers(needs.release_max):
-        raise UpdateRefused(f"it needs release {needs.release_max} or an older one, found {release}")
+        raise UpdateRefused(f"the update needs release {needs.release_max} or older, found {release}")
 
 
 def _numbers(version: str) -> tuple[int, ...]:
-    """Only the numbers in front count: 1.4.0+site2 is 1.4."""
-    found = re.match(r"[vV]?(\d+(?:\.\d+)*)", version)
-    if found is None:
+    """Return the leading numbers of a version without trailing zeros: 1.4.0+site2 gives (1, 4)."""
+    match = re.match(r"[vV]?(\d+(?:\.\d+)*)", version)
+    if match is None:
         raise UpdateRefused(f"found the release {version!r}, expected a version such as 1.4.0")
-    numbers = [int(part) for part in found[1].split(".")]
+    numbers = [int(part) for part in match[1].split(".")]
     while numbers and not numbers[-1]:
         numbers.pop()
     return tuple(numbers)

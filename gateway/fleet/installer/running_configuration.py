@@ -1,4 +1,4 @@
-"""Whether the gateway runs the configuration that a switch has put on the disk."""
+"""Makes the gateway apply the configuration that a switch has written, and checks that it has done so."""
 
 from __future__ import annotations
 
@@ -10,28 +10,34 @@ from gateway.fleet.installer.record import Switch
 
 
 class RunningConfiguration:
-    """A configuration's version also changes when drivers find tags, so another one is checked once more."""
+    """Compares the gateway's running configuration with that of a switch.
+
+    The version also changes when drivers discover tags, so an unexpected version is checked against the disk.
+    """
 
     def __init__(self, machine: Machine) -> None:
         self._machine: Final = machine
-        self._is_on_disk: Final[dict[tuple[str, str], bool]] = {}  # by the switch's target and the version
+        # keyed by the switch's target and the running version
+        self._is_on_disk: Final[dict[tuple[str, str], bool]] = {}
 
     def take_over(self, switch: Switch) -> None:
-        """Have the gateway read it."""
+        """Make the gateway apply the configuration, by a reload or a restart."""
         if switch.needs_restart:
             self._machine.gateway.restart()
         else:
             self._machine.gateway.reload()
 
-    def absence(self, switch: Switch, look: GatewaySnapshot | None) -> str:
-        """As `KindOfUpdate.absence`."""
-        if look is None or look.configuration == switch.after.configuration:
+    def absence(self, switch: Switch, snapshot: GatewaySnapshot | None) -> str:
+        """Return why the gateway is not running the configuration of `switch.after`, or an empty string."""
+        if snapshot is None or snapshot.configuration == switch.after.configuration:
             return ""
-        key = switch.after.target, look.configuration
-        if look.configuration != switch.before.configuration and key not in self._is_on_disk:
+        key = switch.after.target, snapshot.configuration
+        if snapshot.configuration != switch.before.configuration and key not in self._is_on_disk:
             self._is_on_disk[key] = (
-                self._machine.checker.check(self._machine.python()).version == look.configuration
+                self._machine.checker.check(self._machine.python()).version == snapshot.configuration
             )
         if self._is_on_disk.get(key):
             return ""
-        return f"the gateway runs configuration {look.configuration}, expected {switch.after.configuration}"
+        return (
+            f"the gateway runs configuration {snapshot.configuration}, expected {switch.after.configuration}"
+        )

@@ -1,4 +1,4 @@
-"""The gateway's process, as the installer sees it: by the control socket, and by systemd."""
+"""The installer's interface to the gateway process, through the control socket and systemd."""
 
 from __future__ import annotations
 
@@ -34,18 +34,18 @@ _log = logging.getLogger("gateway.fleet")
 RESTART_SERVICE: Final = ("systemctl", "restart", "--no-block", "edge-gateway.service")
 ANSWER_S: Final = 10.0
 COMMAND_S: Final = 60.0
-SYSTEMD_TRIES: Final = 5  # while the machine boots, systemd may drop the connection of `systemctl`
+SYSTEMD_TRIES: Final = 5  # during boot, systemd may drop the connection from `systemctl`
 AGAIN_S: Final = 2.0
 
 T = TypeVar("T")
 
 
 class NoAnswer(FleetError):
-    """The gateway does not run, hangs, or says no."""
+    """The gateway is not running, does not respond, or returned an error."""
 
 
 class NoSuchRoute(NoAnswer):
-    """The gateway responds with 404, for example because it is of an earlier release."""
+    """The gateway responded with 404, for example because it runs an earlier release."""
 
 
 class _Point(msgspec.Struct):
@@ -58,18 +58,18 @@ class _Points(msgspec.Struct):
 
 
 class RunningGateway:
-    """Questions raise `NoAnswer`."""
+    """A client for the running gateway. Requests raise `NoAnswer` if they fail."""
 
     def __init__(self, locations: Locations, user: GatewayUser, restart_command: Sequence[str] = ()) -> None:
-        """`restart_command`: for a gateway that another supervisor than systemd runs."""
+        """Create the client. `restart_command` is for a gateway that a supervisor other than systemd runs."""
         self._socket: Final = locations.state / SOCKET
         self._agent_socket: Final = locations.agent_socket
         self.restart_command: Final = restart_command or (RESTART_SERVICE if locations.is_installed else ())
         self._user: Final = user
-        self._pid = 0  # of who answered last
+        self._pid = 0  # the process that sent the last response
 
     def look(self, probing: Probing = Probing.NONE) -> GatewaySnapshot:
-        """Return a snapshot. That of an earlier release has no probes and no clients."""
+        """Return a snapshot of the gateway. A snapshot of an earlier release has no probes and no clients."""
         try:
             snapshot = self._ask("GET", f"{SNAPSHOT_PATH}?probe={probing}", GatewaySnapshot)
         except NoSuchRoute:
@@ -77,10 +77,10 @@ class RunningGateway:
             status = self._ask("GET", "/v1/status", EarlierStatus)
             tags = {point.name: point.quality.startswith("good") for point in points}
             return earlier_snapshot(status, pid=self._pid, tags=tags)
-        return msgspec.structs.replace(snapshot, pid=self._pid)  # as the kernel reports it
+        return msgspec.structs.replace(snapshot, pid=self._pid)  # the pid that the kernel reports
 
     def agent_pid(self) -> int | None:
-        """Of the agent beside it; None where none listens."""
+        """Return the process id of the local agent, or None if it does not respond."""
         with socket.socket(socket.AF_UNIX) as agent:
             agent.settimeout(ANSWER_S)
             try:
@@ -94,17 +94,17 @@ class RunningGateway:
             return process_behind(agent)[0]
 
     def firmware(self, device: str) -> FirmwareState:
-        """What a board runs, and how far its update is."""
+        """Return a board's firmware version and update progress."""
         return self._ask("GET", f"{FIRMWARE_PATH}?{urlencode({'device': device})}", FirmwareState)
 
     def send_firmware(self, device: str, version: str) -> None:
-        """Returns at once; `firmware` tells the rest."""
+        """Start a firmware update and return immediately. Use `firmware` to poll its progress."""
         self._ask(
             "PUT", f"{FIRMWARE_PATH}?{urlencode({'device': device, 'version': version})}", FirmwareState
         )
 
     def reload(self) -> None:
-        """Have it read its configuration again. One that does not answer is started anew."""
+        """Make the gateway reload its configuration, or restart it if it does not respond."""
         try:
             self._ask("GET", "/v1/status", EarlierStatus)
             os.kill(self._pid, signal.SIGHUP)
@@ -112,9 +112,10 @@ class RunningGateway:
             self.restart()
 
     def restart(self) -> None:
-        """Does not wait. A gateway that was started by hand and does not answer stays as it is.
+        """Restart the gateway without waiting for it.
 
-        Raises `FleetError` where the command for it fails.
+        A gateway that was started manually and does not respond is left alone. Raises `FleetError` if the
+        restart command fails.
         """
         if self.restart_command:
             _run(self.restart_command, tries=SYSTEMD_TRIES if self.restart_command is RESTART_SERVICE else 1)
@@ -122,7 +123,7 @@ class RunningGateway:
         try:
             self._ask("POST", RESTART_PATH, dict)
         except NoAnswer:
-            return  # whoever started it starts it again, or the watch says that it does not run
+            return  # either it is restarted externally, or probation reports that it is not running
 
     def _ask(self, method: str, target: str, result: type[T]) -> T:
         connection = SocketConnection(self._socket, timeout_s=ANSWER_S)
@@ -139,11 +140,11 @@ class RunningGateway:
             self._pid = pid
             return msgspec.json.decode(body, type=result)
         except (FileNotFoundError, ConnectionRefusedError):
-            raise NoAnswer("the gateway does not run") from None
+            raise NoAnswer("the gateway is not running") from None
         except TimeoutError:
-            raise NoAnswer(f"the gateway does not answer within {ANSWER_S:g} s") from None
+            raise NoAnswer(f"the gateway did not respond within {ANSWER_S:g} s") from None
         except (*REQUEST_ERRORS, msgspec.DecodeError) as error:
-            raise NoAnswer(f"the gateway does not answer: {error}") from error
+            raise NoAnswer(f"the gateway is not responding: {error}") from error
         finally:
             connection.close()
 
@@ -153,15 +154,18 @@ def _run(command: Sequence[str], *, tries: int) -> None:
         try:
             return _run_once(command)
         except FleetError as error:
-            _log.warning("the gateway is not restarted, trying again", extra={"reason": str(error)})
+            _log.warning("cannot restart the gateway, retrying", extra={"reason": str(error)})
             time.sleep(AGAIN_S)
     return _run_once(command)
 
 
 def _run_once(command: Sequence[str]) -> None:
     try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=COMMAND_S)  # noqa: S603 - root's own
+        # root's own
+        process = subprocess.run(command, capture_output=True, text=True, check=False, timeout=COMMAND_S)  # noqa: S603
     except (OSError, subprocess.TimeoutExpired) as error:
         raise FleetError(f"{' '.join(command)}: {error}") from error
-    if done.returncode:
-        raise FleetError(f"{' '.join(command)}: {done.stderr.strip() or f'exit code {done.returncode}'}")
+    if process.returncode:
+        raise FleetError(
+            f"{' '.join(command)}: {process.stderr.strip() or f'exit code {process.returncode}'}"
+        )

@@ -1,4 +1,4 @@
-"""Writes `SentFiles`, from which the agent detects changes by hand."""
+"""Writes `SentFiles`, which the agent uses to detect local changes to deployed files."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def write_sent_files(machine: Machine, record: Record) -> None:
     installed, previous = with_files(record.status().installed), _read(machine)
     if installed == (() if previous is None else previous.installed):
         return
-    kept = record.kept.get("configuration")
-    snapshot = "" if kept is None else kept.switch.after.target
+    configuration = record.kept.get("configuration")
+    snapshot = "" if configuration is None else configuration.switch.after.target
     if previous is not None and previous.configuration == snapshot:
         files, local_files = previous.files, previous.local_files
     elif snapshot:
@@ -38,7 +38,7 @@ def write_sent_files(machine: Machine, record: Record) -> None:
         installed=installed,
         home=str(machine.home.absolute()),
         configuration=snapshot,
-        version="" if kept is None else kept.switch.after.configuration,
+        version="" if configuration is None else configuration.switch.after.configuration,
         files=files,
         local_files=local_files,
         links={
@@ -54,7 +54,7 @@ def write_sent_files(machine: Machine, record: Record) -> None:
 
 
 def _read(machine: Machine) -> SentFiles | None:
-    """Return None if the file is missing or has to be written again."""
+    """Read the `SentFiles` record. Return None if the file is missing or must be rewritten."""
     path = machine.locations.sent_files
     try:
         if machine.user.is_another and path.stat().st_gid != machine.user.gid:
@@ -68,7 +68,7 @@ def _sent_digests(machine: Machine, snapshot: str) -> dict[str, str]:
     path = machine.locations.installer / SNAPSHOTS / snapshot
     data = WholeFile(machine.filesystem, path).read()
     if data is None:
-        raise StorageError(f"{path} is missing, expected a configuration")
+        raise StorageError(f"{path} is missing, expected a configuration snapshot")
     return {
         name: hashlib.sha256(content).hexdigest()
         for name, content in msgspec.msgpack.decode(data, type=dict[str, bytes | None]).items()

@@ -1,8 +1,8 @@
-"""The steps of an update that is prepared. Each is in the record before it is done, and can be done twice.
+"""The steps of a prepared update. Each is recorded before it runs, and is idempotent.
 
 switch → watch → keep
-   ↓       ↓      ↓
-        go_back → compare
+  ↓        ↓       ↓
+     go_back → compare
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ from gateway.fleet.installer.running_gateway import NoAnswer
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import Phase
 
-LOOK_S: Final = 1.0  # between two looks at the gateway
-LOOKING_SHARE: Final = 0.05  # of the time at most, for a gateway with many tags
+LOOK_S: Final = 1.0  # minimum interval between snapshots of the gateway
+LOOKING_SHARE: Final = 0.05  # maximum fraction of time spent on snapshots, which are slow with many tags
 LOOK_S_MAX: Final = 10.0
 
 
 class Steps:
-    """Brings the record's job to its end."""
+    """Runs the remaining steps of the record's job."""
 
     def __init__(
         self,
@@ -40,14 +40,17 @@ class Steps:
         kinds: Mapping[Kind, KindOfUpdate],
         order_to_go_back: Callable[[Job], str],
     ) -> None:
-        """`order_to_go_back(job)`: who has said that it is to go back; empty if nobody has."""
+        """Create the runner. `order_to_go_back(job)` returns who requested a rollback, or an empty string."""
         self._machine: Final = machine
         self._progress: Final = progress
         self._kinds: Final = kinds
         self._order_to_go_back: Final = order_to_go_back
 
     def finish(self) -> None:
-        """Raises `GatewayError` and `OSError` where the record or the way back cannot be written."""
+        """Run steps until the job has ended.
+
+        Raises `GatewayError` and `OSError` if the record cannot be written or the rollback cannot be applied.
+        """
         steps: dict[Step, Callable[[Job], None]] = {
             "switch": self._switch,
             "watch": self._watch,
@@ -68,7 +71,10 @@ class Steps:
     def give_up(
         self, job: Job, reason: str, *, is_ordered: bool = False, may_be_outside: bool = False
     ) -> None:
-        """The next step is to go back. On a disk that takes no record, the gateway goes back all the same."""
+        """Make rollback the next step.
+
+        If the record cannot be written, roll back immediately and re-raise.
+        """
         job = _changed(
             job, step="go_back", reason=reason, is_ordered=is_ordered, may_be_outside=may_be_outside
         )
@@ -86,80 +92,90 @@ class Steps:
         watch_s = 0 if job.is_undoing else job.version.policy.watch_s
         verdict = self._judge(job, job.switch, watch_s)
         if verdict is None:
-            self.give_up(job, f"{self._order_to_go_back(job)} said so", is_ordered=True)
+            self.give_up(job, f"requested by {self._order_to_go_back(job)}", is_ordered=True)
         elif not verdict.fault or (job.is_undoing and verdict.may_be_outside):
             self._progress.change(job=_changed(job, step="keep"))
         else:
             self.give_up(job, verdict.fault, may_be_outside=verdict.may_be_outside)
 
     def _keep(self, job: Job) -> None:
-        if job.switch.before != job.switch.after:  # otherwise nothing was on trial
+        if job.switch.before != job.switch.after:  # otherwise nothing was on probation
             self._kind_of(job).keep()
-        version, kept = job.version, dict(self._progress.record.kept)
+        version, kept_versions = job.version, dict(self._progress.record.kept)
         if job.is_undoing:
-            del kept[version.slot]
-            kept |= {} if version.previous is None else {version.slot: version.previous}
-            self._tell(job, "returned", job.reason, job=None, kept=kept)
+            del kept_versions[version.slot]
+            kept_versions |= {} if version.previous is None else {version.slot: version.previous}
+            self._tell(job, "returned", job.reason, job=None, kept=kept_versions)
         else:
             installed = msgspec.structs.replace(version.installed, since_ms=max(0, self._machine.now_ms()))
-            kept[version.slot] = msgspec.structs.replace(version, installed=installed)
-            self._tell(job, "kept", job=None, kept=kept)
+            kept_versions[version.slot] = msgspec.structs.replace(version, installed=installed)
+            self._tell(job, "kept", job=None, kept=kept_versions)
 
     def _go_back(self, job: Job) -> None:
         try:
             ending_run = self._apply(job, job.switch.reversed())
         except UpdateFailed as error:
-            self._end(job, "failed", f"{job.reason}; the way back failed too: {error}")
+            self._end(job, "failed", f"{job.reason}; the rollback failed too: {error}")
         else:
             self._progress.change(job=_changed(job, step="compare", ending_run=ending_run))
 
     def _compare(self, job: Job) -> None:
-        """An update is not to blame for what the version of before cannot do either."""
+        """Check the gateway's health after a rollback and end the job.
+
+        An update is not blamed for an external problem that the previous version has too.
+        """
         verdict = self._judge(job, job.switch.reversed(), 0) if job.baseline.run else Verdict(Outcome.KEEP)
-        assert verdict is not None  # nobody can order it back now
+        assert verdict is not None  # a rollback cannot be requested during this step
         if job.is_ordered:
             self._end(job, "returned", job.reason)
         elif not verdict.fault:
             self._end(job, "failed", job.reason)
         elif job.may_be_outside and verdict.may_be_outside:
-            self._end(job, "retrying", f"the version of before is no healthier: {verdict.fault}")
+            self._end(job, "retrying", f"the previous version is no healthier: {verdict.fault}")
         else:
-            self._end(job, "failed", f"{job.reason}; after going back: {verdict.fault}")
+            self._end(job, "failed", f"{job.reason}; after the rollback: {verdict.fault}")
 
     def _end(self, job: Job, phase: Phase, reason: str) -> None:
         if job.is_undoing:
-            phase, reason = "kept", f"it cannot go back: {reason}"
+            phase, reason = "kept", f"cannot roll back: {reason}"
         self._tell(job, phase, reason, job=None)
 
     def _apply(self, job: Job, switch: Switch) -> str:
-        """Returns the run of the gateway that is to end for it, if one is."""
-        told = ""
+        """Apply a switch, and return the id of the gateway run that a restart will end, or an
+        empty string.
+        """
+        last_reported = ""
 
-        def tell(text: str) -> None:
-            nonlocal told
-            if (words := re.sub(r"\d+ %", "", text)) != told:  # no write for each per cent
-                told = words
+        def on_progress(text: str) -> None:
+            nonlocal last_reported
+            # avoid a write for each percentage point
+            if (stable_text := re.sub(r"\d+ %", "", text)) != last_reported:
+                last_reported = stable_text
                 self._tell(job, "installing", text)
 
-        look, _ = self._look() if switch.needs_restart else (None, "")
-        self._kind_of(job).apply(job.version.installed.name, switch, tell)
-        return "" if look is None else look.run
+        snapshot, _ = self._look() if switch.needs_restart else (None, "")
+        self._kind_of(job).apply(job.version.installed.name, switch, on_progress)
+        return "" if snapshot is None else snapshot.run
 
     def _judge(self, job: Job, switch: Switch, healthy_s: float) -> Verdict | None:
-        """Of `switch.after`. None where somebody orders the update back."""
-        machine, patience_s = self._machine, patience_for(job.version.policy.watch_s)
-        trial = Trial(job.baseline, healthy_s=healthy_s, patience_s=patience_s, now_s=machine.running_s())
+        """Monitor the gateway with `switch.after` and return the verdict, or None if a rollback
+        is requested.
+        """
+        machine, timeout_s = self._machine, patience_for(job.version.policy.watch_s)
+        probation = Trial(job.baseline, healthy_s=healthy_s, patience_s=timeout_s, now_s=machine.running_s())
         while not (job.step == "watch" and not job.is_undoing and self._order_to_go_back(job)):
-            began_s = machine.running_s()
-            look, absence = self._look(Probing.MISSING)
-            took_s = machine.running_s() - began_s if look is not None else 0
-            if look is not None and look.run == job.ending_run:
-                look, absence = None, "the gateway did not start anew"
+            started_s = machine.running_s()
+            snapshot, not_running_reason = self._look(Probing.MISSING)
+            took_s = machine.running_s() - started_s if snapshot is not None else 0
+            if snapshot is not None and snapshot.run == job.ending_run:
+                snapshot, not_running_reason = None, "the gateway did not restart"
             try:
-                absence = self._kind_of(job).absence(switch, look) or absence
+                not_running_reason = self._kind_of(job).absence(switch, snapshot) or not_running_reason
             except UpdateFailed as error:
                 return Verdict(Outcome.ROLL_BACK, (str(error),))
-            verdict = trial.see(machine.running_s(), None if absence else look, absence)
+            verdict = probation.see(
+                machine.running_s(), None if not_running_reason else snapshot, not_running_reason
+            )
             if verdict.outcome is not Outcome.WAITING:
                 return verdict
             machine.sleep(min(max(LOOK_S, took_s / LOOKING_SHARE), LOOK_S_MAX))
@@ -180,7 +196,7 @@ class Steps:
 
 
 def said(error: Exception) -> str:
-    """For people."""
+    """Return a human-readable message for an exception."""
     if isinstance(error, OSError) and error.strerror:
         return f"{error.filename}: {error.strerror}" if error.filename else error.strerror
     return str(error)

@@ -1,4 +1,4 @@
-"""Enrols a gateway at its fleet server, and renews its certificate.
+"""Pairs a gateway with its fleet server, and renews its certificate.
 
-Start with `pair`.
+Start reading at `pair`.
 """

@@ -1,7 +1,8 @@
-"""The code that a new gateway shows, and a person types at the fleet server: `7KQ2-MX9D-4TBW`.
+"""The pairing code that a new gateway shows and an operator enters on the fleet server: `7KQ2-MX9D-4TBW`.
 
-Twelve characters of Crockford's base 32. The first six say which pairing is meant, and travel openly. The
-next five are the secret. The last one finds typing errors, which would otherwise use up the only guess.
+It has twelve characters of Crockford's base 32. The first six identify the pairing and are sent in the clear.
+The next five are the secret. The last is a check character for typing errors, which would otherwise use up
+the only guess.
 """
 
 from __future__ import annotations
@@ -20,11 +21,11 @@ PUBLIC_LENGTH: Final = 6
 VALID_S: Final = 600.0
 TYPED_CHARACTERS_MAX: Final = 100
 _LOOK_ALIKE: Final = str.maketrans("OILU", "011V")
-_POLYNOMIAL: Final = 0b100101  # x^5 + x^2 + 1: in GF(32) the check finds each wrong character and each swap
+_POLYNOMIAL: Final = 0b100101  # x^5 + x^2 + 1: in GF(32) the check detects any wrong character and any swap
 
 
 class PairingCode(msgspec.Struct, frozen=True):
-    """`characters`: of `ALPHABET`, without dashes."""
+    """A pairing code. `characters` consists of `ALPHABET` characters, without dashes."""
 
     characters: str
 
@@ -33,18 +34,21 @@ class PairingCode(msgspec.Struct, frozen=True):
 
     @property
     def public_part(self) -> str:
-        """What the gateway tells the server before either trusts the other."""
+        """The part of the code that the gateway sends before either side is authenticated."""
         return self.characters[:PUBLIC_LENGTH]
 
 
 def new_code() -> PairingCode:
-    """From the system's source of randomness."""
+    """Generate a code from the system's secure random source."""
     body = "".join(secrets.choice(ALPHABET) for _ in range(LENGTH - 1))
     return PairingCode(body + ALPHABET[_remainder(body + "0")])
 
 
 def read_code(typed: str) -> PairingCode:
-    """Capitals, blanks and dashes do not matter; O is 0, I and L are 1, U is V. Raises `FleetError`."""
+    """Parse and validate a code that a user typed. Raises `FleetError`.
+
+    Case, spaces and dashes are ignored. O is read as 0, I and L as 1, and U as V.
+    """
     expected = f"expected the {LENGTH} letters and digits that `gateway fleet pair` shows"
     if len(typed) > TYPED_CHARACTERS_MAX:
         raise FleetError(f"found a code of {len(typed):,} characters, {expected}")

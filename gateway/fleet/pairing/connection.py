@@ -1,4 +1,4 @@
-"""A blocking connection to a fleet server or a web server, for the few requests of joining and renewal."""
+"""A blocking connection to a fleet server or web server, for joining a fleet and renewing certificates."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.token import PREFIX
 from gateway.fleet.settings import FleetSettings, ProxySettings, read_settings
 
-# Limit (Fleet): Time by which a request for pairing or a certificate may fall behind 50 bytes per second.
+# Limit (Fleet): Time by which a pairing or certificate request may lag behind a rate of 50 bytes per second.
 # Beyond: The request fails. A renewal is retried.
 ANSWER_S: Final = 30.0
-# Limit (Fleet): One response during pairing or the renewal of a certificate.
+# Limit (Fleet): Size of one response during pairing or certificate renewal.
 # Beyond: The request fails.
 RESPONSE_BYTES_MAX: Final = 2_000_000
-# Limit (Fleet): A whole request of pairing by code, during which the server is not authenticated.
+# Limit (Fleet): Total time of a request during pairing by code, when the server is not yet authenticated.
 # Beyond: The request fails.
 UNAUTHENTICATED_S: Final = 60.0
 _BYTES_PER_S_MIN: Final = 50
@@ -34,24 +34,27 @@ _URL: Final = re.compile(
 
 
 def fleet_server_url(typed: str) -> str:
-    """`fleet.example` is `https://fleet.example:7443`. Raises `FleetError`."""
+    """Validate and normalise a fleet server's address. Raises `FleetError`.
+
+    For example, `fleet.example` becomes `https://fleet.example:7443`.
+    """
     if typed.strip().startswith(PREFIX):
         raise FleetError("found an enrolment token, expected an address: pass a token with --token-file")
-    found = _URL.fullmatch(typed.strip())
-    if found is None or _is_unusable(found) or (found["scheme"] or "https").lower() != "https":
+    match = _URL.fullmatch(typed.strip())
+    if match is None or _is_unusable(match) or (match["scheme"] or "https").lower() != "https":
         raise FleetError(f"found {typed[:200]!r}, expected an address such as https://fleet.example:7443")
-    if (found["path"] or "").strip("/"):
-        raise FleetError(f"found the path {found['path']}, expected only the fleet server's name and port")
-    return f"https://{found['host'].lower()}:{found['port'] or SERVER_PORT}"
+    if (match["path"] or "").strip("/"):
+        raise FleetError(f"found the path {match['path']}, expected only the fleet server's name and port")
+    return f"https://{match['host'].lower()}:{match['port'] or SERVER_PORT}"
 
 
 def web_server_url(typed: str) -> str:
-    """Of a repository's folder, without a slash at the end. Raises `FleetError`."""
-    found = _URL.fullmatch(typed.strip())
-    if found is None or _is_unusable(found) or not found["scheme"]:
+    """Validate the URL of a repository folder and return it without a trailing slash. Raises `FleetError`."""
+    match = _URL.fullmatch(typed.strip())
+    if match is None or _is_unusable(match) or not match["scheme"]:
         raise FleetError(f"found {typed[:200]!r}, expected an address such as https://updates.example/fleet")
-    port = f":{found['port']}" if found["port"] else ""
-    return f"{found['scheme'].lower()}://{found['host'].lower()}{port}{(found['path'] or '').rstrip('/')}"
+    port = f":{match['port']}" if match["port"] else ""
+    return f"{match['scheme'].lower()}://{match['host'].lower()}{port}{(match['path'] or '').rstrip('/')}"
 
 
 def _is_unusable(url: re.Match[str]) -> bool:
@@ -70,9 +73,9 @@ def connection_to(url: str, context: ssl.SSLContext, locations: Locations) -> Bo
     server = urlsplit(url)
     with RootReads(locations.state).applied():
         proxy = (read_settings(locations.settings, FleetSettings) or FleetSettings()).proxy
-    first = server.netloc if proxy is None else str(proxy.address)
+    first_hop = server.netloc if proxy is None else str(proxy.address)
     connection = BoundedHttp(
-        first,
+        first_hop,
         timeout_s=ANSWER_S if is_verified else UNAUTHENTICATED_S,
         bytes_max=RESPONSE_BYTES_MAX,
         context=context if server.scheme == "https" else None,
@@ -84,15 +87,15 @@ def connection_to(url: str, context: ssl.SSLContext, locations: Locations) -> Bo
 
 
 def proxy_login(proxy: ProxySettings) -> dict[str, str]:
-    """The header field of RFC 7617; none for a proxy that wants no user name."""
+    """Return the proxy's Basic authentication header (RFC 7617), or no header if no user name is set."""
     credentials = base64.b64encode(f"{proxy.username}:{proxy.password}".encode()).decode()
     return {"Proxy-Authorization": f"Basic {credentials}"} if proxy.username else {}
 
 
 def reason_of(error: Exception) -> str:
-    """Why a request has failed, for people."""
+    """Return a human-readable reason for a failed request."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not trusted ({error.verify_message})"
     if isinstance(error, ssl.SSLError):
-        return f"TLS has failed ({(error.reason or str(error)).replace('_', ' ').lower()})"
+        return f"TLS error ({(error.reason or str(error)).replace('_', ' ').lower()})"
     return str(getattr(error, "strerror", None) or error)

@@ -1,4 +1,4 @@
-"""The gateway's end of pairing with an enrolment token. Blocking."""
+"""The gateway's side of pairing with an enrolment token. All functions block."""
 
 from __future__ import annotations
 
@@ -42,17 +42,18 @@ def is_enrolled(locations: Locations, token: EnrolmentToken) -> bool:
 
 
 def enrol(locations: Locations, token: EnrolmentToken, *, url: str, template: str) -> Member:
-    """Join the token's fleet at `url`, with the name that `template` gives.
+    """Join the token's fleet at `url`, under the name that `template` expands to.
 
-    A call after a lost response repeats the request, and costs no further use of the token. Raises
-    `SourceUnavailable` if a retry may succeed, otherwise `FleetError`.
+    Calling again after a lost response repeats the same request, and does not consume another use of the
+    token. Raises `SourceUnavailable` if a retry may succeed, otherwise `FleetError`.
     """
     check_template(template)
     check_can_join(locations)
     pending = load_pending(locations)
     keys = pending.keys
     with _connected(locations, url, token) as connection:
-        name = pending.names.get(template) or expand_name(template)  # only now has DHCP set the host name
+        # expanded only now, when DHCP has set the host name
+        name = pending.names.get(template) or expand_name(template)
         request = EnrolmentRequest(
             secret=token.secret,
             gateway=name,
@@ -61,15 +62,16 @@ def enrol(locations: Locations, token: EnrolmentToken, *, url: str, template: st
         )
         store_pending(locations, replace(pending, names={template: name}))
         status, _, body = connection.fetch("POST", ENROLMENT_PATH, msgspec.json.encode(request), _HEADERS)
-    if status == HTTPStatus.FORBIDDEN:  # the name is not taken by this gateway, so the next may differ
+    # this gateway did not get the name, so the next attempt may use another
+    if status == HTTPStatus.FORBIDDEN:
         store_pending(locations, replace(pending, names={}))
     admission = _parse_response(url, status, body)
     if hashlib.sha256(admission.root).digest() != token.root_sha256:
-        raise FleetError(f"{url} has sent another root of the repository than the one that the token pins")
+        raise FleetError(f"{url} sent a repository root that differs from the one pinned by the token")
     if (admission.gateway, admission.group) != (name, token.group):
         raise FleetError(
-            f"{url} has admitted {admission.gateway} to the group {admission.group}, "
-            f"expected {name} in the group {token.group}"
+            f"{url} admitted {admission.gateway} to the group {admission.group}, expected {name} in the "
+            f"group {token.group}"
         )
     return join(
         locations,
@@ -114,29 +116,29 @@ def _connected(locations: Locations, url: str, token: EnrolmentToken) -> Iterato
     try:
         context = fleet_context(ssl.PROTOCOL_TLS_CLIENT, ssl.DER_cert_to_PEM_cert(token.authority))
     except ssl.SSLError:
-        raise FleetError(
-            "found no certificate in the token, expected that of the fleet's authority"
-        ) from None
+        raise FleetError("found no certificate in the token, expected the fleet's CA certificate") from None
     try:
         with contextlib.closing(connection_to(url, context, locations)) as connection:
             connection.connect()
             yield connection
-    except ssl.SSLCertVerificationError as error:  # a captive portal or a wrong DNS record may go away
+    except ssl.SSLCertVerificationError as error:  # a captive portal or a wrong DNS record may be temporary
         raise SourceUnavailable(
-            f"{url} is not the server that issued the token, or a proxy opens TLS "
+            f"{url} is not the server that issued the token, or a proxy intercepts TLS "
             f"({error.verify_message}). The token was not sent"
         ) from error
     except REQUEST_ERRORS as error:
-        raise SourceUnavailable(f"{url} is not reached: {reason_of(error)}") from error
+        raise SourceUnavailable(f"cannot reach {url}: {reason_of(error)}") from error
 
 
 def _parse_response(url: str, status: int, body: bytes) -> Admission:
-    if status == HTTPStatus.METHOD_NOT_ALLOWED:  # another member of its cluster may be newer
-        raise SourceUnavailable(f"{url} runs a version without enrolment tokens: update the fleet server")
+    if status == HTTPStatus.METHOD_NOT_ALLOWED:  # another member of its cluster may run a newer version
+        raise SourceUnavailable(
+            f"{url} runs a version that does not support enrolment tokens: update the fleet server"
+        )
     if status != HTTPStatus.OK:
         kind = SourceUnavailable if status >= HTTPStatus.INTERNAL_SERVER_ERROR else FleetError
-        raise kind(f"{url} refuses: {body[:500].decode(errors='replace').strip()}")
+        raise kind(f"{url} rejected the request: {body[:500].decode(errors='replace').strip()}")
     try:
         return msgspec.json.decode(body, type=Admission)
     except DECODE_ERRORS as error:
-        raise FleetError(f"{url} has sent an invalid response: {error}") from None
+        raise FleetError(f"{url} sent an invalid response: {error}") from None

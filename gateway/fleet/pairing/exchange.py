@@ -1,12 +1,12 @@
-"""The messages of pairing, and the proofs in them: SPAKE2 with key confirmation.
+"""The pairing messages and their proofs: SPAKE2 with key confirmation.
 
-    gateway → Hello          again and again, until a person has typed the code at the server
-    server  → Challenge      it proves that it knows the code
-    gateway → Confirmation   it proves the same
-    server  → Welcome        root, authority and certificate
+    gateway → Hello          repeated until an operator enters the code on the server
+    server  → Challenge      proves that the server knows the code
+    gateway → Confirmation   proves that the gateway knows the code
+    server  → Welcome        repository root, CA certificate and gateway certificate
 
-Each proof covers the whole `Hello` with the gateway's keys, and the TLS certificate of the server. Whoever
-stands between the two has one guess at the code, and learns nothing by which to guess again.
+Each proof covers the whole `Hello`, including the gateway's keys, and the server's TLS certificate. A man in
+the middle gets one guess at the code, and learns nothing that helps with another guess.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ SpakeMessage: TypeAlias = Annotated[bytes, msgspec.Meta(min_length=33, max_lengt
 
 
 class NotProved(FleetError):
-    """The other end does not know the code, or somebody has changed a message."""
+    """The peer does not know the pairing code, or a message was tampered with."""
 
 
 class Hello(msgspec.Struct, frozen=True, kw_only=True):
-    """Nothing in it is trusted before the `Confirmation`."""
+    """The gateway's first message. Nothing in it is trusted until the `Confirmation` is verified."""
 
     code: PublicPart
     gateway: Name
@@ -45,21 +45,24 @@ class Hello(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Challenge(msgspec.Struct, frozen=True, kw_only=True):
-    """The server answers one `Hello` for each code."""
+    """The server's response to a `Hello`. It responds to only one `Hello` per code."""
 
     spake: SpakeMessage
     proof: bytes
 
 
 class Confirmation(msgspec.Struct, frozen=True, kw_only=True):
-    """Without a proof it tells the server that the `Challenge` was wrong."""
+    """The gateway's proof that it knows the code.
+
+    An empty proof tells the server that the `Challenge` was wrong.
+    """
 
     code: PublicPart
     proof: bytes = b""
 
 
 class Admission(msgspec.Struct, frozen=True, kw_only=True):
-    """What the gateway needs to be a member. Certificates are PEM."""
+    """The identity and certificates that make a gateway a fleet member. Certificates are in PEM."""
 
     gateway: Name
     group: Name
@@ -69,18 +72,23 @@ class Admission(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Welcome(msgspec.Struct, frozen=True, kw_only=True):
-    """`admission`: an `Admission` in JSON, as the proof covers it."""
+    """The server's final message.
+
+    `admission` is a JSON-encoded `Admission`, because the proof covers its bytes.
+    """
 
     admission: bytes
     proof: bytes
 
 
 class _Proofs:
-    def __init__(self, spake: SPAKE2_A | SPAKE2_B, theirs: bytes, hello: Hello, server_sha256: bytes) -> None:
+    def __init__(
+        self, spake: SPAKE2_A | SPAKE2_B, peer_message: bytes, hello: Hello, server_sha256: bytes
+    ) -> None:
         try:
-            key = spake.finish(theirs)
-        except Exception as error:  # for a bad point the library raises anything from AssertionError on
-            raise NotProved("the other end has sent no valid key") from error
+            key = spake.finish(peer_message)
+        except Exception as error:  # for an invalid point, the library raises many types, even AssertionError
+            raise NotProved("the peer sent an invalid key") from error
         context = msgspec.json.encode(
             (hello.code, hello.gateway, hello.signing_key, hello.encryption_key, server_sha256)
         )
@@ -91,11 +99,11 @@ class _Proofs:
 
     def check(self, proof: bytes, purpose: str, data: bytes = b"") -> None:
         if not hmac.compare_digest(proof, self.make(purpose, data)):
-            raise NotProved(f"the proof in the {purpose} is wrong")
+            raise NotProved(f"the proof in the {purpose} is invalid")
 
 
 class GatewaySide:
-    """For one code. Its methods raise `NotProved`."""
+    """The gateway's side of the exchange for one code. Methods raise `NotProved`."""
 
     def __init__(self, code: PairingCode, *, gateway: str, signing_key: str, encryption_key: str) -> None:
         self._spake: Final = SPAKE2_A(code.characters.encode(), **_IDENTITIES)
@@ -109,32 +117,35 @@ class GatewaySide:
         )
 
     def confirm(self, challenge: Challenge, server_sha256: bytes) -> Confirmation:
-        """Once only. `server_sha256`: of the certificate that the server showed on this connection."""
+        """Verify the server's challenge and return the confirmation. Call this only once.
+
+        `server_sha256` is the hash of the certificate that the server presented on this connection.
+        """
         self._proofs = _Proofs(self._spake, challenge.spake, self.hello, server_sha256)
         self._proofs.check(challenge.proof, "challenge")
         return Confirmation(code=self.hello.code, proof=self._proofs.make("confirmation"))
 
     def open(self, welcome: Welcome) -> Admission:
-        """After `confirm`."""
+        """Verify the welcome and return its admission. Call this after `confirm`."""
         self._proofs.check(welcome.proof, "welcome", welcome.admission)
         return msgspec.json.decode(welcome.admission, type=Admission)
 
 
 class ServerSide:
-    """For one `Hello`. Making it raises `NotProved`."""
+    """The server's side of the exchange for one `Hello`. The constructor can raise `NotProved`."""
 
     def __init__(self, code: PairingCode, hello: Hello, server_sha256: bytes) -> None:
-        """`server_sha256`: of this server's certificate."""
+        """Compute the challenge. `server_sha256` is the hash of this server's certificate."""
         spake = SPAKE2_B(code.characters.encode(), **_IDENTITIES)
         message = spake.start()
         self._proofs: Final = _Proofs(spake, hello.spake, hello, server_sha256)
         self.challenge: Final = Challenge(spake=message, proof=self._proofs.make("challenge"))
 
     def check(self, confirmation: Confirmation) -> None:
-        """Raises `NotProved`."""
+        """Verify the gateway's confirmation. Raises `NotProved`."""
         self._proofs.check(confirmation.proof, "confirmation")
 
     def welcome(self, admission: Admission) -> Welcome:
-        """After `check`."""
+        """Return the welcome message that carries `admission`. Call this after `check`."""
         data = msgspec.json.encode(admission)
         return Welcome(admission=data, proof=self._proofs.make("welcome", data))

@@ -1,4 +1,6 @@
-"""The roots of a repository on a stick or a plain web server. A person says which one the gateway trusts."""
+"""Reads a repository's root metadata from a stick or a web server, so that an operator can choose the root to
+trust.
+"""
 
 from __future__ import annotations
 
@@ -22,21 +24,24 @@ from gateway.fleet.trust.verify import root_fingerprint
 
 ROOTS_MAX: Final = 256
 _ROOT_FILE: Final = re.compile(r"([0-9]{1,9})\.root\.json", re.IGNORECASE)
-_NOT_THERE: Final = frozenset({403, 404})  # S3 says 403 where it lists nothing
+_NOT_THERE: Final = frozenset({403, 404})  # S3 returns 403 for a missing file if listing is not allowed
 
 
 def roots_in_folder(stick: Path) -> list[bytes]:
-    """Oldest first, at least one. Raises `FleetError`."""
+    """Return the versions of the root on a stick, oldest first. Raises `FleetError` if there are none."""
     folder = update_folder(stick)
-    names = (_ROOT_FILE.fullmatch(one.name) for one in children(folder / spelling(folder, "metadata")))
+    names = (_ROOT_FILE.fullmatch(path.name) for path in children(folder / spelling(folder, "metadata")))
     versions = sorted(int(name[1]) for name in names if name is not None)[-ROOTS_MAX:]
     if not versions:
         raise FleetError(f"{folder}: found no root in metadata, expected a complete export")
-    return [StickSource(folder).read(metadata_path(ROOT, one), ROOT_BYTES_MAX) for one in versions]
+    return [StickSource(folder).read(metadata_path(ROOT, version), ROOT_BYTES_MAX) for version in versions]
 
 
 def roots_at_url(url: str, authority: bytes, locations: Locations) -> list[bytes]:
-    """As `roots_in_folder`. `authority`: PEM; empty for those of the system."""
+    """Download the versions of the root from a web server, oldest first. Raises `FleetError`.
+
+    `authority` holds CA certificates in PEM, or is empty to use the system's.
+    """
     context = trusting(pem=authority)
     roots: list[bytes] = []
     with contextlib.closing(connection_to(url, context, locations)) as connection:
@@ -46,21 +51,26 @@ def roots_at_url(url: str, authority: bytes, locations: Locations) -> list[bytes
                 target = f"{urlsplit(url).path}/{path}"
                 status, _, body = connection.fetch("GET", target, truncate_at=ROOT_BYTES_MAX + 1)
             except REQUEST_ERRORS as error:
-                hint = "; name its authority with --ca" * isinstance(error, ssl.SSLCertVerificationError)
-                raise SourceUnavailable(f"{url} is not reached: {reason_of(error)}{hint}") from error
+                hint = "; specify its CA certificate with --ca" * isinstance(
+                    error, ssl.SSLCertVerificationError
+                )
+                raise SourceUnavailable(f"cannot reach {url}: {reason_of(error)}{hint}") from error
             if status in _NOT_THERE and roots:
                 break
             if status != HTTPStatus.OK or len(body) > ROOT_BYTES_MAX or not body.startswith(b"{"):
                 raise FleetError(
-                    f"{url}/{path}: found no root in the answer (status {status}), expected the address of "
-                    "a repository's folder. For a fleet server use `gateway fleet pair`"
+                    f"{url}/{path}: found no root in the response (status {status}), expected the URL of a "
+                    "repository folder. For a fleet server, use `gateway fleet pair`"
                 )
             roots.append(body)
     return roots
 
 
 def root_with_fingerprint(roots: Sequence[bytes], typed: str) -> bytes:
-    """Capitals, blanks, colons and dashes do not matter. Raises `FleetError`."""
+    """Return the root whose fingerprint the user typed. Raises `FleetError`.
+
+    Case, spaces, colons and dashes are ignored.
+    """
     digits = re.sub(r"[\W_]", "", typed).lower().translate(str.maketrans("oil", "011"))
     for root in roots:
         if digits == root_fingerprint(root).replace("-", ""):

@@ -1,4 +1,4 @@
-"""Name templates, which give the gateways made from one image distinct names: `pump-{machine-id}`."""
+"""Name templates such as `pump-{machine-id}`, which give distinct names to gateways cloned from one image."""
 
 from __future__ import annotations
 
@@ -18,19 +18,22 @@ _DIGITS: Final = 12
 
 
 def check_template(template: str) -> str:
-    """Return the template without surrounding blanks. Raises `FleetError` if it cannot give a valid name."""
+    """Return the template without surrounding spaces.
+
+    Raises `FleetError` if it cannot produce a valid name.
+    """
     try:
         read_name("name", template.replace(HOSTNAME, "h").replace(MACHINE_ID, "0" * _DIGITS))
     except FleetError:
         raise FleetError(
-            f"found the name {template[:80]!r}, expected up to 64 letters, digits and - _ . + ~ with a "
-            f"letter or digit first, in which {HOSTNAME} and {MACHINE_ID} may stand"
+            f"found the name {template[:80]!r}, expected up to 64 letters, digits and - _ . + ~, starting "
+            f"with a letter or digit; it may contain {HOSTNAME} and {MACHINE_ID}"
         ) from None
     return template.strip()
 
 
 def expand_name(template: str) -> str:
-    """Return this machine's name. Raises `FleetError`."""
+    """Expand a name template for this machine. Raises `FleetError`."""
     name = check_template(template).replace(HOSTNAME, socket.gethostname())
     if MACHINE_ID in name:
         digits = machine_digits()
@@ -44,7 +47,10 @@ def expand_name(template: str) -> str:
 
 
 def machine_digits() -> str:
-    """Return a keyed hash of the machine id, which machine-id(5) forbids to expose; empty without one."""
+    """Return a keyed hash of the machine id, or an empty string if there is none.
+
+    machine-id(5) forbids exposing the id itself.
+    """
     try:
         machine_id = MACHINE_ID_FILE.read_bytes().strip()
     except OSError:

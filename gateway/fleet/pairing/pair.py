@@ -1,4 +1,6 @@
-"""The gateway's end of pairing: it asks until a person has typed its code at the server. Blocking."""
+"""The gateway's side of pairing by code, which blocks and polls until an operator enters the code on the
+server.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +38,10 @@ T = TypeVar("T")
 
 
 class _Server:
-    """Its certificate cannot be checked yet. The proofs cover it instead."""
+    """A connection to the fleet server.
+
+    Its certificate cannot be verified yet, so the proofs cover it instead.
+    """
 
     def __init__(self, url: str, locations: Locations) -> None:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -45,10 +50,13 @@ class _Server:
         context.verify_mode = ssl.CERT_NONE
         self.url: Final = url
         self.connection: Final = connection_to(url, context, locations)
-        self.sha256 = b""  # of the certificate on the present connection
+        self.sha256 = b""  # hash of the server's certificate on the current connection
 
-    def post(self, path: str, message: object, answer: type[T]) -> T | None:
-        """None for an answer without content. Raises `SourceUnavailable` and `FleetError`."""
+    def post(self, path: str, message: object, response_type: type[T]) -> T | None:
+        """Post a message and return the decoded response, or None for 204 No Content.
+
+        Raises `SourceUnavailable` and `FleetError`.
+        """
         connection = self.connection
         try:
             connection.request(
@@ -60,18 +68,18 @@ class _Server:
                 status, body = response.status, response.read()
         except REQUEST_ERRORS as error:
             connection.close()
-            raise SourceUnavailable(f"{self.url} is not reached: {reason_of(error)}") from error
+            raise SourceUnavailable(f"cannot reach {self.url}: {reason_of(error)}") from error
         if status == HTTPStatus.NO_CONTENT:
             return None
         if status in {HTTPStatus.FORBIDDEN, HTTPStatus.SERVICE_UNAVAILABLE}:
             kind = FleetError if status == HTTPStatus.FORBIDDEN else SourceUnavailable
-            raise kind(f"{self.url} refuses: {body[:500].decode(errors='replace').strip()}")
+            raise kind(f"{self.url} rejected the request: {body[:500].decode(errors='replace').strip()}")
         try:
-            return msgspec.json.decode(body, type=answer)
+            return msgspec.json.decode(body, type=response_type)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             raise FleetError(
-                f"{self.url} answers with the status {status}, and is no fleet server. "
-                "For a plain web server use `gateway fleet join`"
+                f"{self.url} responded with status {status} and is not a fleet server. For a plain web "
+                "server, use `gateway fleet join`"
             ) from None
 
 
@@ -84,9 +92,9 @@ def pair(
     valid_s: float = VALID_S,
     ask_s: float = ASK_S,
 ) -> Member:
-    """Join the fleet of the server at `url`. Raises `FleetError`; then nothing has changed here.
+    """Join the fleet of the server at `url`. Raises `FleetError`, in which case nothing has changed locally.
 
-    `show(code)` is called once the server has answered.
+    `show(code)` is called once the server has responded.
     """
     check_can_join(locations)
     keys, code = keys_for_joining(locations), new_code()
@@ -108,29 +116,29 @@ def pair(
 
 
 def _await_challenge(server: _Server, side: GatewaySide, valid_s: float, ask_s: float) -> Challenge:
-    until_s, trouble = time.monotonic() + valid_s, ""
-    while time.monotonic() + ask_s < until_s:
+    deadline_s, last_error = time.monotonic() + valid_s, ""
+    while time.monotonic() + ask_s < deadline_s:
         time.sleep(ask_s)
         try:
-            challenge, trouble = server.post(HELLO_PATH, side.hello, Challenge), ""
+            challenge, last_error = server.post(HELLO_PATH, side.hello, Challenge), ""
         except SourceUnavailable as error:
-            challenge, trouble = None, str(error)
+            challenge, last_error = None, str(error)
         if challenge is not None:
             return challenge
-    why = trouble or "nobody has typed it at the fleet server"
-    raise FleetError(f"the code has ended: {why}. Run the command again for a new one")
+    reason = last_error or "it was not entered on the fleet server"
+    raise FleetError(f"the pairing code has expired: {reason}. Run the command again for a new one")
 
 
 def _prove(server: _Server, side: GatewaySide, challenge: Challenge) -> Admission:
     try:
         welcome = server.post(CONFIRMATION_PATH, side.confirm(challenge, server.sha256), Welcome)
         if welcome is None:
-            raise NotProved("it has sent no welcome")
+            raise NotProved("the server sent no welcome message")
         return side.open(welcome)
     except NotProved as error:
-        with contextlib.suppress(FleetError):  # it only spares the person there a wait
+        with contextlib.suppress(FleetError):  # this only saves the operator on the server from waiting
             server.post(CONFIRMATION_PATH, Confirmation(code=side.hello.code), Welcome)
         raise NotProved(
-            f"{server.url} has not proved that it knows the code. Another code was typed there, or somebody "
-            "stands between, such as a proxy that opens TLS. Run the command again for a new code"
+            f"{server.url} did not prove that it knows the code. A different code was entered there, or the "
+            "connection is intercepted, for example by a TLS proxy. Run the command again for a new code"
         ) from error

@@ -1,4 +1,4 @@
-"""An enrolment that has no response yet. It is stored, so that a retry repeats the same request."""
+"""Stores an enrolment that has had no response yet, so that a retry repeats the same request."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ from gateway.fleet.pairing.names import machine_digits
 
 
 class PendingEnrolment(msgspec.Struct, frozen=True, kw_only=True):
-    """`names` maps a template to the name that the server may have admitted already."""
+    """The keys and name of an unfinished enrolment.
+
+    `names` maps a template to the name that the server may already have admitted.
+    """
 
     machine: str
     keys: GatewayKeys
@@ -24,22 +27,22 @@ class PendingEnrolment(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def load_pending(locations: Locations) -> PendingEnrolment:
-    """Return the stored enrolment, or a new one. A copy of this disk gets other keys. Raises `FleetError`."""
+    """Return the stored enrolment, or a new one. A cloned disk gets different keys. Raises `FleetError`."""
     path, machine = locations.updates / ENROLMENT_KEYS, machine_digits()
     try:
-        with contextlib.suppress(FileNotFoundError, *DECODE_ERRORS):  # damaged keys are of no use
+        with contextlib.suppress(FileNotFoundError, *DECODE_ERRORS):  # corrupt keys are useless
             pending = msgspec.json.decode(path.read_bytes(), type=PendingEnrolment)
             if pending.machine == machine and read_identity(locations) is None:
                 return pending
     except OSError as error:
-        raise FleetError(f"{path} cannot be read: {error.strerror}") from error
+        raise FleetError(f"cannot read {path}: {error.strerror}") from error
     return PendingEnrolment(machine=machine, keys=keys_for_joining(locations))
 
 
 def store_pending(locations: Locations, pending: PendingEnrolment) -> None:
-    """Write it durably. Joining or leaving a fleet removes it. Raises `FleetError`."""
+    """Store the enrolment durably. Joining or leaving a fleet removes it. Raises `FleetError`."""
     path = locations.updates / ENROLMENT_KEYS
     try:
         replace_file(RealFileSystem(), path, msgspec.json.encode(pending), mode=0o600)
     except OSError as error:
-        raise FleetError(f"{path} cannot be written: {error.strerror}") from error
+        raise FleetError(f"cannot write {path}: {error.strerror}") from error

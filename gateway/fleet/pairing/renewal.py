@@ -1,4 +1,4 @@
-"""A gateway's side of TLS with its server, and the renewal of its certificate."""
+"""The gateway's TLS client context for its server, and the renewal of its certificate."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ ANSWER_BYTES_MAX: Final = 16_000
 
 
 def client_context(locations: Locations) -> ssl.SSLContext:
-    """For `Identity.url`. Raises `FleetError`.
+    """Return the TLS context for connections to `Identity.url`. Raises `FleetError`.
 
-    A paired gateway shows its certificate, and takes only a server of its fleet's authority. With a plain web
-    server it shows none, and checks name and dates as a browser does.
+    A paired gateway presents its certificate, and accepts only a server certified by its fleet's CA. With a
+    plain web server it presents no certificate, and checks the name and dates as a browser does.
     """
     identity = read_identity(locations)
     try:
@@ -33,17 +33,17 @@ def client_context(locations: Locations) -> ssl.SSLContext:
         context.load_cert_chain(locations.certificate, locations.signing_key, password=b"")
     except (OSError, ValueError) as error:
         raise FleetError(
-            f"the certificates in {locations.agent} cannot be used ({error}): pair or join again"
+            f"cannot use the certificates in {locations.agent} ({error}): pair or join again"
         ) from error
     return context
 
 
 def renew_certificate(locations: Locations) -> bool:
-    """Ask the fleet server, whose clock decides. True where there is a new one: make a new `client_context`.
+    """Request a new certificate from the fleet server, which decides by its own clock whether one is due.
 
-    Call it after an answer with the status 401, or with the header field `Renew-Certificate`. It also works
-    with a certificate that has ended. Blocks. Raises `SourceUnavailable`, and `FleetError` where the server
-    refuses.
+    Return True if the certificate was renewed; the caller then needs a new `client_context`. Call this after
+    a response with status 401 or with the `Renew-Certificate` header. It also works with an expired
+    certificate. Blocks. Raises `SourceUnavailable`, or `FleetError` if the server rejects the request.
     """
     identity = read_identity(locations)
     if identity is None or not identity.is_paired:
@@ -54,11 +54,11 @@ def renew_certificate(locations: Locations) -> bool:
         with contextlib.closing(connection):
             status, _, body = connection.fetch("POST", CERTIFICATE_PATH, b"", truncate_at=ANSWER_BYTES_MAX)
     except REQUEST_ERRORS as error:
-        raise SourceUnavailable(f"{url}: the certificate was not renewed: {reason_of(error)}") from error
+        raise SourceUnavailable(f"{url}: cannot renew the certificate: {reason_of(error)}") from error
     if status == HTTPStatus.NO_CONTENT:
         return False
     if status != HTTPStatus.OK:
         kind = SourceUnavailable if status >= HTTPStatus.INTERNAL_SERVER_ERROR else FleetError
-        raise kind(f"{url}: the certificate was not renewed: {body.decode(errors='replace').strip()}")
+        raise kind(f"{url}: cannot renew the certificate: {body.decode(errors='replace').strip()}")
     write_certificate(locations, body)
     return True

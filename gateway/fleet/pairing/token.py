@@ -21,7 +21,7 @@ from gateway.fleet.manifest import Name, Sha256
 ENROLMENT_PATH: Final = "/v1/pairing/token"
 PREFIX: Final = "egw-enrol-1."
 SECRET_BYTES: Final = 32
-# Limit (Fleet): A file with an enrolment token.
+# Limit (Fleet): Size of an enrolment token file.
 # Beyond: `gateway fleet pair` rejects it.
 TOKEN_BYTES_MAX: Final = 16_384
 _CHECK_BYTES: Final = 4
@@ -31,7 +31,10 @@ Bytes32: TypeAlias = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)
 
 
 class EnrolmentToken(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
-    """The content of a token. The secret is last, so that a quoted beginning does not reveal it."""
+    """The content of a token.
+
+    The secret comes last, so that quoting the start of a token does not reveal it.
+    """
 
     authority: bytes  # DER
     root_sha256: Bytes32
@@ -54,7 +57,10 @@ class EnrolmentRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def secret_hash(secret: bytes) -> str:
-    """Return what the server stores. The secret is random, so a slow or salted hash would add nothing."""
+    """Return the hash that the server stores.
+
+    The secret is random, so a slow or salted hash would add nothing.
+    """
     return hashlib.sha256(secret).hexdigest()
 
 
@@ -64,7 +70,7 @@ def token_id(secret: bytes) -> str:
 
 
 def format_token(token: EnrolmentToken) -> str:
-    """Return one line of ASCII that needs no quoting in a shell or in YAML."""
+    """Encode a token as one line of ASCII that needs no quoting in a shell or in YAML."""
     data = msgspec.msgpack.encode(token)
     return PREFIX + base64.urlsafe_b64encode(data + _checksum(data)).decode().rstrip("=")
 

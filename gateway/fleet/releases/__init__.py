@@ -1,4 +1,4 @@
-"""Releases of the gateway itself: how they are built, installed and started.
+"""Builds, installs and starts releases of the gateway software.
 
-Start with `releases`; `launcher` chooses the one that starts.
+Start reading at `releases`. `launcher` chooses the release to start.
 """

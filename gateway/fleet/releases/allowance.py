@@ -1,4 +1,7 @@
-"""An administrator allows code that nobody signed, for a test. The launcher reads the same file."""
+"""An administrator's temporary permission to run unsigned code for testing.
+
+The launcher reads the same file.
+"""
 
 from __future__ import annotations
 
@@ -13,21 +16,21 @@ ALLOWANCE_S_MAX: Final = 7 * 24 * 3600
 
 
 def allow_unsigned(locations: Locations, *, by: str, now_s: float, for_s: float) -> None:
-    """From now on, and for so long. Raises `FleetError`."""
+    """Allow unsigned code for `for_s` seconds from `now_s`. Raises `FleetError`."""
     if not 0 < for_s <= ALLOWANCE_S_MAX:
-        raise FleetError(f"found {for_s:g} s as the length of the test, expected 1s to 7d")
+        raise FleetError(f"found a duration of {for_s:g} s, expected 1s to 7d")
     _write(locations, json.dumps({"by": by, "from": now_s, "until": now_s + for_s}))
 
 
 def forbid_unsigned(locations: Locations) -> None:
-    """For programs that start from now on. Raises `FleetError`."""
+    """Revoke the permission for programs that start from now on. Raises `FleetError`."""
     _write(locations, "")
 
 
 def warning_of_allowance(locations: Locations) -> str:
-    """For a status; empty while nobody allows it."""
+    """Return a status warning while unsigned code is allowed, otherwise an empty string."""
     by = launcher.allowed_by(str(locations.programs))
-    return f"code that nobody signed may run, as {by} allowed for a test" if by else ""
+    return f"unsigned code may run: {by} allowed it for testing" if by else ""
 
 
 def _write(locations: Locations, text: str) -> None:

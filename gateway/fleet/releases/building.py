@@ -1,4 +1,4 @@
-"""Turns a Debian package, or the wheels of a driver, into a folder to pack. Runs none of their code."""
+"""Turns a Debian package or a driver's wheels into a folder to pack, without running any of their code."""
 
 from __future__ import annotations
 
@@ -32,15 +32,21 @@ _LINUX: Final = re.compile(r"(?:many)?linux(?:\d+|_\d+_\d+)?_(\w+)")
 
 
 def describe_release(path: Path, work: Path) -> Described:
-    """Of a package that `script/package` built, of one that is unpacked, or of the folder of its modules.
+    """Return the modules folder, version, requirements and data formats of a release.
 
-    `work` is a folder for what is unpacked. Raises `FleetError`.
+    `path` is a package built by `script/package`, an unpacked package, or its modules folder. A package is
+    unpacked into `work`. Raises `FleetError`.
     """
     folder = path if path.is_dir() else _unpack_package(path, work / "package")
-    modules = next((found for pattern in _MODULES for found in sorted(folder.glob(pattern))), folder)
+    modules = next((match for pattern in _MODULES for match in sorted(folder.glob(pattern))), folder)
     file = modules / DESCRIPTION
-    found = parse_description(file.read_bytes() if file.is_file() else None, str(path))
-    return modules, found.version, Needs(machine=found.machine, python=found.python), found.formats
+    description = parse_description(file.read_bytes() if file.is_file() else None, str(path))
+    return (
+        modules,
+        description.version,
+        Needs(machine=description.machine, python=description.python),
+        description.formats,
+    )
 
 
 def _unpack_package(path: Path, folder: Path) -> Path:
@@ -48,45 +54,50 @@ def _unpack_package(path: Path, folder: Path) -> Path:
         raise FleetError(f"{path}: found no such file, expected a Debian package that script/package built")
     program = shutil.which("dpkg-deb")
     if program is None:
-        raise FleetError(f"{path} cannot be unpacked, as dpkg-deb is missing: install dpkg")
+        raise FleetError(f"cannot unpack {path} because dpkg-deb is missing: install dpkg")
     folder.mkdir(parents=True)
     command = [program, "--extract", str(path.absolute()), str(folder)]
-    done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)  # noqa: S603 - no shell
-    if done.returncode:
-        raise FleetError(f"{path} cannot be unpacked: {done.stderr.strip()}")
+    # no shell
+    process = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)  # noqa: S603
+    if process.returncode:
+        raise FleetError(f"cannot unpack {path}: {process.stderr.strip()}")
     return folder
 
 
 def describe_driver(wheels: Path | Sequence[Path], work: Path) -> Described:
-    """Of a driver's wheel and those of its libraries; a folder stands for the wheels in it.
+    """Unpack the wheels of a driver and its libraries, and return their folder, version and requirements.
 
-    The version is that of the wheel that names a driver or an uplink, else of the first. Raises `FleetError`.
+    A folder in `wheels` stands for all wheels in it. The version comes from the wheel that declares a driver
+    or an uplink, or else from the first wheel. Raises `FleetError`.
     """
     files: list[Path] = []
     for path in [wheels] if isinstance(wheels, Path) else wheels:
         files += sorted(path.glob("*.whl")) if path.is_dir() else [path]
     if not files:
-        raise FleetError("found no wheel, expected files that end in .whl: `pip wheel` makes them")
+        raise FleetError("found no wheel, expected files that end in .whl: build them with `pip wheel`")
     folder = work / "driver"
     folder.mkdir(parents=True)
-    versions, of_plugins, machines, pythons = [], [], set(), set()
+    versions, plugin_versions, machines, pythons = [], [], set(), set()
     for file in files:
         version, machine, python = _read_name(file)
         if _unpack_wheel(file, folder):
-            of_plugins.append(version)
+            plugin_versions.append(version)
         versions.append(version)
         machines.add(machine)
         pythons.add(python)
-    needs = Needs(machine=_the_one(machines, "processors"), python=_the_one(pythons, "versions of Python"))
-    # A gateway writes no compiled modules, so without these it would compile them at each start.
+    needs = Needs(machine=_the_one(machines, "processors"), python=_the_one(pythons, "Python versions"))
+    # A gateway never writes bytecode, so without these files it would compile the modules at every start.
     compileall.compile_dir(
         folder, quiet=2, stripdir=str(folder), invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH
     )
-    return folder, (of_plugins or versions)[0], needs, {}
+    return folder, (plugin_versions or versions)[0], needs, {}
 
 
 def _read_name(wheel: Path) -> tuple[str, str, str]:
-    """Version, processor and series of Python; the last two are empty where any will do."""
+    """Parse a wheel's file name into version, architecture and Python version.
+
+    The last two are empty for "any".
+    """
     name = _WHEEL.fullmatch(wheel.name)
     if name is None:
         raise FleetError(f"{wheel}: expected the name of a wheel, such as hwmon-1.0-py3-none-any.whl")
@@ -97,15 +108,17 @@ def _read_name(wheel: Path) -> tuple[str, str, str]:
     return name["version"], linux[1] if linux else "", f"3.{python[1]}" if python else ""
 
 
-def _the_one(found: set[str], what: str) -> str:
-    named = sorted(found - {""})
+def _the_one(values: set[str], label: str) -> str:
+    named = sorted(values - {""})
     if len(named) > 1:
-        raise FleetError(f"found wheels for the {what} {' and '.join(named)}, expected one: add each apart")
+        raise FleetError(
+            f"found wheels for the {label} {' and '.join(named)}, expected one: add each separately"
+        )
     return named[0] if named else ""
 
 
 def _unpack_wheel(wheel: Path, folder: Path) -> bool:
-    """Returns whether it names a plugin of the gateway."""
+    """Unpack a wheel into `folder`, and return whether it declares a gateway plug-in."""
     is_plugin = False
     try:
         with zipfile.ZipFile(wheel) as archive:
@@ -121,18 +134,20 @@ def _unpack_wheel(wheel: Path, folder: Path) -> bool:
                     continue
                 data, target = archive.read(member), folder.joinpath(*parts)
                 if target.exists() and target.read_bytes() != data:
-                    raise FleetError(f"{wheel}: another of the wheels has {member.filename} too")
+                    raise FleetError(f"{wheel}: {member.filename} conflicts with a file in another wheel")
                 target.parent.mkdir(parents=True, exist_ok=True)
                 target.write_bytes(data)
                 target.chmod(0o755 if member.external_attr >> 16 & 0o100 else 0o644)
                 is_plugin |= parts[-1] == "entry_points.txt" and b"[edge_gateway." in data
     except (OSError, zipfile.BadZipFile, zlib.error, NotImplementedError, RuntimeError) as error:
-        raise FleetError(f"{wheel} cannot be unpacked: {error}") from error
+        raise FleetError(f"cannot unpack {wheel}: {error}") from error
     return is_plugin
 
 
 def _place(wheel: Path, name: str) -> tuple[str, ...] | None:
-    """Where a file of a wheel goes among the modules; None for its scripts, headers and data."""
+    """Return the install path of a wheel's file under site-packages, or None for scripts,
+    headers and data.
+    """
     parts = PurePosixPath(name).parts
     if not parts or name.startswith("/") or ".." in parts:
         raise FleetError(f"{wheel}: found the path {name!r} in it, expected only paths inside the wheel")

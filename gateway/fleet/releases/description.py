@@ -1,4 +1,4 @@
-"""What a release says of itself: a file that `script/package` puts beside the gateway's modules."""
+"""A release's metadata file, which `script/package` puts next to the gateway's modules."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ DESCRIPTION: Final = "edge-gateway.json"
 
 
 class Description(msgspec.Struct, frozen=True, kw_only=True):
-    """The fields mean what they mean in `Manifest` and `Needs`."""
+    """The metadata of a release. The fields have the same meaning as in `Manifest` and `Needs`."""
 
     version: Name
     machine: str = ""
@@ -21,14 +21,17 @@ class Description(msgspec.Struct, frozen=True, kw_only=True):
     formats: dict[str, tuple[int, int]] = {}
 
 
-def parse_description(data: bytes | None, what: str) -> Description:
-    """`data` is None where the file is missing. `what` names the release. Raises `UpdateRefused`."""
+def parse_description(data: bytes | None, release_name: str) -> Description:
+    """Parse a release's metadata file. Raises `UpdateRefused`.
+
+    `data` is None if the file is missing. `release_name` names the release in error messages.
+    """
     if data is None:
         raise UpdateRefused(
-            f"{what}: found no {DESCRIPTION} in it, expected a release of the gateway that knows fleets: "
+            f"{release_name}: found no {DESCRIPTION} in it, expected a gateway release with fleet support: "
             "build one with script/package"
         )
     try:
         return msgspec.json.decode(data, type=Description)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise UpdateRefused(f"{what}: {DESCRIPTION}: {error}") from error
+        raise UpdateRefused(f"{release_name}: {DESCRIPTION}: {error}") from error

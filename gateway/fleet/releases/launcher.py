@@ -1,12 +1,12 @@
-"""Starts a program of the current release, once its files are found to be the ones that were signed.
+"""Starts a program of the current release after verifying that its files are the signed ones.
 
-The Debian package puts this file beside the releases. It runs on the system's Python, imports only the
-standard library, and is not replaced by an update.
+The Debian package installs this file next to the releases. It runs on the system's Python, imports only the
+standard library, and is not replaced by updates.
 
-    launcher.py run WORDS…         `gateway WORDS…` of the current release
-    launcher.py last-good WORDS…   the same of the last good release, for the installer
-    launcher.py count              as root, before each start of the gateway: ends a trial that fails
-    launcher.py follow             as root, once the gateway has started: the other programs change over too
+    launcher.py run ARGS…         run `gateway ARGS…` from the current release
+    launcher.py last-good ARGS…   the same from the last good release, for the installer
+    launcher.py count             as root, before each gateway start: roll back a failing release
+    launcher.py follow            as root, after the gateway starts: switch the other programs too
 """
 
 from __future__ import annotations
@@ -21,26 +21,26 @@ import sys
 import time
 from collections.abc import Iterator
 
-CURRENT, LAST_GOOD = "current", "last-good"  # links; a release is on trial while they differ
+CURRENT, LAST_GOOD = "current", "last-good"  # symlinks; a release is on probation while they differ
 STARTS, RETURNED, ALLOWANCE = "starts", "returned", "allow-unsigned.json"
-LIST = "release.json"  # in a release, whose name is the hash of this file
+LIST = "release.json"  # in each release; the hash of this file is the release's name
 STARTS_MAX = 3
 BESIDE = ("edge-gateway-console", "edge-gateway-storage", "edge-gateway-agent", "edge-gateway-fleet-server")
-EXIT_UNSIGNED = 77  # EX_NOPERM of sysexits.h
-_SETTLED_NS = 50_000_000  # times of files are coarse: a change within the same tick would not show
+EXIT_UNSIGNED = 77  # EX_NOPERM from sysexits.h
+_SETTLED_NS = 50_000_000  # file times are coarse: a change within the same tick would go unnoticed
 
 
-def linked(home: str, link: str) -> str | None:
-    """The release to which a link points."""
+def linked(programs_dir: str, link: str) -> str | None:
+    """Return the release that a symlink points to, or None if the link does not exist."""
     try:
-        return os.path.basename(os.readlink(f"{home}/{link}"))
+        return os.path.basename(os.readlink(f"{programs_dir}/{link}"))
     except FileNotFoundError:
         return None
 
 
-def replace(home: str, name: str, *, text: str = "", release: str = "") -> None:
-    """Write a file, or a link to a release. After a power cut it is the old one or the new one."""
-    new = f"{home}/{name}.{os.getpid()}.new"
+def replace(programs_dir: str, name: str, *, text: str = "", release: str = "") -> None:
+    """Atomically and durably write a text file, or a symlink to a release."""
+    new = f"{programs_dir}/{name}.{os.getpid()}.new"
     with contextlib.suppress(FileNotFoundError):
         os.unlink(new)
     if release:
@@ -51,16 +51,19 @@ def replace(home: str, name: str, *, text: str = "", release: str = "") -> None:
             file.write(text)
             file.flush()
             os.fsync(file.fileno())
-    os.replace(new, f"{home}/{name}")
-    folder = os.open(home, os.O_RDONLY)
+    os.replace(new, f"{programs_dir}/{name}")
+    folder = os.open(programs_dir, os.O_RDONLY)
     os.fsync(folder)
     os.close(folder)
 
 
 @contextlib.contextmanager
-def locked(home: str) -> Iterator[None]:
-    """Installer and launcher change the links one after the other. No other user can hold the lock."""
-    lock = os.open(f"{home}/lock", os.O_RDONLY | os.O_CREAT, 0o600)
+def locked(programs_dir: str) -> Iterator[None]:
+    """Hold the lock that serialises symlink changes by the installer and the launcher.
+
+    Other users cannot take it.
+    """
+    lock = os.open(f"{programs_dir}/lock", os.O_RDONLY | os.O_CREAT, 0o600)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
@@ -69,7 +72,7 @@ def locked(home: str) -> Iterator[None]:
 
 
 def read(path: str) -> str:
-    """Empty where there is no such file."""
+    """Return the text of a file, or an empty string if it does not exist."""
     try:
         with open(path, encoding="utf-8", errors="replace") as file:
             return file.read()
@@ -77,50 +80,51 @@ def read(path: str) -> str:
         return ""
 
 
-def faults(home: str, release: str) -> list[str]:
-    """Each file of a release that is altered, added or missing.
+def faults(programs_dir: str, release: str) -> list[str]:
+    """Return a message for each file of a release that was altered, added or removed.
 
-    Files are read once after each boot. Later it is enough that the kernel has noted no change of any file.
+    Files are hashed once after each boot. After that, it is enough that no file's inode or ctime has changed.
     """
-    folder = f"{home}/releases/{release}"
+    folder = f"{programs_dir}/releases/{release}"
     try:
-        found = _walk(folder, "")
-        marks = [(path, s.st_ino, s.st_ctime_ns) for path, s in sorted(found.items())]
+        statuses = _walk(folder, "")
+        marks = [(path, s.st_ino, s.st_ctime_ns) for path, s in sorted(statuses.items())]
         mark = hashlib.sha256(f"{read('/proc/sys/kernel/random/boot_id')}{marks}".encode()).hexdigest()
         if read(f"{folder}.verified") == mark:
             return []
         is_settled = all(abs(time.time_ns() - changed_ns) > _SETTLED_NS for _, _, changed_ns in marks)
-        if LIST not in found or _content(f"{folder}/{LIST}", found.pop(LIST)) != release:
-            return [f"{LIST} is altered or missing"]
+        if LIST not in statuses or _content(f"{folder}/{LIST}", statuses.pop(LIST)) != release:
+            return [f"{LIST} was altered or is missing"]
         signed = json.loads(read(f"{folder}/{LIST}"))["files"]
-        wrong = [f"{path} is missing" for path in signed if path not in found]
-        for path, about in found.items():
+        problems = [f"{path} is missing" for path in signed if path not in statuses]
+        for path, status in statuses.items():
             if path not in signed:
-                wrong.append(f"{ascii(path)[1:-1]} was added")
-            elif _content(f"{folder}/{path}", about) != signed[path]:
-                wrong.append(f"{path} is altered")
+                problems.append(f"{ascii(path)[1:-1]} was added")
+            elif _content(f"{folder}/{path}", status) != signed[path]:
+                problems.append(f"{path} was altered")
     except OSError as error:
-        return [f"{error.filename!a} cannot be read: {error.strerror}"]
-    if is_settled and not wrong:
-        with contextlib.suppress(OSError):  # only root may; all others read the files again next time
-            replace(f"{home}/releases", f"{release}.verified", text=mark)
-    return sorted(wrong)
+        return [f"cannot read {error.filename!a}: {error.strerror}"]
+    if is_settled and not problems:
+        # only root can write this; other users hash the files again next time
+        with contextlib.suppress(OSError):
+            replace(f"{programs_dir}/releases", f"{release}.verified", text=mark)
+    return sorted(problems)
 
 
 def _walk(folder: str, prefix: str) -> dict[str, os.stat_result]:
-    found = {}
+    statuses = {}
     for entry in os.scandir(folder):
         if entry.is_dir(follow_symlinks=False):
-            found.update(_walk(entry.path, f"{prefix}{entry.name}/"))
+            statuses.update(_walk(entry.path, f"{prefix}{entry.name}/"))
         else:
-            found[prefix + entry.name] = entry.stat(follow_symlinks=False)
-    return found
+            statuses[prefix + entry.name] = entry.stat(follow_symlinks=False)
+    return statuses
 
 
-def _content(path: str, about: os.stat_result) -> str:
-    if stat.S_ISLNK(about.st_mode):
+def _content(path: str, status: os.stat_result) -> str:
+    if stat.S_ISLNK(status.st_mode):
         return f"-> {os.readlink(path)}"
-    if not stat.S_ISREG(about.st_mode):
+    if not stat.S_ISREG(status.st_mode):
         return ""
     with open(path, "rb", buffering=0) as file:
         digest = hashlib.sha256()
@@ -129,74 +133,93 @@ def _content(path: str, about: os.stat_result) -> str:
     return digest.hexdigest()
 
 
-def summary(wrong: list[str]) -> str:
-    """The first faults, in one line."""
-    return "; ".join(wrong[:3]) + (f"; and {len(wrong) - 3} more" if len(wrong) > 3 else "")
+def summary(problems: list[str]) -> str:
+    """Join the first three problems into one line."""
+    return "; ".join(problems[:3]) + (f"; and {len(problems) - 3} more" if len(problems) > 3 else "")
 
 
-def allowed_by(home: str) -> str:
-    """The administrator who allows unsigned code just now; empty if nobody does."""
-    allowance = json.loads(read(f"{home}/{ALLOWANCE}") or "{}")
+def allowed_by(programs_dir: str) -> str:
+    """Return the administrator who currently allows unsigned code, or an empty string."""
+    allowance = json.loads(read(f"{programs_dir}/{ALLOWANCE}") or "{}")
     return str(allowance["by"]) if allowance and allowance["from"] <= time.time() < allowance["until"] else ""
 
 
-def count(home: str) -> None:
-    """Count a start of the release on trial, or return to the last good one."""
-    release, last_good = linked(home, CURRENT), linked(home, LAST_GOOD)
-    wrong = faults(home, release) if release else []  # as root, so that others need not read the files again
+def count(programs_dir: str) -> None:
+    """Count a start of the release on probation, or roll back if it is altered or has started too often."""
+    release, last_good = linked(programs_dir, CURRENT), linked(programs_dir, LAST_GOOD)
+    # done as root, so that other users need not hash the files again
+    problems = faults(programs_dir, release) if release else []
     if release is None or last_good in {None, release}:
         return
-    starts = len(read(f"{home}/{STARTS}"))
-    if wrong and not allowed_by(home):
-        why = f"its files are not the signed ones: {summary(wrong)}"
+    starts = len(read(f"{programs_dir}/{STARTS}"))
+    if problems and not allowed_by(programs_dir):
+        reason = f"its files differ from the signed ones: {summary(problems)}"
     elif starts >= STARTS_MAX:
-        why = f"the gateway was started {starts} times and did not keep running"
+        reason = f"the gateway was started {starts} times and did not keep running"
     else:
-        replace(home, STARTS, text="x" * (starts + 1))
+        replace(programs_dir, STARTS, text="x" * (starts + 1))
         return
-    with contextlib.suppress(OSError):  # a full disk must not keep it from returning
-        replace(home, RETURNED, text=why)
-    replace(home, CURRENT, release=last_good or "")
-    _say(4, f"release {release[:12]} is given up, the last good one runs again: {why}")
+    with contextlib.suppress(OSError):  # a full disk must not prevent the rollback
+        replace(programs_dir, RETURNED, text=reason)
+    replace(programs_dir, CURRENT, release=last_good or "")
+    _say(4, f"release {release[:12]} was rolled back to the last good release: {reason}")
 
 
-def run(home: str, release: str, words: list[str]) -> None:
-    """Become `gateway WORDS…` of a release. Exits where its files are not the signed ones."""
-    if wrong := faults(home, release):
-        is_allowing = os.geteuid() == 0 and words[:3] == ["fleet", "release", "allow-unsigned"]
-        by = "root" if is_allowing else allowed_by(home)
+def run(programs_dir: str, release: str, arguments: list[str]) -> None:
+    """Replace this process with the `gateway` command of a release.
+
+    Exit if its files differ from the signed ones.
+    """
+    if problems := faults(programs_dir, release):
+        is_allowing = os.geteuid() == 0 and arguments[:3] == ["fleet", "release", "allow-unsigned"]
+        by = "root" if is_allowing else allowed_by(programs_dir)
         if not by:
-            _say(3, f"{home}/releases/{release} is not what was signed, and does not run: {summary(wrong)}")
-            _say(3, "install the Debian package again; for a test: sudo gateway fleet release allow-unsigned")
+            _say(
+                3,
+                f"cannot run {programs_dir}/releases/{release}: it does not match the signed "
+                f"files: {summary(problems)}",
+            )
+            _say(
+                3,
+                "reinstall the Debian package, or for testing run: sudo gateway fleet release allow-unsigned",
+            )
             sys.exit(EXIT_UNSIGNED)
-        _say(4, f"code that nobody signed runs, as {by} allowed for a test: {summary(wrong)}")
-    # The processes that the gateway starts are isolated too, as the gateway is by -I.
+        _say(4, f"running unsigned code, which {by} allowed for testing: {summary(problems)}")
+    # Isolate the gateway's child processes too, as -I does for the gateway itself.
     for name in os.environ:
         if name.startswith("PYTHON"):
             os.unsetenv(name)
     os.putenv("PYTHONSAFEPATH", "1")
-    if (last_good := linked(home, LAST_GOOD)) not in {None, release}:
-        formats = json.loads(read(f"{home}/releases/{last_good}/{LIST}"))["formats"]
+    if (last_good := linked(programs_dir, LAST_GOOD)) not in {None, release}:
+        formats = json.loads(read(f"{programs_dir}/releases/{last_good}/{LIST}"))["formats"]
         os.putenv("EDGE_GATEWAY_FORMATS", ",".join(f"{name}={last}" for name, (_, last) in formats.items()))
-    python = f"{home}/releases/{release}/bin/python"
-    edited = ["--check-hash-based-pycs", "always"] if wrong else []  # else an edited module would not run
-    os.execv(python, [python, "-I", *edited, "-m", "gateway", *words])  # noqa: S606 - verified above
+    python = f"{programs_dir}/releases/{release}/bin/python"
+    # otherwise stale bytecode would hide an edited module
+    edited = ["--check-hash-based-pycs", "always"] if problems else []
+    os.execv(python, [python, "-I", *edited, "-m", "gateway", *arguments])  # noqa: S606 - verified above
 
 
-def follow(home: str) -> None:
-    """Restart the programs beside the gateway that run another release, or were refused as not signed."""
+def follow(programs_dir: str) -> None:
+    """Restart the gateway's companion services that run a different release or were rejected as unsigned."""
     import subprocess
 
-    python = f"{home}/releases/{linked(home, CURRENT)}/bin/python\0"
+    python = f"{programs_dir}/releases/{linked(programs_dir, CURRENT)}/bin/python\0"
     show = ["systemctl", "show", "-pMainPID", "-pExecMainStatus"]
     for unit in BESIDE:
-        said = subprocess.run([*show, unit], capture_output=True, text=True, check=True).stdout  # noqa: S603 - fixed words
-        state = dict(line.split("=") for line in said.split())
+        # fixed words
+        output = subprocess.run([*show, unit], capture_output=True, text=True, check=True).stdout  # noqa: S603
+        state = dict(line.split("=") for line in output.split())
         command = read(f"/proc/{state['MainPID']}/cmdline")
-        if command.startswith(home) and "launcher.py" not in command and not command.startswith(python):
-            subprocess.run(["systemctl", "try-restart", "--no-block", unit], check=True)  # noqa: S603, S607 - as above
+        if (
+            command.startswith(programs_dir)
+            and "launcher.py" not in command
+            and not command.startswith(python)
+        ):
+            # as above
+            subprocess.run(["systemctl", "try-restart", "--no-block", unit], check=True)  # noqa: S603, S607
         elif state == {"MainPID": "0", "ExecMainStatus": str(EXIT_UNSIGNED)}:
-            subprocess.run(["systemctl", "start", "--no-block", unit], check=True)  # noqa: S603, S607 - as above
+            # as above
+            subprocess.run(["systemctl", "start", "--no-block", unit], check=True)  # noqa: S603, S607
 
 
 def _say(priority: int, text: str) -> None:

@@ -1,4 +1,4 @@
-"""What people are told of a gateway's releases."""
+"""A human-readable summary of a gateway's releases."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from gateway.fleet.releases.releases import Releases
 
 
 class Overview(msgspec.Struct, frozen=True):
-    """Both are empty for a gateway without releases."""
+    """The status lines and problems of a gateway's releases. Both are empty if it has no releases."""
 
     lines: tuple[tuple[str, str], ...] = ()  # heading and text
-    findings: tuple[tuple[str, str], ...] = ()  # what is wrong, and what to do
+    findings: tuple[tuple[str, str], ...] = ()  # problem and remedy
 
 
 def overview(locations: Locations) -> Overview:
-    """Verifies the current release, as the launcher does. Raises `FleetError`."""
+    """Summarise the releases, and verify the current one as the launcher does. Raises `FleetError`."""
     releases = Releases(locations)
     state = releases.state()
     if state.current is None:
@@ -27,23 +27,23 @@ def overview(locations: Locations) -> Overview:
 
     def title(release: str) -> str:
         try:
-            about = releases.describe(release)
+            description = releases.describe(release)
         except FleetError:
             return f"damaged ({release[:12]})"
-        count = len(about.drivers)
+        count = len(description.drivers)
         drivers = {0: "", 1: " with 1 driver"}.get(count, f" with {count} drivers")
-        return f"{about.version}{drivers} ({release[:12]})"
+        return f"{description.version}{drivers} ({release[:12]})"
 
-    trial = f", on trial: {state.starts} of {STARTS_MAX} starts" if state.is_on_trial else ""
-    lines = [("release", title(state.current) + trial)]
+    probation = f", on probation: {state.starts} of {STARTS_MAX} starts" if state.is_on_trial else ""
+    lines = [("release", title(state.current) + probation)]
     if before := state.last_good if state.is_on_trial else state.previous:
         lines.append(("before", title(before)))
     if state.returned:
-        lines.append(("given up", f"the last release on trial, because {state.returned}"))
+        lines.append(("rollback", f"the last release on probation was rolled back because {state.returned}"))
     findings = []
-    if wrong := releases.faults(state.current):
-        found = f"the release is not what was signed: {summary(wrong)}"
-        findings.append((found, "undo the change, or install the Debian package again"))
-    if found := warning_of_allowance(locations):
-        findings.append((found, "sudo gateway fleet release forbid-unsigned"))
+    if problems := releases.faults(state.current):
+        problem = f"the release does not match the signed files: {summary(problems)}"
+        findings.append((problem, "undo the change, or reinstall the Debian package"))
+    if problem := warning_of_allowance(locations):
+        findings.append((problem, "sudo gateway fleet release forbid-unsigned"))
     return Overview(tuple(lines), tuple(findings))

@@ -1,6 +1,6 @@
-"""Sealed images: RAUC writes the other slot, and the gateway's health decides whether that slot is good.
+"""Sealed images: RAUC writes the inactive slot, and the gateway's health decides whether that slot is good.
 
-`prepare` is RAUC's `pre-install` handler. `confirm` runs at each boot, in place of `rauc status mark-good`.
+`prepare` is RAUC's `pre-install` handler. `confirm` runs at each boot, instead of `rauc status mark-good`.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ LOOK_S: Final = 1.0
 
 
 class _Trial(msgspec.Struct, frozen=True):
-    """Two images read it in turn, so fields are only added."""
+    """The state saved before an image update. Both images read it, so fields may only be added."""
 
-    bootname: str  # of the slot that ran when the other one was written
+    bootname: str  # the slot that was running when the other slot was written
     baseline: Baseline
 
 
@@ -38,7 +38,10 @@ class _Status(msgspec.Struct):
 
 
 class SealedImage:
-    """Methods block, and raise `FleetError` and `OSError`."""
+    """Evaluates RAUC image updates by the gateway's health.
+
+    Methods block, and raise `FleetError` and `OSError`.
+    """
 
     def __init__(self, locations: Locations) -> None:
         self._trial: Final = locations.updates / "rauc.json"
@@ -46,37 +49,50 @@ class SealedImage:
         self._gateway: Final = RunningGateway(locations, GatewayUser.of(locations.state))
 
     def prepare(self, bootname: str) -> None:
-        """Note what works now, and which formats this image reads. `bootname`: of the slot that runs."""
-        if (trial := self._read_trial()) is not None and trial.bootname != bootname:
-            raise UpdateRefused("this image is still on trial, and the other slot is its way back: try later")
-        look, _ = self._look(Probing.ALL)
-        if look is not None and look.cluster_trouble:
-            raise UpdateRefused(f"{look.cluster_trouble}: update a member only while all are there")
+        """Record the gateway's current health and this image's data formats.
+
+        `bootname` names the running slot.
+        """
+        if (saved := self._read_trial()) is not None and saved.bootname != bootname:
+            raise UpdateRefused(
+                "this image is still on probation, and the other slot is needed for a rollback: try "
+                "again later"
+            )
+        snapshot, _ = self._look(Probing.ALL)
+        if snapshot is not None and snapshot.cluster_trouble:
+            raise UpdateRefused(
+                f"{snapshot.cluster_trouble}: update a member only while all members are online"
+            )
         formats = ",".join(f"{name}={versions.newest}" for name, versions in FORMATS.items())
         self._trial.parent.mkdir(mode=0o755, exist_ok=True)
         for path, data in (
-            (self._trial, msgspec.json.encode(_Trial(bootname, Baseline.of(look)))),
+            (self._trial, msgspec.json.encode(_Trial(bootname, Baseline.of(snapshot)))),
             (self._formats, f"EDGE_GATEWAY_FORMATS={formats}\n".encode()),
         ):
             replace_file(RealFileSystem(), path, data, mode=0o600)
 
     def confirm(self, *, healthy_s: float, patience_s: float) -> str:
-        """Mark the slot that runs. A new image is watched first. Returns why it is bad, if it is."""
-        trial = self._read_trial()
-        is_new = trial is not None and trial.bootname != _booted()
-        if trial is not None and is_new and (fault := self._watch(trial.baseline, healthy_s, patience_s)):
-            _mark("bad")  # the notes stay: if it boots once more, it is still on trial
-            return fault
+        """Mark the running slot as good or bad, after monitoring the gateway if the image is new.
+
+        Return the reason if the slot is bad, otherwise an empty string.
+        """
+        saved = self._read_trial()
+        is_new = saved is not None and saved.bootname != _booted()
+        if saved is not None and is_new and (failure := self._watch(saved.baseline, healthy_s, patience_s)):
+            _mark("bad")  # keep the saved state: if this image boots again, it is still on probation
+            return failure
         _mark("good")
         for path in (self._formats, self._trial):
             path.unlink(missing_ok=True)
         return ""
 
-    def _watch(self, baseline: Baseline, healthy_s: float, patience_s: float) -> str:
-        trial = Trial(baseline, healthy_s=healthy_s, patience_s=patience_s, now_s=time.monotonic())
+    def _watch(self, baseline: Baseline, healthy_s: float, timeout_s: float) -> str:
+        probation = Trial(baseline, healthy_s=healthy_s, patience_s=timeout_s, now_s=time.monotonic())
         while True:
-            look, absence = self._look(Probing.MISSING)
-            if (verdict := trial.see(time.monotonic(), look, absence)).outcome is not Outcome.WAITING:
+            snapshot, not_running_reason = self._look(Probing.MISSING)
+            if (
+                verdict := probation.see(time.monotonic(), snapshot, not_running_reason)
+            ).outcome is not Outcome.WAITING:
                 return verdict.fault
             time.sleep(LOOK_S)
 
@@ -92,26 +108,27 @@ class SealedImage:
         except FileNotFoundError:
             return None
         except msgspec.MsgspecError as error:
-            raise FleetError(f"{self._trial} is damaged ({error}): remove it") from error
+            raise FleetError(f"{self._trial} is corrupt ({error}): remove it") from error
 
 
 def _booted() -> str:
     try:
         return msgspec.json.decode(_rauc("status", "--output-format=json"), type=_Status).booted
     except msgspec.MsgspecError as error:
-        raise FleetError(f"`rauc status` does not say which slot runs: {error}") from error
+        raise FleetError(f"`rauc status` does not report the booted slot: {error}") from error
 
 
 def _mark(state: Literal["good", "bad"]) -> None:
     _rauc("status", f"mark-{state}", "booted")
 
 
-def _rauc(*words: str) -> str:
-    command = ["rauc", *words]
+def _rauc(*arguments: str) -> str:
+    command = ["rauc", *arguments]
     try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=RAUC_S)  # noqa: S603 - fixed words
+        # fixed words
+        process = subprocess.run(command, capture_output=True, text=True, check=False, timeout=RAUC_S)  # noqa: S603
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise FleetError(f"`{' '.join(command)}` does not run: {error}") from error
-    if done.returncode:
-        raise FleetError(f"`{' '.join(command)}` says: {done.stderr.strip()}")
-    return done.stdout
+        raise FleetError(f"cannot run `{' '.join(command)}`: {error}") from error
+    if process.returncode:
+        raise FleetError(f"`{' '.join(command)}` failed: {process.stderr.strip()}")
+    return process.stdout

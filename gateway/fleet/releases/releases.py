@@ -1,7 +1,7 @@
-"""The releases on a gateway: each is a virtual environment of hard links into the store of files.
+"""The releases on a gateway. Each is a virtual environment made of hard links into the file store.
 
-`current` points to the one that runs, `last-good` to the one that was kept last. Each change of state
-replaces one link, so a power cut leaves the state of before or the next one.
+`current` points to the running release and `last-good` to the one that was kept last. Each state change
+replaces one symlink, so a power cut leaves either the old state or the new one.
 """
 
 from __future__ import annotations
@@ -28,16 +28,16 @@ from gateway.fleet.releases.launcher import CURRENT, LAST_GOOD, LIST, RETURNED, 
 
 _log = logging.getLogger("gateway.fleet")
 
-PREVIOUS: Final = "previous"  # the last good release before this one: a person may still go back to it
+PREVIOUS: Final = "previous"  # the previous last good release, kept for a manual rollback
 _SERIES: Final = f"{sys.version_info[0]}.{sys.version_info[1]}"
 
 
 class Release(msgspec.Struct, frozen=True, kw_only=True):
-    """What a release is made of: its file `release.json`. The launcher reads `formats` and `files`."""
+    """The contents of a release's `release.json`. The launcher reads `formats` and `files`."""
 
     version: str
-    base: str  # digest of the tree of the gateway and its libraries
-    drivers: tuple[str, ...] = ()  # digests of trees
+    base: str  # digest of the tree with the gateway and its libraries
+    drivers: tuple[str, ...] = ()  # digests of the drivers' trees
     formats: dict[str, tuple[int, int]] = {}
 
 
@@ -46,22 +46,25 @@ class _Listed(Release, frozen=True, kw_only=True):
 
 
 class ReleaseState(msgspec.Struct, frozen=True, kw_only=True):
-    """Releases by their HASH. Without a current one, the Debian package's own files run."""
+    """The hashes of the linked releases. Without a current release, the Debian package's own files run."""
 
     current: str | None = None
     last_good: str | None = None
     previous: str | None = None
-    starts: int = 0  # of the gateway, during this trial
-    returned: str = ""  # why the launcher ended the last trial; empty if it did not
+    starts: int = 0  # gateway starts during the current probation
+    returned: str = ""  # why the launcher rolled back the last release; empty if it did not
 
     @property
     def is_on_trial(self) -> bool:
-        """Whether the current release is neither kept nor given up yet."""
+        """Whether the current release is on probation: neither kept nor rolled back yet."""
         return self.current not in {None, self.last_good}
 
 
 class Releases:
-    """Every method blocks, raises `FleetError`, and can be repeated after a power cut. Any user can read."""
+    """Manages the releases on this gateway.
+
+    Every method blocks, can raise `FleetError`, and is safe to repeat after a power cut. Any user can read.
+    """
 
     def __init__(self, locations: Locations) -> None:
         self._home: Final = str(locations.programs)
@@ -71,7 +74,7 @@ class Releases:
         self._store: Final = FileStore(locations.store)
 
     def state(self) -> ReleaseState:
-        """As it is on the disk now."""
+        """Read the current state of the releases from disk."""
         with self._refusing():
             current, last_good, previous = (self._linked(link) for link in (CURRENT, LAST_GOOD, PREVIOUS))
             starts = 0 if current == last_good else len(launcher.read(f"{self._home}/{STARTS}"))
@@ -81,19 +84,21 @@ class Releases:
         )
 
     def describe(self, release: str) -> Release:
-        """Version, trees and formats of a release that was prepared."""
+        """Return the version, trees and formats of a prepared release."""
         path = self._folder / release / LIST
         try:
             return msgspec.json.decode(path.read_bytes(), type=Release)
         except (OSError, msgspec.MsgspecError) as error:
-            raise FleetError(f"{path} cannot be read: {error}") from error
+            raise FleetError(f"cannot read {path}: {error}") from error
 
     def python_of(self, release: str) -> Path:
-        """Its interpreter. Start its programs with `-I -m gateway`."""
+        """Return the interpreter of a release. Start its programs with `-I -m gateway`."""
         return self._folder / release / "bin/python"
 
     def release_of(self, pid: int) -> str | None:
-        """The release that a process runs; None if it has ended, or runs something else."""
+        """Return the release that a process runs, or None if the process has exited or runs
+        something else.
+        """
         try:
             program = Path(os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes().partition(b"\0")[0]))
         except (FileNotFoundError, ProcessLookupError):
@@ -102,13 +107,14 @@ class Releases:
         return release if program == self.python_of(release) else None
 
     def faults(self, release: str) -> list[str]:
-        """The files for which the launcher would refuse it."""
+        """Return the file problems for which the launcher would reject the release."""
         return launcher.faults(self._home, release)
 
     def prepare(self, base: Tree, drivers: Sequence[Tree] = ()) -> str:
-        """Write a release of trees that the store has, and verify it on the disk. Returns its HASH.
+        """Build a release from trees in the store, verify it on disk, and return its hash.
 
-        Nothing is switched. Raises `UpdateRefused` also where the last good release could not read its data.
+        This does not switch to the release. Raises `UpdateRefused`, including when the last good release
+        could not read the new release's data.
         """
         if obstacle := self._obstacle():
             raise UpdateRefused(obstacle)
@@ -118,18 +124,21 @@ class Releases:
         return self._write(description, base, drivers)
 
     def switch(self, release: str) -> None:
-        """Begin the trial of a release. Programs that start from now on run it."""
+        """Put a release on probation. Programs that start from now on run it."""
         self.begin()
         with self._changing():
             if self._linked(CURRENT) == release:
                 return
-            if wrong := self.faults(release):
-                raise UpdateRefused(f"release {release[:12]} cannot start: {launcher.summary(wrong)}")
+            if problems := self.faults(release):
+                raise UpdateRefused(f"release {release[:12]} cannot start: {launcher.summary(problems)}")
             self._forget_trial()
             launcher.replace(self._home, CURRENT, release=release)
 
     def keep(self) -> None:
-        """End the trial: the current release is the last good one. Raises where the launcher has returned."""
+        """End probation and make the current release the last good one.
+
+        Raises if the launcher has rolled it back.
+        """
         with self._changing():
             state = self.state()
             if state.returned:
@@ -138,7 +147,10 @@ class Releases:
                 self._make_last_good(state.current)
 
     def go_back(self) -> None:
-        """End the trial: the last good release is the current one again. Without a trial it does nothing."""
+        """End probation and make the last good release current again.
+
+        Does nothing if no release is on probation.
+        """
         with self._changing():
             if (last_good := self._linked(LAST_GOOD)) is not None:
                 launcher.replace(self._home, CURRENT, release=last_good)
@@ -146,7 +158,9 @@ class Releases:
                 Path(self._home, CURRENT).unlink(missing_ok=True)
 
     def begin(self) -> None:
-        """Make the Debian package's files the first release, unless there is one or there can be none."""
+        """Adopt the Debian package's files as the first release, if there is none yet and releases are
+        supported.
+        """
         if self._linked(CURRENT) is None and self._packaged.is_dir() and not self._obstacle():
             self.adopt()
 
@@ -163,27 +177,29 @@ class Releases:
         return release
 
     def trees_in_use(self) -> frozenset[str]:
-        """The digests of the trees that the store must keep for releases."""
+        """Return the digests of the trees that the store must keep for releases."""
         described = [self.describe(release) for release in self._linked_releases()]
         return frozenset(tree for release in described for tree in (release.base, *release.drivers))
 
     def collect(self) -> None:
-        """Remove each release but the current, the last good, the previous one, and those that still run."""
+        """Remove all releases except the current, last good and previous ones and those that are still
+        running.
+        """
         with self._changing():
             running = {self.release_of(int(path.name)) for path in Path("/proc").glob("[0-9]*")}
-            kept = self._linked_releases() | running
+            in_use = self._linked_releases() | running
             for path in self._folder.glob("*"):
-                if path.name.removesuffix(".verified") not in kept:
+                if path.name.removesuffix(".verified") not in in_use:
                     _remove(path)
 
     def _obstacle(self) -> str:
-        """Why this gateway can have no releases."""
+        """Return why this gateway does not support releases, or an empty string if it does."""
         if self._is_service and not Path(self._home, "launcher.py").exists():
             return (
                 "this gateway runs from a virtual environment: releases and drivers need the Debian package"
             )
         if Path(self._home).exists() and os.statvfs(self._home).f_flag & os.ST_RDONLY:
-            return f"{self._home} is read-only: releases and drivers come with the system's image"
+            return f"{self._home} is read-only: releases and drivers are part of the system image"
         return ""
 
     def _description_of(self, base: Tree) -> Description:
@@ -192,25 +208,29 @@ class Releases:
         return parse_description(path.read_bytes() if path else None, "the release")
 
     def _drivers_in_use(self) -> list[Tree]:
-        """Without those that are damaged: the package must be able to mend any release."""
+        """Return the last good release's drivers, omitting corrupt ones so that the package can repair any
+        release.
+        """
         last_good, drivers = self._linked(LAST_GOOD), []
         try:
-            drivers = [self._store.tree(one) for one in self.describe(last_good).drivers] if last_good else []
+            drivers = (
+                [self._store.tree(digest) for digest in self.describe(last_good).drivers] if last_good else []
+            )
         except FleetError as error:
-            _log.warning("the drivers are left out: publish them anew", extra={"reason": str(error)})
-        whole = [driver for driver in drivers if all(map(self._store.find, driver.files))]
-        if len(whole) < len(drivers):
-            _log.warning("a driver is damaged and left out: publish it anew")
-        return whole
+            _log.warning("drivers omitted: publish them again", extra={"reason": str(error)})
+        intact = [driver for driver in drivers if all(map(self._store.find, driver.files))]
+        if len(intact) < len(drivers):
+            _log.warning("a corrupt driver was omitted: publish it again")
+        return intact
 
     def _write(self, description: Description, base: Tree, drivers: Sequence[Tree]) -> str:
-        tree, made = _compose(description, base, drivers)
-        release = hashlib.sha256(made[LIST]).hexdigest()
+        tree, generated = _compose(description, base, drivers)
+        release = hashlib.sha256(generated[LIST]).hexdigest()
         folder = self._folder / release
         if folder.exists() and not self.faults(release):
             return release
         with self._store.adding(tree) as incoming:
-            for data in made.values():
+            for data in generated.values():
                 (incoming / hashlib.sha256(data).hexdigest()).write_bytes(data)
         with self._refusing():
             _remove(folder)
@@ -250,21 +270,26 @@ class Releases:
 
 
 def _compose(description: Description, base: Tree, drivers: Sequence[Tree]) -> tuple[Tree, dict[str, bytes]]:
-    """The whole virtual environment, and those of its files that no tree brings."""
+    """Return the tree of the whole virtual environment, and the contents of its generated files."""
     series = description.python or _SERIES
     modules = f"lib/python{series}/site-packages"
     by_digest = {driver.digest: driver for driver in sorted(drivers, key=lambda driver: driver.digest)}
-    places = {modules: base} | {f"drivers/{digest[:12]}": driver for digest, driver in by_digest.items()}
-    # Drivers come last on the path, so none replaces a library of the gateway. A compiled module that root
-    # wrote would be a file that nobody signed.
-    paths = ["import sys; sys.dont_write_bytecode = True", *(f"../../../{place}" for place in [*places][1:])]
-    made = {
+    trees_by_folder = {modules: base} | {
+        f"drivers/{digest[:12]}": driver for digest, driver in by_digest.items()
+    }
+    # Drivers come last on the path, so that none can shadow a library of the gateway. Bytecode writing is
+    # disabled, because bytecode written by root would be an unsigned file.
+    paths = [
+        "import sys; sys.dont_write_bytecode = True",
+        *(f"../../../{folder}" for folder in [*trees_by_folder][1:]),
+    ]
+    generated = {
         "pyvenv.cfg": f"home = /usr/bin\ninclude-system-site-packages = false\nversion = {series}\n".encode(),
         f"{modules}/edge-gateway.pth": "".join(f"{line}\n" for line in paths).encode(),
     }
-    entries = [Entry("bin/python", link=f"/usr/bin/python{series}"), *_entries_of(made)]
-    for place, tree in places.items():
-        entries += [msgspec.structs.replace(entry, path=f"{place}/{entry.path}") for entry in tree.entries]
+    entries = [Entry("bin/python", link=f"/usr/bin/python{series}"), *_entries_of(generated)]
+    for folder, tree in trees_by_folder.items():
+        entries += [msgspec.structs.replace(entry, path=f"{folder}/{entry.path}") for entry in tree.entries]
     listed = _Listed(
         version=description.version,
         base=base.digest,
@@ -273,7 +298,7 @@ def _compose(description: Description, base: Tree, drivers: Sequence[Tree]) -> t
         files={entry.path: entry.sha256 or f"-> {entry.link}" for entry in entries},
     )
     listing = {LIST: msgspec.json.encode(listed, order="deterministic")}
-    return Tree([*entries, *_entries_of(listing)]), made | listing
+    return Tree([*entries, *_entries_of(listing)]), generated | listing
 
 
 def _entries_of(files: dict[str, bytes]) -> list[Entry]:
@@ -281,14 +306,16 @@ def _entries_of(files: dict[str, bytes]) -> list[Entry]:
 
 
 def _check_formats(new: Description, old: Release) -> None:
-    """The new release must read what the old one wrote, and be able to write the same."""
+    """Raise `UpdateRefused` unless the new release can read and write the data formats that the old one
+    writes.
+    """
     for name, (_, written) in old.formats.items():
         oldest, newest = new.formats.get(name, (written, written))
         if not oldest <= written <= newest:
-            advice = "install a release between the two first" if written < oldest else "publish a newer one"
+            advice = "install an intermediate release first" if written < oldest else "publish a newer one"
             raise UpdateRefused(
-                f"release {new.version} knows the versions {oldest} to {newest} of the format '{name}', "
-                f"and release {old.version} writes {written}: {advice}"
+                f"release {new.version} supports versions {oldest} to {newest} of the format '{name}', but "
+                f"release {old.version} writes version {written}: {advice}"
             )
 
 

@@ -1,4 +1,4 @@
-"""Checks the configuration of each gateway as `gateway check` would, as far as this machine can."""
+"""Checks each gateway's configuration like `gateway check`, as far as that is possible on this machine."""
 
 from __future__ import annotations
 
@@ -17,56 +17,63 @@ from gateway.fleet.repository.inputs import write_folder
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 
-# A secret that is not sent, or a file outside of the configuration: the gateway may have it.
+# Matches errors about a secret that is not deployed or a file outside the configuration. The gateway may have
+# it.
 _ONLY_ON_GATEWAY: Final = re.compile(r"found '(credential:|/|\.\./)[^']*', which cannot be read")
 
 
 class Findings(msgspec.Struct, frozen=True):
-    """Lines with file and line."""
+    """The errors and warnings of a check, each with its file name and line number."""
 
     faults: list[str]
     notes: list[str]
-    name: str = ""  # `gateway: name`, where the check came so far
+    name: str = ""  # `gateway: name`, if the check got that far
 
 
 class ConfigurationChecker:
-    """Works on a copy in `work`, and rewrites only the files that differ from those of the last gateway."""
+    """Checks configurations on a copy in `work`, rewriting only the files that differ from the previous
+    gateway's.
+    """
 
-    def __init__(self, work: Path, shown_as: Path, maps: Sequence[Path]) -> None:
-        """`maps`: folders that gateways have beside those that come with the release."""
+    def __init__(self, work: Path, display_path: Path, maps: Sequence[Path]) -> None:
+        """Create the checker.
+
+        `maps` lists the map folders that gateways have in addition to the release's own.
+        """
         self._folder = work / "configuration"
-        self._shown_as = shown_as
+        self._shown_as = display_path
         self._written: Mapping[str, bytes] = {}
         table = kinds(state=work / "state")
         self._kinds = msgspec.structs.replace(table, maps=(*maps, *table.maps))
 
     def check(self, files: Mapping[str, bytes]) -> Findings:
-        """Opens no connection."""
+        """Check one gateway's configuration files without opening any connection."""
         self._write(files)
         report = check(self._folder, self._kinds)
         errors = list(report.errors)
         if report.site is not None:
             try:
                 compile_site(report.site)
-            except ConfigErrors as found:
-                errors += found.errors
-        faults = [line for line in errors if not _ONLY_ON_GATEWAY.search(line)]
+            except ConfigErrors as failure:
+                errors += failure.errors
+        real_errors = [line for line in errors if not _ONLY_ON_GATEWAY.search(line)]
         notes = [
-            f"{line.partition(', which cannot')[0]}, which is not sent: only the gateway can finish the check"
+            f"{line.partition(', which cannot')[0]}, which is not deployed: only the gateway can finish "
+            "the check"
             for line in errors
-            if line not in faults
+            if line not in real_errors
         ]
-        notes += [line for line in report.warnings if "readable by everybody" not in line]  # of our copy
-        return Findings(self._shown(faults), self._shown(notes), report.site.name if report.site else "")
+        notes += [line for line in report.warnings if "readable by everybody" not in line]  # about our copy
+        return Findings(self._shown(real_errors), self._shown(notes), report.site.name if report.site else "")
 
     def secret_files(self, files: Mapping[str, bytes]) -> list[str]:
-        """Those among them that the configuration names as a password or a key."""
+        """Return the paths in `files` that the configuration uses as a password or a key."""
         self._write(files)
         try:
             named = read_inventory(self._folder, self._kinds).named
-        except ConfigError:  # `check` says why
+        except ConfigError:  # `check` reports the error
             return []
-        secret = {one.path.resolve() for one in named if one.is_secret}
+        secret = {file.path.resolve() for file in named if file.is_secret}
         return [path for path in files if (self._folder / path).resolve() in secret]
 
     def _write(self, files: Mapping[str, bytes]) -> None:

@@ -1,4 +1,4 @@
-"""Makes the configuration of each gateway from one folder and a table, checks it, and encrypts it."""
+"""Builds each gateway's configuration from one folder and a table of values, then checks and encrypts it."""
 
 from __future__ import annotations
 
@@ -23,45 +23,46 @@ from gateway.fleet.repository.value_table import GATEWAY, Row, ValueTable, read_
 from gateway.fleet.trust.configurations import CREDENTIALS, pack_configuration
 from gateway.pipeline.plan.kinds import kinds
 
-OWN_FILES: Final = "gateways"  # gateways/NAME/… are only for that gateway
+OWN_FILES: Final = "gateways"  # files under gateways/NAME/ go only to that gateway
 EVERY_GATEWAY: Final = ""
 _NAMES_SHOWN: Final = 3
 _SPREADSHEETS: Final = (".csv", ".xlsx", ".xls", ".ods")
 
 
 class Built(msgspec.Struct, frozen=True):
-    """What is to be written as pieces."""
+    """The built configurations, ready to be written as pieces."""
 
-    packed: dict[str, bytes]  # by gateway, or one for `EVERY_GATEWAY`
+    packed: dict[str, bytes]  # by gateway, or a single entry for `EVERY_GATEWAY`
     notes: list[str]
-    files: dict[str, dict[str, bytes]]  # the contents of `packed`
-    keys: dict[str, str]  # by gateway; empty if it is not encrypted
+    files: dict[str, dict[str, bytes]]  # the files in `packed`, by gateway and path
+    keys: dict[str, str]  # encryption keys by gateway; empty if not encrypted
 
 
 def read_members(path: Path) -> list[Member]:
-    """A JSON list of `Member`, as the fleet server gives it. Raises `FleetError`."""
+    """Read a JSON list of `Member` as printed by `gateway fleet members`. Raises `FleetError`."""
     try:
         data = read_whole(path)
         text = data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig")
         return msgspec.json.decode(text, type=list[Member])
     except OSError as error:
-        raise FleetError(f"{path} cannot be read: {error.strerror}") from error
+        raise FleetError(f"cannot read {path}: {error.strerror}") from error
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise FleetError(f"{path}: expected what `gateway fleet members` prints: {error}") from None
+        raise FleetError(f"{path}: expected the output of `gateway fleet members`: {error}") from None
 
 
 class ConfigurationFolder:
-    """What an engineer wrote. Methods raise `FleetError`, and `ConfigError` for its faults."""
+    """The source folder of a configuration. Methods raise `FleetError`, or `ConfigError` if it is invalid."""
 
     def __init__(self, folder: Path, values: Path | None, checker: ConfigurationChecker) -> None:
         self._folder = folder
         self._checker = checker
-        self._is_secret: dict[str, bool] = {}  # by text: most files are the same for all gateways
+        self._is_secret: dict[str, bool] = {}  # cached by file text: most files are the same for all gateways
         if not (folder / MAIN_FILE).is_file():
-            raise FleetError(f"{folder}: found no {MAIN_FILE} in it, expected the folder of a configuration")
+            raise FleetError(f"{folder}: found no {MAIN_FILE} in it, expected a configuration folder")
         files = read_folder(folder)
         self._table = ValueTable({}) if values is None else read_value_table(values)
-        if values is not None:  # nobody gets the values of all others, also not in a copy of the table
+        # no gateway may receive the others' values, so exclude the table and its copies
+        if values is not None:
             table, copies = values.read_bytes(), {values.stem + suffix for suffix in _SPREADSHEETS}
             files = {
                 path: data for path, data in files.items() if data != table and Path(path).name not in copies
@@ -76,20 +77,20 @@ class ConfigurationFolder:
             gateway, name = below if top == OWN_FILES else (EVERY_GATEWAY, path)
             self._templates.setdefault(gateway, {})[name] = FileTemplate(name, data, str(folder / path))
         self._columns = {
-            column: place
+            column: position
             for templates in self._templates.values()
             for template in templates.values()
-            for column, place in template.columns.items()
+            for column, position in template.columns.items()
         }
         self._check_columns()
 
     @property
     def needs_names(self) -> bool:
-        """It differs between gateways, and does not say which there are."""
+        """Whether the configuration uses placeholders but does not list its gateways."""
         return bool(self._columns) and not self._named()
 
     def secret(self) -> str:
-        """Why it must be encrypted, or nothing."""
+        """Return why the configuration must be encrypted, or an empty string if it contains no secret."""
         for row in self._named().values() or [Row("", {GATEWAY: GATEWAY})]:
             files = self._files_of(row)
             for path, data in files.items():
@@ -98,45 +99,46 @@ class ConfigurationFolder:
                     or has_private_key(data)
                     or self._has_inline(path, data)
                 ):
-                    return f"{path} holds a secret"
+                    return f"{path} contains a secret"
             if named := self._checker.secret_files(files):
-                return f"{named[0]} holds a secret"
+                return f"{named[0]} contains a secret"
         return ""
 
     def build(
         self, members: Sequence[Member] | None, groups: Sequence[str], *, is_checked: bool = True
     ) -> Built:
-        """With `members` it is encrypted: for the gateways that it names, or else for all in `groups`.
+        """Build, check and pack the configuration of each gateway.
 
-        A gateway without a key among `members` is checked, left out, and named in the notes.
+        With `members`, it is encrypted for the gateways that it names, or else for all members of `groups`. A
+        gateway that has no key in `members` is checked, omitted, and listed in the notes.
         """
         rows = self._named() or _rows_of_groups(members, groups)
         keys, left_out = ({}, []) if members is None else _keys_of(rows, members)
         contents: dict[str, dict[str, bytes]] = {}
         packed: dict[str, bytes] = {}
-        faults: dict[str, list[str]] = {}  # by line: the gateways that have it
+        errors: dict[str, list[str]] = {}  # the gateways affected by each message
         notes: dict[str, list[str]] = {}
-        names: dict[str, list[str]] = {}  # by `gateway: name`
+        names: dict[str, list[str]] = {}  # gateways by `gateway: name`
         last, findings = None, Findings([], [])
         for gateway, row in rows.items():
             files = self._files_of(row)
             if is_checked and files != last:
                 last, findings = files, self._checker.check(files)
             for line in findings.faults:
-                faults.setdefault(line, []).append(gateway)
+                errors.setdefault(line, []).append(gateway)
             for line in findings.notes:
                 notes.setdefault(line, []).append(gateway)
             names.setdefault(findings.name, []).append(gateway)
-            if len(faults) > FAULTS_SHOWN:
+            if len(errors) > FAULTS_SHOWN:
                 break
             if members is None or gateway in keys:
                 contents[gateway] = files
                 packed[gateway] = pack_configuration(files, gateway=gateway, public_key=keys.get(gateway, ""))
-        refuse_faults(list(_with_gateways(faults, rows)))
+        refuse_faults(list(_with_gateways(errors, rows)))
         for name, gateways in names.items():
             if name and (len(gateways) > 1 or gateways == [EVERY_GATEWAY]):
-                note = f"several gateways would be called {name} and share its topics"
-                notes[f"{note}: write name: ${{{GATEWAY}}}"] = gateways
+                warning = f"several gateways would be named {name} and share its topics"
+                notes[f"{warning}: use name: ${{{GATEWAY}}}"] = gateways
         return Built(
             packed,
             [*self._table.notes, *_with_gateways(notes, rows)][:FAULTS_SHOWN] + left_out,
@@ -145,7 +147,7 @@ class ConfigurationFolder:
         )
 
     def _has_inline(self, path: str, data: bytes) -> bool:
-        """Return whether a YAML file has a secret written in it, such as the URL of a webhook."""
+        """Return whether a YAML file contains an inline secret, such as a webhook URL."""
         text = data.decode(errors="replace") if not SUFFIXES.isdisjoint(Path(path).suffixes) else ""
         if text not in self._is_secret:
             self._is_secret[text] = bool(find_suspects(text, kinds()))
@@ -154,8 +156,11 @@ class ConfigurationFolder:
     def _named(self) -> dict[str, Row]:
         if self._table.rows:
             return self._table.rows
-        own = (gateway for gateway in self._templates if gateway != EVERY_GATEWAY)
-        return {gateway: Row(str(self._folder / OWN_FILES / gateway), {GATEWAY: gateway}) for gateway in own}
+        with_files = (gateway for gateway in self._templates if gateway != EVERY_GATEWAY)
+        return {
+            gateway: Row(str(self._folder / OWN_FILES / gateway), {GATEWAY: gateway})
+            for gateway in with_files
+        }
 
     def _files_of(self, row: Row) -> dict[str, bytes]:
         templates = self._templates[EVERY_GATEWAY] | self._templates.get(row.cells[GATEWAY], {})
@@ -163,15 +168,15 @@ class ConfigurationFolder:
 
     def _check_columns(self) -> None:
         rows = self._table.rows
-        known = list(next(iter(rows.values())).cells) if rows else [GATEWAY]
-        for column, place in self._columns.items():
-            if column not in known:
+        available = list(next(iter(rows.values())).cells) if rows else [GATEWAY]
+        for column, position in self._columns.items():
+            if column not in available:
                 expected = (
-                    f"a column of the table: {', '.join(known)}"
+                    f"a column of the table: {', '.join(available)}"
                     if rows
-                    else "a table with it: --values FILE.csv"
+                    else "a table with this column: --values FILE.csv"
                 )
-                raise FleetError(f"{place}: found ${{{column}}}, expected {expected}")
+                raise FleetError(f"{position}: found ${{{column}}}, expected {expected}")
         for gateway in self._templates if rows else ():
             if gateway != EVERY_GATEWAY and gateway not in rows:
                 raise FleetError(
@@ -183,7 +188,9 @@ def _rows_of_groups(members: Sequence[Member] | None, groups: Sequence[str]) -> 
     if members is None:
         return {EVERY_GATEWAY: Row("", {GATEWAY: EVERY_GATEWAY})}
     if not groups:
-        raise FleetError("say which gateways may read this configuration: --for GROUP, or --values FILE.csv")
+        raise FleetError(
+            "specify which gateways may read this configuration: --for GROUP, or --values FILE.csv"
+        )
     names = [member.gateway for member in members if member.group in groups and not member.is_shut_out]
     if not names:
         raise FleetError(f"found no gateway in {', '.join(groups)}, expected one: gateways must join first")
@@ -191,39 +198,45 @@ def _rows_of_groups(members: Sequence[Member] | None, groups: Sequence[str]) -> 
 
 
 def _keys_of(rows: Mapping[str, Row], members: Sequence[Member]) -> tuple[dict[str, str], list[str]]:
-    """Return the keys by gateway, and notes about the rows without one. Refuse if no row has one."""
-    known = {member.gateway: member for member in members}
+    """Return the encryption keys by gateway, and notes about rows without a key.
+
+    Raise an error if no row has one.
+    """
+    members_by_name = {member.gateway: member for member in members}
     keys = {
-        gateway: known[gateway].encryption_key
+        gateway: members_by_name[gateway].encryption_key
         for gateway in rows
-        if gateway in known and known[gateway].encryption_key and not known[gateway].is_shut_out
+        if gateway in members_by_name
+        and members_by_name[gateway].encryption_key
+        and not members_by_name[gateway].is_shut_out
     }
     missing = [gateway for gateway in rows if gateway not in keys]
-    without_row = [gateway for gateway in known if gateway not in rows]
+    without_row = [gateway for gateway in members_by_name if gateway not in rows]
     lines = []
     for gateway in missing[:FAULTS_SHOWN]:
-        place = rows[gateway].place
-        if gateway not in known:
+        position = rows[gateway].place
+        if gateway not in members_by_name:
             similar = did_you_mean(gateway, without_row)
-            lines.append(f"{place}: found {gateway}, expected a gateway that has joined{similar}")
-        elif known[gateway].is_shut_out:
-            lines.append(f"{place}: found {gateway}, which is shut out, expected a gateway of the fleet")
+            lines.append(f"{position}: found {gateway}, expected a gateway that has joined{similar}")
+        elif members_by_name[gateway].is_shut_out:
+            lines.append(f"{position}: found {gateway}, which is shut out, expected a gateway of the fleet")
         else:
-            lines.append(f"{gateway} has no key for configurations: let it join again")
+            lines.append(f"{gateway} has no encryption key for configurations: make it join again")
     if not keys:
         refuse_faults(lines)
     if missing:
         lines.append(
-            f"left out: {first_few(missing, FAULTS_SHOWN)}. After pairing, run `gateway fleet extend`"
+            f"omitted: {first_few(missing, FAULTS_SHOWN)}. After pairing, run `gateway fleet extend`"
         )
     return keys, lines
 
 
 def _with_gateways(lines: Mapping[str, list[str]], rows: Mapping[str, Row]) -> Iterator[str]:
-    """A line that not all gateways have says which do."""
+    """Yield each message, followed by the affected gateways unless it applies to all of them."""
     for line, gateways in lines.items():
-        shown = ", ".join(
-            f"{one} in {rows[one].place}" if rows[one].place else one for one in gateways[:_NAMES_SHOWN]
+        names = ", ".join(
+            f"{gateway} in {rows[gateway].place}" if rows[gateway].place else gateway
+            for gateway in gateways[:_NAMES_SHOWN]
         )
         more = f" and {len(gateways) - _NAMES_SHOWN} more" if len(gateways) > _NAMES_SHOWN else ""
-        yield line if len(gateways) == len(rows) else f"{line} (for {shown}{more})"
+        yield line if len(gateways) == len(rows) else f"{line} (for {names}{more})"

@@ -1,7 +1,7 @@
-"""Copies a repository to the folder from which it is served: a local one, or a remote one with rsync.
+"""Copies a repository to the folder from which it is served, either locally or remotely with rsync.
 
-The timestamp is copied last, so readers see the old publication or the whole new one. Only the folders of
-the repository are copied, and nothing else in the destination is touched.
+The timestamp is copied last, so readers see either the old publication or the complete new one. Only the
+repository's own folders are copied; nothing else in the destination is touched.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from gateway.fleet.trust.layout import PENDING, ROOT, TIMESTAMP_PATH, metadata_p
 PARTS: Final = ("pieces", "targets", "metadata", PENDING)
 IDLE_TIMEOUT_S: Final = 120
 _FIRST_ROOT: Final = metadata_path(ROOT, 1)
-_REMOTE: Final = re.compile(r"[^/]+:")  # as rsync decides: a colon before the first slash
+_REMOTE: Final = re.compile(r"[^/]+:")  # rsync's rule: a colon before the first slash
 _RSYNC_MISSING_FILES: Final = 23
 
 
@@ -35,31 +35,31 @@ class _Timestamp(msgspec.Struct):
 
 
 def check_destination(repository: Path, destination: str) -> None:
-    """Raise `FleetError` if the destination is unreachable, or has another repository or a newer one."""
+    """Raise `FleetError` if the destination is unreachable or contains a different or newer repository."""
     if not destination.strip() or destination.startswith("-"):
         raise FleetError(f"found the destination {destination!r}, expected a folder or HOST:FOLDER")
     try:
         if _REMOTE.match(destination):
             with tempfile.TemporaryDirectory(prefix="edge-gateway-copy-") as work:
-                wanted = [f"--include=/{path}" for path in ("metadata/", _FIRST_ROOT, TIMESTAMP_PATH)]
+                includes = [f"--include=/{path}" for path in ("metadata/", _FIRST_ROOT, TIMESTAMP_PATH)]
                 source = _as_folder(destination)
-                _rsync(destination, *wanted, "--exclude=*", source, work, tolerated={_RSYNC_MISSING_FILES})
+                _rsync(destination, *includes, "--exclude=*", source, work, tolerated={_RSYNC_MISSING_FILES})
                 _check_contents(repository, Path(work), destination)
             return
-        folder, own = Path(destination).resolve(), repository.resolve()
-        if folder.is_relative_to(own):
+        folder, source_folder = Path(destination).resolve(), repository.resolve()
+        if folder.is_relative_to(source_folder):
             raise FleetError(f"{destination}: found the repository itself, expected a folder outside of it")
         if not (folder if folder.exists() else folder.parent).is_dir():
-            raise FleetError(f"{destination}: found no such folder, expected it or its parent")
+            raise FleetError(f"{destination}: found no such folder, expected it or its parent to exist")
         if not (folder / _FIRST_ROOT).exists() and next(_foreign_files(repository, folder), None):
             raise FleetError(f"{destination}: found other files in {', '.join(PARTS)}, expected a new folder")
         _check_contents(repository, folder, destination)
     except OSError as error:
-        raise FleetError(f"{error.filename or destination} cannot be read: {error.strerror}") from error
+        raise FleetError(f"cannot read {error.filename or destination}: {error.strerror}") from error
 
 
 def copy_repository(repository: Path, destination: str) -> None:
-    """Copy what the destination lacks, then delete what the repository no longer has.
+    """Copy the missing files to the destination, then delete those that the repository no longer has.
 
     Call `check_destination` first, and hold the repository's lock. Raises `FleetError`.
     """
@@ -83,7 +83,7 @@ def _copy_with_rsync(repository: Path, destination: str) -> None:
     ends = _as_folder(str(repository.resolve())), _as_folder(destination)
     parts = [*(f"--include=/{part}/***" for part in PARTS), "--exclude=*"]
     _rsync(destination, "--delay-updates", f"--exclude=/{TIMESTAMP_PATH}", *parts, *ends)
-    # Two timestamps of one second have the same size and date.
+    # Two timestamp files written in the same second have the same size and modification time.
     timestamp = ("--include=/metadata/", f"--include=/{TIMESTAMP_PATH}", "--exclude=*")
     _rsync(destination, "--ignore-times", *timestamp, *ends)
     _rsync(destination, "--delete", *parts, *ends)
@@ -98,7 +98,7 @@ def _rsync(destination: str, *arguments: str, tolerated: Collection[int] = ()) -
         f"--timeout={IDLE_TIMEOUT_S}",
     )
     try:
-        done = subprocess.run(  # noqa: S603 - no shell, and the destination is no option
+        process = subprocess.run(  # noqa: S603 - no shell, and the destination cannot be an option
             ["rsync", *options, *arguments],  # noqa: S607 - the user's own rsync
             capture_output=True,
             text=True,
@@ -107,30 +107,32 @@ def _rsync(destination: str, *arguments: str, tolerated: Collection[int] = ()) -
         )
     except OSError as error:
         raise FleetError(f"{destination} needs rsync, which cannot be started: {error.strerror}") from error
-    if done.returncode and not (done.returncode in tolerated and "No such file" in done.stderr):
+    if process.returncode and not (process.returncode in tolerated and "No such file" in process.stderr):
         raise FleetError(
-            f"{destination}: rsync has ended with {done.returncode}: {done.stderr.strip()[:1000]}"
+            f"{destination}: rsync exited with code {process.returncode}: {process.stderr.strip()[:1000]}"
         )
 
 
 def _check_contents(repository: Path, folder: Path, destination: str) -> None:
     root = folder / _FIRST_ROOT
     if root.exists() and root.read_bytes() != (repository / _FIRST_ROOT).read_bytes():
-        raise FleetError(f"{destination}: found another repository, expected a copy of {repository}")
-    theirs, ours = _publication(folder), _publication(repository)
-    is_other = (
-        theirs == ours
+        raise FleetError(f"{destination}: found a different repository, expected a copy of {repository}")
+    destination_number, source_number = _publication(folder), _publication(repository)
+    has_diverged = (
+        destination_number == source_number
         and (folder / TIMESTAMP_PATH).read_bytes() != (repository / TIMESTAMP_PATH).read_bytes()
     )
-    if theirs > ours or is_other:
+    if destination_number > source_number or has_diverged:
         raise FleetError(
-            f"{destination}: found publication {theirs}, which {repository} does not have. "
+            f"{destination}: found publication {destination_number}, which {repository} does not have. "
             "It was published from another copy: continue with that one"
         )
 
 
 def _publication(folder: Path) -> int:
-    """Return 0 where the timestamp is missing or damaged: copying repairs that."""
+    """Return a folder's publication number, or 0 if its timestamp is missing or corrupt (copying repairs
+    that).
+    """
     try:
         return msgspec.json.decode((folder / TIMESTAMP_PATH).read_bytes(), type=_Timestamp).signed.version
     except (FileNotFoundError, msgspec.DecodeError, UnicodeDecodeError):
@@ -138,7 +140,9 @@ def _publication(folder: Path) -> int:
 
 
 def _files(folder: Path) -> Iterator[str]:
-    """Yield the first root first: it marks a copy that was interrupted as ours."""
+    """Yield the repository's files, starting with the first root, which identifies an interrupted copy as
+    ours.
+    """
     paths = (path for part in PARTS for path in sorted((folder / part).rglob("*")) if path.is_file())
     yield from sorted(
         (path.relative_to(folder).as_posix() for path in paths), key=lambda path: path != _FIRST_ROOT
@@ -150,5 +154,8 @@ def _foreign_files(repository: Path, folder: Path) -> Iterator[str]:
 
 
 def _as_folder(path: str) -> str:
-    """With a slash at its end rsync copies the contents. `HOST:` alone is the home folder."""
+    """Add a trailing slash so that rsync copies the folder's contents.
+
+    `HOST:` alone means the home folder.
+    """
     return path if path.endswith(("/", ":")) else f"{path}/"

@@ -1,4 +1,4 @@
-"""Compares the files of two versions without showing a secret."""
+"""Compares the files of two versions without revealing secrets."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ _CHECKSUM_DIGITS: Final = 12
 
 
 class FileSummary(msgspec.Struct, frozen=True):
-    """As much of a file as may be shown or stored."""
+    """The information about a file that is safe to show or store."""
 
     checksum: str
-    text: str | None = None  # of a YAML file, with its secrets hidden
+    text: str | None = None  # the text of a YAML file, with secrets masked
 
 
 Summary: TypeAlias = Mapping[str, FileSummary]  # by path
@@ -34,16 +34,19 @@ FindSecretFiles: TypeAlias = Callable[[Mapping[str, bytes]], Collection[str]]
 
 
 class Summariser:
-    """Summarises the files of many gateways. Those that they share are parsed once."""
+    """Summarises the files of many gateways. Identical files are parsed only once."""
 
     def __init__(self, find_secret_files: FindSecretFiles = lambda _: ()) -> None:
-        """`find_secret_files` returns the files that a configuration names as a password or a key."""
+        """Create the summariser.
+
+        `find_secret_files` returns the files that a configuration uses as a password or key.
+        """
         self._find_secret_files: Final = find_secret_files
         self._kinds: Final = kinds()
         self._texts: Final[dict[bytes, str]] = {}
 
     def summarise(self, files: Mapping[str, bytes]) -> Summary:
-        """Return the checksum of each file, and the text of YAML files that are no secret as a whole."""
+        """Return each file's checksum, and the masked text of each YAML file that is not itself a secret."""
         readable = {
             path
             for path, data in files.items()
@@ -62,7 +65,7 @@ class Summariser:
         }
 
     def _hidden(self, data: bytes) -> str | None:
-        if b"\0" in data:  # UTF-16, in which no secret would be found
+        if b"\0" in data:  # UTF-16, in which secrets would not be detected
             return None
         if data not in self._texts:
             text = data.decode("utf-8-sig", errors="replace")
@@ -80,7 +83,7 @@ def changed_paths(old: Summary, new: Summary) -> list[str]:
 
 
 def describe_difference(old: Summary, new: Summary) -> Iterator[str]:
-    """Yield a line for each file that differs, followed by its changed lines where they may be shown."""
+    """Yield a line for each file that differs, followed by its changed lines if they are safe to show."""
     paths = changed_paths(old, new)
     for path in paths[:FILES_SHOWN]:
         if path not in new:
@@ -89,7 +92,9 @@ def describe_difference(old: Summary, new: Summary) -> Iterator[str]:
         before, after = old[path].text if path in old else "", new[path].text
         lines = [] if before is None or after is None else _changed_lines(before, after)
         is_hidden = path in old and after is not None and not lines
-        yield f"{'changed' if path in old else 'new'}: {path}" + " (a secret, or only line ends)" * is_hidden
+        yield (
+            f"{'changed' if path in old else 'new'}: {path}" + " (a secret, or only line endings)" * is_hidden
+        )
         yield from (f"  {line}" for line in lines)
     if len(paths) > FILES_SHOWN:
         yield f"and {len(paths) - FILES_SHOWN:,} more files"

@@ -1,4 +1,7 @@
-"""Changes a repository: signs roles, keeps what waits for signatures, and publishes, the timestamp last."""
+"""Edits a repository: signs roles, stores changes that need more signatures, and publishes.
+
+The timestamp is always written last.
+"""
 
 from __future__ import annotations
 
@@ -43,42 +46,46 @@ from gateway.fleet.trust.layout import (
 DAY_MS: Final = 86_400_000
 MONTH_MS: Final = 2_629_800_000  # a twelfth of a year
 LOCK: Final = ".lock"
-ROLLOUT_FIELD: Final = "x-last-rollout"  # of the timestamp: no number is given twice
-_ROOT_FIELD: Final = "x-root"  # of the timestamp: the version of the root that it goes with
+# field of the timestamp role; ensures that no roll-out number is reused
+ROLLOUT_FIELD: Final = "x-last-rollout"
+_ROOT_FIELD: Final = "x-root"  # field of the timestamp role: the version of the matching root
 _NEXT_TIMESTAMP: Final = "metadata/timestamp.next"
 
 
 class Change(msgspec.Struct, frozen=True):
-    """New versions of roles. They are published together, once each has enough signatures."""
+    """New versions of one or more roles, published together once each has enough signatures."""
 
     roles: dict[str, Metadata[Any]] = {}
 
     @property
     def file(self) -> str:
-        """Where it waits. No two waiting changes share a role."""
+        """The file that stores the change while it is pending. No two pending changes share a role."""
         return f"{PENDING}/{min(self.roles)}.json"
 
     @property
     def code(self) -> str:
-        """For people: it names exactly what is signed."""
+        """A short hash of the signed bytes, by which users identify the change."""
         signed = b"".join(role.encode() + self.roles[role].signed_bytes for role in sorted(self.roles))
         return hashlib.sha256(signed).hexdigest()[:20]
 
 
 class Outcome(msgspec.Struct, frozen=True):
-    """What became of changes."""
+    """The result of submitting changes: the new publication, and the changes that are still pending."""
 
-    publication: int | None  # None: nothing was published
+    publication: int | None  # None if nothing was published
     waiting: tuple[Change, ...] = ()
 
 
 @contextlib.contextmanager
 def editing(folder: Path, keys: KeyRing, now_ms: int) -> Iterator[Editor]:
-    """Holds the lock of the repository. Raises `FleetError`, also where another command holds it."""
-    for one in keys.folders:
-        refuse_inside(one, folder)
+    """Lock the repository and yield an `Editor`.
+
+    Raises `FleetError`, for example if another command holds the lock.
+    """
+    for key_folder in keys.folders:
+        refuse_inside(key_folder, folder)
     if not root_versions(folder):
-        raise FleetError(f"{folder} is no repository: make one with `gateway fleet init`")
+        raise FleetError(f"{folder} is not a repository: create one with `gateway fleet init`")
     with locked(folder):
         _finish_interrupted(folder)
         yield Editor(RepositoryState.load(folder), keys, now_ms)
@@ -86,14 +93,14 @@ def editing(folder: Path, keys: KeyRing, now_ms: int) -> Iterator[Editor]:
 
 @contextlib.contextmanager
 def locked(folder: Path) -> Iterator[None]:
-    """Also turns errors of the disk into `FleetError`."""
+    """Hold the repository's lock, and convert `OSError` into `FleetError`."""
     try:
         with open(os.open(folder / LOCK, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o660), "rb") as lock:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 raise FleetError(
-                    f"another command is changing {folder}: try again when it has ended"
+                    f"another command is changing {folder}: try again when it has finished"
                 ) from None
             yield
     except OSError as error:
@@ -101,85 +108,94 @@ def locked(folder: Path) -> Iterator[None]:
 
 
 def read_waiting(state: RepositoryState) -> list[Change]:
-    """Nothing in them is trusted. Left out are those that were published or overtaken."""
+    """Read the pending changes, omitting those already published or superseded.
+
+    Their content is not trusted.
+    """
     changes = []
     for file in sorted((state.folder / PENDING).glob("*.json")):
         try:
-            found = json.loads(state.source.read(f"{PENDING}/{file.name}", METADATA_BYTES_MAX))
-            change = Change({role: Metadata[Any].from_dict(one) for role, one in found.items()})
+            parsed = json.loads(state.source.read(f"{PENDING}/{file.name}", METADATA_BYTES_MAX))
+            change = Change({role: Metadata[Any].from_dict(role_data) for role, role_data in parsed.items()})
             _check_shape(state, change, f"{PENDING}/{file.name}")
         except (exceptions.RepositoryError, ValueError, TypeError, KeyError, AttributeError) as error:
-            raise FleetError(f"{file} is damaged ({error}): delete it, and make the change again") from error
-        if all(one.signed.version == _next_version(state, role) for role, one in change.roles.items()):
+            raise FleetError(f"{file} is corrupt ({error}): delete it and make the change again") from error
+        if all(
+            metadata.signed.version == _next_version(state, role) for role, metadata in change.roles.items()
+        ):
             changes.append(change)
     return changes
 
 
 def _check_shape(state: RepositoryState, change: Change, file: str) -> None:
-    """Raises `ValueError`."""
+    """Raise `ValueError` unless the roles of a pending change are well-formed and match its file name."""
     if change.file != file or {SNAPSHOT, TIMESTAMP} & change.roles.keys():
-        raise ValueError("it has other roles than such a file has")
+        raise ValueError("it contains unexpected roles")
     for role, metadata in change.roles.items():
         group = role.removeprefix(GROUP_PREFIX)
         if metadata.signed.type != (ROOT if role == ROOT else TARGETS) or "/" in role:
-            raise ValueError(f"{role} is of another type")
+            raise ValueError(f"{role} has the wrong type")
         if group != role and "sha256" not in metadata.signed.targets[plan_path(group)].hashes:
             raise ValueError(f"{role} has no plan")
         state.after(change.roles).signatures(role, before=state)
 
 
 def missing_signatures(state: RepositoryState, change: Change) -> dict[str, tuple[int, list[str]]]:
-    """By role: how many are missing, and the ids of the keys that can give them."""
+    """Return, by role, the number of missing signatures and the ids of the keys that can supply them."""
     missing = {role: _missing(state.after(change.roles), role, before=state) for role in change.roles}
-    return {role: one for role, one in missing.items() if one[0]}
+    return {role: shortfall for role, shortfall in missing.items() if shortfall[0]}
 
 
 def _missing(after: RepositoryState, role: str, *, before: RepositoryState) -> tuple[int, list[str]]:
-    short = [result for result in after.signatures(role, before=before) if not result]
-    keyids = dict.fromkeys(keyid for result in short for keyid in result.unsigned)
-    return max((result.missing for result in short), default=0), list(keyids)
+    unmet = [result for result in after.signatures(role, before=before) if not result]
+    keyids = dict.fromkeys(keyid for result in unmet for keyid in result.unsigned)
+    return max((result.missing for result in unmet), default=0), list(keyids)
 
 
 class Editor:
-    """One command's access to a repository. Every method raises `FleetError`."""
+    """Edits and signs a repository for the duration of one command. Every method can raise `FleetError`."""
 
     def __init__(self, state: RepositoryState, keys: KeyRing, now_ms: int) -> None:
         self.state = state
         self.keys: Final = keys
         self.now_ms: Final = now_ms
         self.waiting = read_waiting(state)
-        self.lifetimes_ms: Final[dict[str, int]] = {}  # by role, where it is not as long as before
+        # signature lifetimes that differ from the previous ones, by role
+        self.lifetimes_ms: Final[dict[str, int]] = {}
         self.last_rollout = 0
         if TIMESTAMP in state.roles:
             self.last_rollout = state.roles[TIMESTAMP].signed.unrecognized_fields.get(ROLLOUT_FIELD, 0)
 
     def edit(self, change: Change, role: str) -> Any:
-        """The next version of a role, as a part of `change`: `Root` or `Targets`."""
+        """Add the next version of a role to `change`, and return its editable `Root` or `Targets`."""
         if role not in change.roles:
             if any(role in waiting.roles for waiting in self.waiting):
                 raise FleetError(
-                    f"a change of {role} waits. `gateway fleet approve` signs it, or drops it with --reject"
+                    f"a change to {role} is pending. Sign it with `gateway fleet approve`, or discard it "
+                    "with --reject"
                 )
             change.roles[role] = Metadata(copy.deepcopy(self.state.roles[role].signed))
         return change.roles[role].signed
 
     def continue_own(self, change: Change, role: str) -> None:
-        """Go on from a waiting plan only if our key has signed it: nobody signs what they never saw."""
-        own = self.keys.at_hand(self.state.keys_of(role).keyids)[:1]
+        """Base `change` on a pending plan, but only if our key signed that plan, so that nothing is signed
+        unseen.
+        """
+        local_keyids = self.keys.at_hand(self.state.keys_of(role).keyids)[:1]
         for waiting in self.waiting:
             if list(waiting.roles) == [role]:
                 (result,) = self.state.after(waiting.roles).signatures(role, before=self.state)
-                if result.signed.keys() & own:
+                if result.signed.keys() & local_keyids:
                     change.roles[role] = Metadata(copy.deepcopy(waiting.roles[role].signed))
 
     def approve(self, code: str) -> Outcome:
-        """Sign the waiting change that has this code, and publish it if that is possible here."""
+        """Sign the pending change with this code, and publish it if the local keys allow."""
         change = self._waiting_with(code)
         self._sign_change(change)
         return self.conclude(change)
 
     def reject(self, code: str) -> None:
-        """Drop a waiting change."""
+        """Discard a pending change."""
         (self.state.folder / self._waiting_with(code).file).unlink()
         self.waiting = read_waiting(self.state)
 
@@ -187,24 +203,31 @@ class Editor:
         for change in self.waiting:
             if change.code == code:
                 return change
-        raise FleetError(f"the change {code} was replaced or dropped meanwhile: look at it again")
+        raise FleetError(f"the change {code} has since been replaced or discarded: review it again")
 
     def require_keys(self, *roles: str) -> None:
-        """Before work that would be in vain without them."""
+        """Raise `FleetError` unless a key for each of `roles` is available.
+
+        Call this before starting slow work.
+        """
         for role in roles:
             if not self.keys.at_hand(keyids := self.state.keys_of(role).keyids):
                 raise FleetError(
-                    f"found no key for {role} in {', '.join(map(str, self.keys.folders))}, expected "
-                    f"{' or '.join(map(self.state.key_name, keyids))}. Name its folder with --keys"
+                    f"found no key for {role} in {', '.join(map(str, self.keys.folders))}, "
+                    f"expected {' or '.join(map(self.state.key_name, keyids))}. Specify its folder "
+                    "with --keys"
                 )
 
     def write_target(self, name: str, record: msgspec.Struct, bytes_max: int) -> TargetFile:
-        """The file of a plan or manifest. No gateway reads it until a published role lists it."""
+        """Write a plan or manifest and return its entry.
+
+        No gateway reads it until a published role lists it.
+        """
         data = msgspec.json.encode(record, order="deterministic")
         try:
             msgspec.json.decode(data, type=type(record))
         except msgspec.ValidationError as error:
-            raise FleetError(f"{name}: gateways would refuse it: {error}") from error
+            raise FleetError(f"{name}: gateways would reject it: {error}") from error
         if len(data) > bytes_max:
             raise FleetError(f"{name}: found {len(data):,} bytes, expected at most {bytes_max:,}")
         entry = TargetFile.from_data(name, data, ["sha256"])
@@ -212,7 +235,10 @@ class Editor:
         return entry
 
     def submit(self, *changes: Change) -> Outcome:
-        """Sign with the keys at hand, a plan with only one of them. Then as `conclude`."""
+        """Sign the changes with the available keys, then call `conclude`.
+
+        A plan is signed with only one key.
+        """
         for change in changes:
             for role, metadata in change.roles.items():
                 self._date(role, metadata)
@@ -220,7 +246,7 @@ class Editor:
         return self.conclude(*changes)
 
     def _date(self, role: str, metadata: Metadata[Any]) -> None:
-        """Give a role its next version, today's date, and its expiry."""
+        """Set a role's next version number, its signing date and its expiry."""
         signed = metadata.signed
         lifetime_ms = self.lifetime_ms(role)
         signed.version = _next_version(self.state, role)
@@ -228,7 +254,9 @@ class Editor:
         signed.unrecognized_fields[DATE_FIELD] = self.now_ms
 
     def lifetime_ms(self, role: str) -> int:
-        """How long a new signature lasts: as long as the last one did, unless `lifetimes_ms` has the role."""
+        """Return the lifetime of a new signature: the value in `lifetimes_ms`, or else that of the last
+        signature.
+        """
         if role in self.lifetimes_ms:
             return self.lifetimes_ms[role]
         signed = self.state.roles[role].signed
@@ -242,16 +270,20 @@ class Editor:
         metadata, used = after.roles[role], list[str]()
         while keyids := self.keys.at_hand(_missing(after, role, before=self.state)[1]):
             if keyids[0] in used:
-                raise FleetError(f"the key {after.key_name(keyids[0])} gave a signature that is not valid")
-            if used and role.startswith(GROUP_PREFIX):  # the second signature is a second person's decision
+                raise FleetError(f"the key {after.key_name(keyids[0])} produced an invalid signature")
+            # the second signature must be a second person's decision
+            if used and role.startswith(GROUP_PREFIX):
                 break
-            if after.first_root:  # a new repository has none yet
+            if after.first_root:  # a new repository has no root yet
                 self.keys.bind(keyids[:1], repository=after.first_root)
             metadata.signatures[keyids[0]] = self.keys.signer(keyids[0]).sign(metadata.signed_bytes)
             used.append(keyids[0])
 
     def conclude(self, *changes: Change) -> Outcome:
-        """Publish the changes that have their signatures, and keep the others. Renews the timestamp."""
+        """Publish the fully signed changes and store the others as pending.
+
+        This also renews the timestamp.
+        """
         complete = [change for change in changes if not missing_signatures(self.state, change)]
         roles = {role: metadata for change in complete for role, metadata in change.roles.items()}
         after = self.state.after(roles)
@@ -264,8 +296,8 @@ class Editor:
             ):
                 (self.state.folder / continued.file).unlink()
         for change in waiting:
-            found = {role: metadata.to_dict() for role, metadata in change.roles.items()}
-            write_durably(self.state.folder / change.file, json.dumps(found, indent=1).encode())
+            serialised = {role: metadata.to_dict() for role, metadata in change.roles.items()}
+            write_durably(self.state.folder / change.file, json.dumps(serialised, indent=1).encode())
         if publication is not None:
             self._write_publication(publication)
         self.waiting = read_waiting(self.state)
@@ -279,7 +311,7 @@ class Editor:
         self._check_clock(after)
         old = self.state.roles.get(SNAPSHOT)
         listed = dict(old.signed.meta) if old else {}
-        listed |= {f"{role}.json": _listed(one) for role, one in changed.items() if role != ROOT}
+        listed |= {f"{role}.json": _listed(metadata) for role, metadata in changed.items() if role != ROOT}
         snapshot = self._signed(after, SNAPSHOT, Metadata(Snapshot(meta=listed)))
         fields = {ROLLOUT_FIELD: self.last_rollout, _ROOT_FIELD: after.roles[ROOT].signed.version}
         timestamp = Metadata(Timestamp(snapshot_meta=_listed(snapshot), unrecognized_fields=fields))
@@ -297,13 +329,16 @@ class Editor:
         has_new_key = not set(after.keys_of(TIMESTAMP).keyids) & set(self.state.keys_of(TIMESTAMP).keyids)
         if self.now_ms < last_ms - DAY_MS and not has_new_key:
             raise FleetError(
-                f"the clock of this machine says {day(self.now_ms)}, and the last publication is of "
-                f"{day(last_ms)}. Set the clock. If that date was wrong, replace the key for timestamp: "
-                "gateways then forget it"
+                f"this machine's clock shows {day(self.now_ms)}, but the last publication is "
+                f"dated {day(last_ms)}. Set the clock. If that date was wrong, replace the timestamp key so "
+                "that gateways discard it"
             )
 
     def _write_publication(self, roles: Roles) -> None:
-        """Gateways find a new root without the timestamp, so it comes directly before that."""
+        """Write a publication.
+
+        A new root comes just before the timestamp, as gateways find it without the timestamp.
+        """
         folder = self.state.folder
         for role, metadata in roles.items():
             if role not in {ROOT, TIMESTAMP}:
@@ -316,7 +351,7 @@ class Editor:
 
 
 def _finish_interrupted(folder: Path) -> None:
-    """The next timestamp takes its place if its root was written, and is dropped otherwise."""
+    """Activate the staged timestamp if its root was written, otherwise discard it."""
     file = folder / _NEXT_TIMESTAMP
     if not file.exists():
         return

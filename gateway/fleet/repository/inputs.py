@@ -1,4 +1,4 @@
-"""Reads the folder that somebody adds, and checks maps and firmware."""
+"""Reads the folder that is being added to a repository, and checks maps and firmware."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ _LEFT_BY_PROGRAMS: Final = re.compile(
 
 
 def read_folder(path: Path) -> dict[str, bytes]:
-    """The files by their path below it; a single file by its name. Raises `FleetError`.
+    """Return the contents of the files under `path` by relative path. Raises `FleetError`.
 
-    Hidden files and those that editors leave are left out. A link to a file counts as that file.
+    If `path` is a file, its name is the only key. Hidden files and editor backups are skipped. A symlink to a
+    file is read as that file.
     """
     files: dict[str, bytes] = {}
     left_bytes = FOLDER_BYTES_MAX
@@ -33,11 +34,11 @@ def read_folder(path: Path) -> dict[str, bytes]:
         for file in _files_below(path) if path.is_dir() else [path]:
             if not file.is_file():
                 raise FleetError(
-                    f"{file}: found no plain file, expected one; a link to a folder is not followed"
+                    f"{file}: found no regular file, expected one; symlinks to folders are not followed"
                 )
             if file.suffix == REPOSITORY_NOTE or file.match(TIMESTAMP_PATH):
                 raise FleetError(
-                    f"{file}: found a key or repository of the fleet, expected neither in what is sent"
+                    f"{file}: found a fleet key or repository, expected neither among the files to deploy"
                 )
             if len(files) >= FILES_MAX or file.stat().st_size > left_bytes:
                 raise FleetError(
@@ -49,7 +50,7 @@ def read_folder(path: Path) -> dict[str, bytes]:
             )
             left_bytes -= len(data)
     except OSError as error:
-        raise FleetError(f"{error.filename or path} cannot be read: {error.strerror}") from error
+        raise FleetError(f"cannot read {error.filename or path}: {error.strerror}") from error
     if not files:
         raise FleetError(f"{path}: found no file, expected at least one")
     return files
@@ -62,7 +63,7 @@ def _files_below(folder: Path) -> Iterable[Path]:
 
 
 def write_folder(files: Mapping[str, bytes], folder: Path) -> Path:
-    """Returns the folder."""
+    """Write `files` into `folder` and return the folder."""
     for path, data in files.items():
         (folder / path).parent.mkdir(parents=True, exist_ok=True)
         (folder / path).write_bytes(data)
@@ -70,42 +71,47 @@ def write_folder(files: Mapping[str, bytes], folder: Path) -> Path:
 
 
 def has_private_key(data: bytes) -> bool:
-    """As PEM."""
+    """Return whether `data` contains a PEM private key."""
     return b"PRIVATE KEY-----" in data
 
 
-def refuse_faults(faults: list[str]) -> None:
-    """Raises `ConfigError` with the first of them, where there are any."""
-    if faults:
-        more = [f"and {len(faults) - FAULTS_SHOWN} more"] if len(faults) > FAULTS_SHOWN else []
-        raise ConfigError("\n".join([*faults[:FAULTS_SHOWN], *more, "Nothing was added."]))
+def refuse_faults(errors: list[str]) -> None:
+    """Raise `ConfigError` with the first `FAULTS_SHOWN` errors, if there are any."""
+    if errors:
+        more = [f"and {len(errors) - FAULTS_SHOWN} more"] if len(errors) > FAULTS_SHOWN else []
+        raise ConfigError("\n".join([*errors[:FAULTS_SHOWN], *more, "Nothing was added."]))
 
 
 def prepare_maps(path: Path, work: Path) -> Path:
-    """A folder in `work` with the maps, after they were compiled and their cases run."""
+    """Copy maps into a folder in `work`, compile them, run their test cases, and return the folder."""
     from gateway.pipeline.maps.folder import faults_of_maps
 
-    files, home = read_folder(path), path if path.is_dir() else path.parent
+    files, source_dir = read_folder(path), path if path.is_dir() else path.parent
     if secret := next((name for name, data in files.items() if has_private_key(data)), None):
-        raise FleetError(f"{home / secret}: found a private key, expected none: every gateway can read maps")
+        raise FleetError(
+            f"{source_dir / secret}: found a private key, expected none: every gateway can read maps"
+        )
     folder = write_folder(files, work / "maps")
-    refuse_faults([fault.replace(str(folder), str(home)) for fault in faults_of_maps(folder)])
+    refuse_faults([error.replace(str(folder), str(source_dir)) for error in faults_of_maps(folder)])
     return folder
 
 
 def prepare_firmware(path: Path, work: Path) -> tuple[Path, list[str]]:
-    """A folder in `work` with the images for MCUboot, and their versions. Other files are left out."""
+    """Copy the MCUboot images into a folder in `work`, and return it and their versions.
+
+    Other files are skipped.
+    """
     from firmware_bridge.mcuboot import ImageFault, read_image
 
-    files, home = read_folder(path), path if path.is_dir() else path.parent
+    files, source_dir = read_folder(path), path if path.is_dir() else path.parent
     images = {name: data for name, data in files.items() if name.endswith(".bin") and "/" not in name}
-    faults, versions = [], set()
+    errors, versions = [], set()
     for name, data in images.items():
         try:
             versions.add(read_image(data).version)
-        except ImageFault as fault:
-            faults.append(f"{home / name}: {fault}")
+        except ImageFault as error:
+            errors.append(f"{source_dir / name}: {error}")
     if not images:
-        faults.append(f"{path}: found no file that ends in .bin, expected an image that imgtool has signed")
-    refuse_faults(faults)
+        errors.append(f"{path}: found no file that ends in .bin, expected an image signed with imgtool")
+    refuse_faults(errors)
     return write_folder(images, work / "firmware"), sorted(versions)

@@ -1,6 +1,6 @@
-"""Signing keys: files in a folder outside the repository, or keys in hardware.
+"""Signing keys, stored as files in a folder outside the repository or on a hardware token.
 
-A key is `NAME.pub` beside `NAME.key` (PKCS #8, PEM) or `NAME.pkcs11` (a URI of RFC 7512).
+A key consists of `NAME.pub` and either `NAME.key` (PKCS #8, PEM) or `NAME.pkcs11` (an RFC 7512 URI).
 """
 
 from __future__ import annotations
@@ -30,24 +30,24 @@ from gateway.fleet.manifest import NAME_PATTERN
 from gateway.fleet.trust.layout import root_versions, write_durably
 
 Algorithm: TypeAlias = Literal["ed25519", "ecdsa"]
-AskSecret: TypeAlias = Callable[[Path], str]  # the passphrase or PIN for this file
+AskSecret: TypeAlias = Callable[[Path], str]  # returns the passphrase or PIN for a key file
 
 PASSPHRASE_ROUNDS: Final = 600_000
-REPOSITORY_NOTE: Final = ".repository"  # beside a key: the fingerprint of its repository's first root
+REPOSITORY_NOTE: Final = ".repository"  # suffix of the file that holds the first root's fingerprint for a key
 _PUBLIC: Final = ".pub"
 _PRIVATE: Final = ".key"
 _HARDWARE: Final = ".pkcs11"
 
 
 class PublicKey(msgspec.Struct, frozen=True):
-    """A key with the name by which people know it."""
+    """A public key and its human-readable name."""
 
     name: str
     key: Key
 
 
 def make_key(folder: Path, name: str, *, algorithm: Algorithm = "ed25519", passphrase: str = "") -> Path:
-    """Write a new pair of keys. Returns the file of the public one."""
+    """Generate and write a key pair, and return the path of the public key."""
     private: PrivateKeyTypes = (
         ed25519.Ed25519PrivateKey.generate()
         if algorithm == "ed25519"
@@ -57,7 +57,7 @@ def make_key(folder: Path, name: str, *, algorithm: Algorithm = "ed25519", passp
 
 
 def register_hardware_key(folder: Path, name: str, uri: str) -> Path:
-    """Note where a key lies in a token. Returns the file of the public key."""
+    """Register a key that is on a hardware token, and return the path of its public key file."""
     from gateway.fleet.repository.hardware import read_public_key
 
     public = read_public_key(uri)
@@ -66,7 +66,7 @@ def register_hardware_key(folder: Path, name: str, uri: str) -> Path:
 
 
 def read_public(path: Path) -> PublicKey:
-    """From a PEM file. Raises `FleetError`."""
+    """Read a public key from a PEM file. Raises `FleetError`."""
     return PublicKey(path.stem, _public_in(path))
 
 
@@ -75,43 +75,49 @@ def _public_in(path: Path) -> SSlibKey:
         return _supported(serialization.load_pem_public_key(_read(path)), str(path))
     except (ValueError, UnsupportedAlgorithm):
         raise FleetError(
-            f"{path}: found no public key, expected a file {_PUBLIC} of `gateway fleet key new`"
+            f"{path}: found no public key, expected a {_PUBLIC} file from `gateway fleet key new`"
         ) from None
 
 
-def _supported(key: PublicKeyTypes, where: str) -> SSlibKey:
+def _supported(key: PublicKeyTypes, origin: str) -> SSlibKey:
     is_ecdsa = isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name in {"secp256r1", "secp384r1"}
     if not is_ecdsa and not isinstance(key, ed25519.Ed25519PublicKey):
         raise FleetError(
-            f"{where}: found another kind of key, expected Ed25519, or ECDSA with P-256 or P-384"
+            f"{origin}: found an unsupported key type, expected Ed25519, or ECDSA with P-256 or P-384"
         )
     return SSlibKey.from_crypto(key)
 
 
 def key_fingerprint(key: Key) -> str:
-    """For people to compare. It is made from the key itself, not from the id that metadata gives it."""
+    """Return a fingerprint for users to compare.
+
+    It is computed from the key itself, not from its id in metadata.
+    """
     return hashlib.sha256(json.dumps(key.keyval, sort_keys=True).encode()).hexdigest()[:16]
 
 
 def refuse_inside(keys: Path, repository: Path) -> None:
-    """Raises `FleetError` where private keys would be served."""
+    """Raise `FleetError` if the key folder is inside the repository, where private keys would be served."""
     if keys.resolve().is_relative_to(repository.resolve()):
         raise FleetError(
-            f"the keys in {keys} would lie in the repository {repository}, which gateways download. "
-            "Name a folder outside of it with --keys"
+            f"the keys in {keys} would be inside the repository {repository}, which gateways download. "
+            "Specify a folder outside it with --keys"
         )
 
 
 class KeyRing:
-    """The private keys that are at hand: in some folders, and in the folders directly below them."""
+    """The private keys that are available in the given folders and their direct subfolders."""
 
     def __init__(self, folders: Sequence[Path], ask_secret: AskSecret) -> None:
-        """`ask_secret` is called when a key first signs, unless an earlier passphrase fits."""
+        """Index the keys.
+
+        `ask_secret` is called when a key first signs, unless an earlier passphrase unlocks it.
+        """
         self.folders: Final = tuple(folders)
         self._ask_secret = ask_secret
         self._passphrases: list[str] = []
         self._signers: dict[str, Signer] = {}
-        self._files: dict[str, Path] = {}  # the private or hardware file, by the key's id
+        self._files: dict[str, Path] = {}  # the private key file or token URI file, by key id
         for folder in folders:
             for public in sorted([*folder.glob(f"*{_PUBLIC}"), *folder.glob(f"*/*{_PUBLIC}")]):
                 for private in (public.with_suffix(_PRIVATE), public.with_suffix(_HARDWARE)):
@@ -119,23 +125,24 @@ class KeyRing:
                         self._files.setdefault(_public_in(public).keyid, private)
 
     def at_hand(self, keyids: Iterable[str]) -> list[str]:
-        """Those of them that can sign here."""
+        """Return those of `keyids` whose private keys are available."""
         return [keyid for keyid in keyids if keyid in self._files]
 
     def folder_of(self, keyid: str) -> Path:
-        """Return the folder of a key that is at hand."""
+        """Return the folder of an available key."""
         return self._files[keyid].parent
 
     def bind(self, keyids: Iterable[str], *, repository: str) -> None:
-        """Note for which repository they sign: the fingerprint of its first root. Refuses any other later.
+        """Bind keys to a repository, identified by its first root's fingerprint, and reject any other one
+        later.
 
-        Otherwise a forged repository that lists our keys could get signatures which count in ours.
+        Otherwise a forged repository that lists our keys could obtain signatures that are valid in ours.
         """
         for keyid in self.at_hand(keyids):
             _bind(self._files[keyid], repository)
 
     def signer(self, keyid: str) -> Signer:
-        """Asks for a passphrase or PIN where it needs one."""
+        """Return the signer for a key, asking for its passphrase or PIN if needed."""
         file = self._files[keyid]
         if keyid not in self._signers:
             public = _public_in(file.with_suffix(_PUBLIC))
@@ -157,28 +164,29 @@ class KeyRing:
             try:
                 return serialization.load_pem_private_key(data, None)
             except (ValueError, UnsupportedAlgorithm):
-                raise FleetError(f"{file}: found no private key, expected one as PEM") from None
+                raise FleetError(f"{file}: found no private key, expected one in PEM") from None
         for passphrase in self._passphrases:
-            with contextlib.suppress(ValueError):  # that of another key
+            with contextlib.suppress(ValueError):  # the passphrase belongs to another key
                 return serialization.load_pem_private_key(data, passphrase.encode())
         passphrase = self._ask_secret(file)
         try:
             private = serialization.load_pem_private_key(data, passphrase.encode())
         except (ValueError, TypeError):
-            raise FleetError(f"{file}: the passphrase is wrong") from None
+            raise FleetError(f"{file}: incorrect passphrase") from None
         self._passphrases.append(passphrase)
         return private
 
 
 def _bind(file: Path, repository: str) -> None:
-    note = file.with_suffix(REPOSITORY_NOTE)
-    if not note.exists():
-        if os.access(file.parent, os.W_OK):  # keys may lie on a medium that is read-only
-            write_durably(note, repository.encode() + b"\n")
-    elif (known := _read(note).decode(errors="replace").strip()) != repository:
+    binding_file = file.with_suffix(REPOSITORY_NOTE)
+    if not binding_file.exists():
+        if os.access(file.parent, os.W_OK):  # the keys may be on a read-only medium
+            write_durably(binding_file, repository.encode() + b"\n")
+    elif (bound_to := _read(binding_file).decode(errors="replace").strip()) != repository:
         raise FleetError(
-            f"{file} signs for the repository whose first root is {known}, and this one has {repository}. "
-            "If it is meant to be the same, it was forged. Another repository needs keys of its own"
+            f"{file} signs for the repository with the first root {bound_to}, but this repository "
+            f"has {repository}. If it should be the same repository, it was forged. A different repository "
+            "needs its own keys"
         )
 
 
@@ -186,14 +194,14 @@ def _read(path: Path) -> bytes:
     try:
         return read_whole(path, SECRET_BYTES_MAX)
     except OSError as error:
-        raise FleetError(f"{path} cannot be read: {error.strerror}") from error
+        raise FleetError(f"cannot read {path}: {error.strerror}") from error
 
 
 def _write_key(folder: Path, name: str, public: PublicKeyTypes, suffix: str, private: bytes) -> Path:
     if not re.match(NAME_PATTERN, name):
         raise FleetError(f"found the name {name!r} for a key, expected at most 64 letters, digits, . _ and -")
-    if any((folder / f"{name}{one}").exists() for one in (_PUBLIC, _PRIVATE, _HARDWARE)):
-        raise FleetError(f"{folder} has a key {name} already: choose another name")
+    if any((folder / f"{name}{extension}").exists() for extension in (_PUBLIC, _PRIVATE, _HARDWARE)):
+        raise FleetError(f"{folder} already has a key named {name}: choose another name")
     for parent in (folder.resolve(), *folder.resolve().parents):
         if root_versions(parent):
             refuse_inside(folder, parent)
@@ -206,25 +214,28 @@ def _write_key(folder: Path, name: str, public: PublicKeyTypes, suffix: str, pri
             public.public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo),
         )
     except OSError as error:
-        raise FleetError(f"{folder} cannot be written: {error.strerror}") from error
+        raise FleetError(f"cannot write {folder}: {error.strerror}") from error
     return file
 
 
 def _private_pem(key: PrivateKeyTypes, passphrase: str) -> bytes:
-    """With a passphrase: PBES2 of RFC 8018. `cryptography` would write it with only 2,048 rounds."""
+    """Serialise a private key as PEM, encrypted with PBES2 (RFC 8018) if there is a passphrase.
+
+    PBES2 is encoded here because `cryptography` would use only 2,048 rounds.
+    """
     encoding = serialization.Encoding.DER if passphrase else serialization.Encoding.PEM
-    plain = key.private_bytes(encoding, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    unencrypted = key.private_bytes(encoding, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     if not passphrase:
-        return plain
-    salt, vector = os.urandom(16), os.urandom(16)
+        return unencrypted
+    salt, iv = os.urandom(16), os.urandom(16)
     secret = PBKDF2HMAC(hashes.SHA256(), 32, salt, PASSPHRASE_ROUNDS).derive(passphrase.encode())
-    cipher = Cipher(algorithms.AES(secret), modes.CBC(vector)).encryptor()
-    padding = 16 - len(plain) % 16
-    encrypted = cipher.update(plain + bytes([padding]) * padding) + cipher.finalize()
+    cipher = Cipher(algorithms.AES(secret), modes.CBC(iv)).encryptor()
+    padding = 16 - len(unencrypted) % 16
+    encrypted = cipher.update(unencrypted + bytes([padding]) * padding) + cipher.finalize()
     rounds = _der(0x02, PASSPHRASE_ROUNDS.to_bytes(PASSPHRASE_ROUNDS.bit_length() // 8 + 1))
     hmac_sha256 = _algorithm("2a864886f70d0209", _der(0x05))
     pbkdf2 = _algorithm("2a864886f70d01050c", _der(0x30, _der(0x04, salt), rounds, hmac_sha256))
-    aes_256_cbc = _algorithm("60864801650304012a", _der(0x04, vector))
+    aes_256_cbc = _algorithm("60864801650304012a", _der(0x04, iv))
     pbes2 = _algorithm("2a864886f70d01050d", _der(0x30, pbkdf2, aes_256_cbc))
     text = base64.b64encode(_der(0x30, pbes2, _der(0x04, encrypted)))
     lines = b"".join(text[start : start + 64] + b"\n" for start in range(0, len(text), 64))

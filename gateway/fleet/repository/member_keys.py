@@ -1,7 +1,7 @@
 """The encryption keys that the repository has accepted for its gateways.
 
-The list of members comes from the fleet server, which is not trusted with secrets. So the first key of each
-gateway is recorded in the signed role `configuration`, and another one needs an explicit decision.
+The member list comes from the fleet server, which is not trusted with secrets. So each gateway's first key is
+recorded in the signed role `configuration`, and a different key must be accepted explicitly.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _DIGITS: Final = 32  # 128 bits of each key
 
 
 def accepted_keys(state: RepositoryState) -> dict[str, str]:
-    """Return the start of each gateway's accepted public key, in hex."""
+    """Return the hex prefix of each gateway's accepted public key."""
     return dict(state.roles[_ROLE].signed.unrecognized_fields.get(_FIELD, {}))
 
 
@@ -33,11 +33,14 @@ def check_keys(state: RepositoryState, keys: Mapping[str, str], accepted_now: Co
                 f"--accept-key: found {gateway!r:.80}, expected a gateway for which the configuration is "
                 f"encrypted{did_you_mean(gateway, keys)}"
             )
-    known = accepted_keys(state)
-    changed = {name: _start(key) for name, key in keys.items() if known.get(name, _start(key)) != _start(key)}
+    recorded = accepted_keys(state)
+    changed = {
+        name: _start(key) for name, key in keys.items() if recorded.get(name, _start(key)) != _start(key)
+    }
     refuse_faults(
         [
-            f"{name}: found the encryption key {key}…, expected {known[name]}… as before. The holder of the "
+            f"{name}: found the encryption key {key}…, expected {recorded[name]}… as before. The "
+            "holder of the "
             f"new key could read its secrets. If the gateway was replaced, add --accept-key {name}"
             for name, key in changed.items()
             if name not in accepted_now
@@ -47,7 +50,7 @@ def check_keys(state: RepositoryState, keys: Mapping[str, str], accepted_now: Co
 
 
 def record_keys(editor: Editor, change: Change, keys: Mapping[str, str]) -> None:
-    """Record keys that `check_keys` has passed, as a part of `change`."""
+    """Add keys that have passed `check_keys` to `change`."""
     if keys:
         fields = editor.edit(change, _ROLE).unrecognized_fields
         fields[_FIELD] = accepted_keys(editor.state) | {name: _start(key) for name, key in keys.items()}

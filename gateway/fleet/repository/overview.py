@@ -1,4 +1,4 @@
-"""What `gateway fleet list` prints: versions, groups, keys, and when signatures expire."""
+"""The output of `gateway fleet list`: versions, groups, keys and signature expiry dates."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from gateway.terminal.text import table
 
 
 def describe_repository(state: RepositoryState, keys: KeyRing, now_ms: int) -> Iterator[str]:
-    """Lines for people."""
+    """Yield the lines of a human-readable overview of the repository."""
     root = state.roles[ROOT].signed
     fingerprint = root_fingerprint((state.folder / metadata_path(ROOT, root.version)).read_bytes())
     yield (
-        f"Publication {state.publication} of {day(signed_ms(state.roles[TIMESTAMP].signed))}. "
+        f"Publication {state.publication}, dated {day(signed_ms(state.roles[TIMESTAMP].signed))}. "
         f"Root {root.version} has the fingerprint {fingerprint}."
     )
     versions = [
-        (one.kind, one.name, one.version, describe_manifest(one))
+        (manifest.kind, manifest.name, manifest.version, describe_manifest(manifest))
         for kind in KINDS
-        for one in state.manifests(kind)
+        for manifest in state.manifests(kind)
     ]
     yield from _section(("kind", "name", "version", ""), versions)
     yield from _section(("group", "roll-out", "published", "what"), list(_plans(state)))
@@ -43,7 +43,7 @@ def describe_repository(state: RepositoryState, keys: KeyRing, now_ms: int) -> I
 
 
 def expiry_warnings(state: RepositoryState, now_ms: int) -> list[str]:
-    """Of the roles that would end a publication of today early."""
+    """Return a warning if a role has expired, or would expire before a publication made today."""
     due = due_roles(state, now_ms)
     if expires_ms(state.roles[TIMESTAMP].signed) <= now_ms:
         due.append(TIMESTAMP)
@@ -62,7 +62,10 @@ def _section(header: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> list[s
 def _plans(state: RepositoryState) -> Iterator[tuple[str, str, str, str]]:
     for group in state.groups:
         plan = state.plan(group)
-        yield from ((group, str(one.number), day(one.published_ms), one.title) for one in plan.rollouts)
+        yield from (
+            (group, str(rollout.number), day(rollout.published_ms), rollout.title)
+            for rollout in plan.rollouts
+        )
         yield from ((group, "", "", f"{gateway} has moved to {to}") for gateway, to in plan.moves.items())
         if not plan.rollouts and not plan.moves:
             yield group, "", "", "nothing yet"

@@ -1,4 +1,4 @@
-"""What groups are to run: roll-outs are published and withdrawn, and gateways move between groups."""
+"""Edits group plans: publishes and withdraws roll-outs, and moves gateways between groups."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from gateway.fleet.repository.state import RepositoryState, check_name
 from gateway.fleet.rollout import PLAN_BYTES_MAX, GroupPlan, ManifestReference, Policy, Rollout, plan_path
 from gateway.fleet.trust.layout import SNAPSHOT, TARGETS, TIMESTAMP, group_role
 
-FALLBACKS_EACH_MAX: Final = 3  # replaced roll-outs that a plan keeps of one kind and name
+FALLBACKS_EACH_MAX: Final = 3  # replaced roll-outs that a plan keeps per kind and name
 FALLBACKS_MAX: Final = 100
 
 
@@ -31,9 +31,10 @@ def publish(
     by: str = "",
     number: int | None = None,
 ) -> tuple[Rollout, Outcome]:
-    """Put a version into the plans of groups, in place of any other of that kind and name.
+    """Add a roll-out of a version to the plans of `groups`, replacing any other of that kind and name.
 
-    The first groups of a repository are made here. Later an unknown one is refused: it may be a typing error.
+    A repository's first groups are created here. After that, an unknown group is rejected as a likely typing
+    error.
     """
     state, groups = editor.state, list(dict.fromkeys(groups))
     references = _references(state, kind, name, version, groups)
@@ -50,14 +51,15 @@ def publish(
         published_by=by,
     )
     if state.groups:
-        changes = [Change() for _ in groups]  # a group without an approver does not wait for one that has one
+        # so that a group without an approver does not wait for another group's approval
+        changes = [Change() for _ in groups]
     else:
         editor.require_keys(TARGETS)
         changes = [Change()] * len(groups)
         for group in groups:
             add_group(editor, changes[0], group)
 
-    # Not those of a waiting plan: they were never approved.
+    # Exclude the roll-outs of a pending plan, which were never approved.
     published = {group: state.plan(group).rollouts for group in groups if group in state.groups}
 
     def with_rollout(plan: GroupPlan) -> GroupPlan:
@@ -76,15 +78,17 @@ def publish(
 def check_publication(
     editor: Editor, manifest: Manifest, *, groups: Sequence[str], number: int | None
 ) -> None:
-    """Raise `FleetError` if `publish` would refuse a version that is yet to be added. Changes nothing."""
+    """Raise `FleetError` if `publish` would reject a version that has not been added yet. Changes nothing."""
     _check_number(editor, number)
     for group in groups:
         if manifest.groups and group not in manifest.groups:
-            raise FleetError(f"found --to {group}, expected a group of --for: {', '.join(manifest.groups)}")
+            raise FleetError(
+                f"found --to {group}, expected one of the --for groups: {', '.join(manifest.groups)}"
+            )
         if editor.state.groups:
             _edit_plan(editor, Change(), group)
         else:
-            check_name("the name of a group", group)
+            check_name("a group name", group)
             editor.require_keys(TARGETS)
 
 
@@ -97,12 +101,12 @@ def _check_number(editor: Editor, number: int | None) -> None:
 
 
 def withdraw(editor: Editor, kind: Kind, name: str, *, groups: Sequence[str]) -> Outcome:
-    """Offer it no longer. Gateways keep what they have installed."""
+    """Remove a roll-out from the plans of `groups`. Gateways keep what they have installed."""
 
     def without(plan: GroupPlan) -> GroupPlan:
-        others = tuple(one for one in plan.rollouts if (one.kind, one.name) != (kind, name))
+        others = tuple(rollout for rollout in plan.rollouts if (rollout.kind, rollout.name) != (kind, name))
         if others == plan.rollouts:
-            published = ", ".join(one.title for one in plan.rollouts) or "nothing"
+            published = ", ".join(rollout.title for rollout in plan.rollouts) or "nothing"
             raise FleetError(f"{kind} {name} is not published to {plan.group}, which has {published}")
         withdrawn = next(rollout for rollout in plan.rollouts if rollout not in others)
         return _with(
@@ -116,12 +120,16 @@ def withdraw(editor: Editor, kind: Kind, name: str, *, groups: Sequence[str]) ->
 
 
 def move(editor: Editor, gateways: Sequence[str], *, source: str, destination: str) -> Outcome:
-    """The plan of the old group says where they belong now, so its approver has to agree."""
+    """Move gateways to another group.
+
+    The move is stored in the old group's plan, so its approver must sign it.
+    """
     if source == destination:
-        raise FleetError(f"found {source} as the old and the new group, expected two groups")
-    moves = {check_name("the name of a gateway", gateway): destination for gateway in gateways}
+        raise FleetError(f"found {source} as both the old and the new group, expected two different groups")
+    moves = {check_name("a gateway name", gateway): destination for gateway in gateways}
     change = Change()
-    if moves.keys() & editor.state.plan(destination).moves.keys():  # they come back
+    # they return to a group that they left earlier
+    if moves.keys() & editor.state.plan(destination).moves.keys():
         _change_plan(
             editor,
             change,
@@ -135,12 +143,12 @@ def move(editor: Editor, gateways: Sequence[str], *, source: str, destination: s
 
 
 def refer_to(editor: Editor, change: Change, reference: ManifestReference) -> None:
-    """Make all roll-outs of an extended configuration name its new manifest. They keep their numbers."""
+    """Point all roll-outs of an extended configuration to its new manifest. They keep their numbers."""
 
     def renewed(rollouts: Sequence[Rollout]) -> list[Rollout]:
         return [
             msgspec.structs.replace(rollout, manifests=(reference,))
-            if [known.path for known in rollout.manifests] == [reference.path]
+            if [current.path for current in rollout.manifests] == [reference.path]
             else rollout
             for rollout in rollouts
         ]
@@ -151,7 +159,7 @@ def refer_to(editor: Editor, change: Change, reference: ManifestReference) -> No
     for state in (editor.state, *(editor.state.after(waiting.roles) for waiting in editor.waiting)):
         for group in state.groups:
             if changed(state.plan(group)) != state.plan(group):
-                editor.edit(change, group_role(group))  # refuses while another change of the plan waits
+                editor.edit(change, group_role(group))  # raises if another change to the plan is pending
                 editor.require_keys(group_role(group))
                 _change_plan(editor, change, group, changed)
 
@@ -166,11 +174,11 @@ def _references(
     entries = state.find(kind, name, version)
     manifests = list(state.manifests(kind, name, version))
     for group in groups:
-        if all(one.groups and group not in one.groups for one in manifests):
+        if all(manifest.groups and group not in manifest.groups for manifest in manifests):
             raise FleetError(
                 f"{kind} {name} {version} is only for {', '.join(manifests[0].groups)}, not for {group}"
             )
-    return tuple(ManifestReference(path=one.path, sha256=one.hashes["sha256"]) for one in entries)
+    return tuple(ManifestReference(path=entry.path, sha256=entry.hashes["sha256"]) for entry in entries)
 
 
 def _edit_plan(editor: Editor, change: Change, group: str) -> Targets:

@@ -1,4 +1,4 @@
-"""The rules of a roll-out as people type and read them."""
+"""Parses and formats the text form of a roll-out policy."""
 
 from __future__ import annotations
 
@@ -18,23 +18,23 @@ _STAGE: Final = re.compile(r"[1-9][0-9]{0,5}|[1-9][0-9]?%|all")
 
 
 def parse_stages(text: str) -> tuple[str, ...]:
-    """`5,10%,all`. A last stage `all` is added where it is missing. Raises `ValueError`."""
-    words = re.split(r"[,;\s]+", re.sub(r"\s+%", "%", text.lower()).strip(",; \t"))
-    stages = ["all" if word == "100%" else word for word in words]
+    """Parse stages such as `5,10%,all`, appending a final `all` if it is missing. Raises `ValueError`."""
+    tokens = re.split(r"[,;\s]+", re.sub(r"\s+%", "%", text.lower()).strip(",; \t"))
+    stages = ["all" if token == "100%" else token for token in tokens]
     if stages[-1] != "all":
         stages.append("all")
     if len(stages) > STAGES_MAX or not all(map(_STAGE.fullmatch, stages)):
         raise ValueError(f"found {text[:80]!r}, expected at most {STAGES_MAX} stages such as 5,10%,all")
     counts = [int(stage) for stage in stages if stage.isdigit()]
     shares = [int(stage[:-1]) for stage in stages if stage.endswith("%")]
-    if "all" in stages[:-1] or any(one != sorted(set(one)) for one in (counts, shares)):
-        raise ValueError(f"found {text!r}, expected stages that grow: each includes those before it")
+    if "all" in stages[:-1] or any(sizes != sorted(set(sizes)) for sizes in (counts, shares)):
+        raise ValueError(f"found {text!r}, expected increasing stages: each includes the earlier ones")
     return tuple(stages)
 
 
 def parse_seconds(text: str) -> int:
-    """`90s`, `10m`, `1h`. Raises `ValueError`."""
-    from gateway.config.time_parsing import length_ns  # it loads pydantic, which `--help` does not need
+    """Parse a duration such as `90s`, `10m` or `1h` into seconds. Raises `ValueError`."""
+    from gateway.config.time_parsing import length_ns  # loads pydantic, which `--help` does not need
 
     seconds, rest_ns = divmod(length_ns(text.lower()), 1_000_000_000)
     if rest_ns or seconds > DURATION_MAX_S:
@@ -43,29 +43,37 @@ def parse_seconds(text: str) -> int:
 
 
 def parse_moment_ms(text: str) -> int:
-    """A date and time; without a zone, in that of this machine. Raises `ValueError`."""
+    """Parse a date and time into Unix milliseconds, by default in the local time zone.
+
+    Raises `ValueError`.
+    """
     from gateway.config.time_parsing import moment_ns
 
     return moment_ns(text, time.time_ns()) // 1_000_000
 
 
 def parse_window(text: str) -> Window:
-    """`Mon-Fri 22:00-05:00`, `Sat,Sun 0:00-24:00`; without days, every day. Raises `ValueError`."""
+    """Parse a window such as `Mon-Fri 22:00-05:00` or `Sat,Sun 0:00-24:00`. Raises `ValueError`.
+
+    Without days, the window applies every day.
+    """
     match = _WINDOW.fullmatch(" ".join(re.sub("[\u2010-\u2015]", "-", text[:200]).lower().split()))
     if match is None:
         raise ValueError(
-            f"found {text[:80]!r}, expected days and times of 24 hours such as 'Mon-Fri 22:00-05:00'"
+            f"found {text[:80]!r}, expected days and 24-hour times such as 'Mon-Fri 22:00-05:00'"
         )
     start, end = _minute(match[2], match[3]), _minute(match[4], match[5])
     if start in {end, MINUTES_A_DAY}:
         raise ValueError(
-            f"found {text!r}, expected a start before 24:00 and another end; a day is 00:00-24:00"
+            f"found {text!r}, expected a start before 24:00 and a different end; a whole day is 00:00-24:00"
         )
     days: set[int] = set()
     for part in re.findall(r"[^, ]+", re.sub(" ?- ?", "-", match[1])) or ["mon-sun"]:
         first, dash, last = part.partition("-")
-        begin = _day(first)
-        days.update((begin + ahead) % 7 for ahead in range((_day(last if dash else first) - begin) % 7 + 1))
+        first_day = _day(first)
+        days.update(
+            (first_day + ahead) % 7 for ahead in range((_day(last if dash else first) - first_day) % 7 + 1)
+        )
     return Window(days=tuple(sorted(days)), start_minute=start, end_minute=end)
 
 
@@ -76,17 +84,17 @@ def _minute(hours: str, minutes: str | None) -> int:
     return minute
 
 
-def _day(word: str) -> int:
+def _day(text: str) -> int:
     for number, name in enumerate(_DAYS):
-        if len(word) >= 2 and name.startswith(word):
+        if len(text) >= 2 and name.startswith(text):
             return number
-    raise ValueError(f"found the day {word!r}, expected Mon, Tue, Wed, Thu, Fri, Sat or Sun")
+    raise ValueError(f"found the day {text!r}, expected Mon, Tue, Wed, Thu, Fri, Sat or Sun")
 
 
 def describe_policy(policy: Policy) -> list[str]:
-    """Every field of it, in a few lines."""
-    when = " or ".join(map(_describe_window, policy.windows))
-    lines = [f"switches {when}, by the time of each site" if when else "switches at any time of day"]
+    """Return a few lines that describe every field of a policy."""
+    windows = " or ".join(map(_describe_window, policy.windows))
+    lines = [f"installs {windows}, in each site's local time" if windows else "installs at any time of day"]
     if policy.not_before_ms:
         lines.append(
             f"not before {datetime.fromtimestamp(policy.not_before_ms // 1000, UTC):%Y-%m-%d %H:%M} UTC"
@@ -100,10 +108,10 @@ def describe_policy(policy: Policy) -> list[str]:
     else:
         lines.append("no stages: all gateways at once")
     lines.append(
-        f"kept after {_seconds(policy.watch_s)} of health; "
-        f"failed after {_seconds(policy.silent_s)} of silence"
+        f"kept after being healthy for {_seconds(policy.watch_s)}; failed after {_seconds(policy.silent_s)} "
+        "without a report"
     )
-    lines.append(f"the fleet server may {'' if policy.may_return else 'not '}send gateways back")
+    lines.append(f"the fleet server may {'' if policy.may_return else 'not '}roll gateways back")
     return lines
 
 

@@ -16,7 +16,9 @@ from gateway.fleet.repository.state import RepositoryState
 from gateway.fleet.repository.versions import unpack_content
 
 _NAMES_SHOWN: Final = 100
-_NOT_COMPARABLE: Final = "the published version is encrypted and was not added on this machine: no comparison"
+_NOT_COMPARABLE: Final = (
+    "cannot compare: the published version is encrypted and was not added on this machine"
+)
 
 
 def preview_files(
@@ -44,9 +46,10 @@ def preview_configuration(
     group_of: Mapping[str, str],
     summariser: Summariser,
 ) -> Iterator[str]:
-    """Yield the difference for each gateway.
+    """Yield the differences for each gateway.
 
-    `files`: by gateway; under the empty name, for every gateway. `group_of`: as far as it is known.
+    `files` is keyed by gateway; the empty name stands for every gateway. `group_of` maps gateways to their
+    groups, where known.
     """
     for heading, sharing, published in _by_published(editor.state, manifest, groups):
         yield heading
@@ -57,14 +60,16 @@ def preview_configuration(
                 continue
             old, new = {} if sent is None else sent.summary_of(gateway), files.get(gateway, files.get(""))
             if new is None:
-                differences[gateway] = ["nothing: it keeps what it runs, and needs attention"]
+                differences[gateway] = [
+                    "not included: it keeps its current configuration and will need attention"
+                ]
             else:
                 differences[gateway] = difference_lines(old, summariser.summarise(new))
         yield from by_gateways(differences)
 
 
 def difference_lines(old: Summary | None, new: Summary) -> list[str]:
-    """Return the difference; `old` is None where it is unknown."""
+    """Return the lines that describe the difference. `old` is None if the published files are unknown."""
     return [_NOT_COMPARABLE] if old is None else list(describe_difference(old, new))
 
 
@@ -82,7 +87,9 @@ def by_gateways(differences: Mapping[str, Sequence[str]]) -> Iterator[str]:
 def _by_published(
     state: RepositoryState, manifest: Manifest, groups: Sequence[str]
 ) -> Iterator[tuple[str, list[str], Manifest | None]]:
-    """Yield a heading, the groups that have the same version now, and its manifest."""
+    """Group `groups` by their published version, and yield a heading, the groups and the
+    manifest for each.
+    """
     sharing: dict[tuple[str, str] | None, list[str]] = {}
     for group in groups:
         rollouts = state.plan(group).rollouts if group in state.groups else ()
@@ -97,7 +104,7 @@ def _by_published(
 
 
 def _summarise_folder(summariser: Summariser, folder: Path) -> Summary:
-    """One file at a time: a release is large."""
+    """Summarise a folder one file at a time, because a release is large."""
     summary: dict[str, FileSummary] = {}
     for path, _ in walk(folder):
         file = folder / path

@@ -1,4 +1,7 @@
-"""What a repository offers now, for the fleet server. Checks no signature: each gateway does that."""
+"""Reads a repository's current publication for the fleet server.
+
+Signatures are verified only by the gateways.
+"""
 
 from __future__ import annotations
 
@@ -32,10 +35,10 @@ class Published(msgspec.Struct, frozen=True):
     """The newest publication."""
 
     publication: int
-    expires_ms: int  # of the signature that expires first
-    root: bytes  # the newest
+    expires_ms: int  # expiry of the signature that expires first
+    root: bytes  # the newest root metadata
     plans: Mapping[str, GroupPlan]
-    awaiting: Mapping[str, GroupPlan]  # by group: its whole plan as it will be once it is approved
+    awaiting: Mapping[str, GroupPlan]  # the plans that await approval, by group
 
 
 class _Listed(msgspec.Struct):
@@ -55,31 +58,38 @@ class _Role(msgspec.Struct):
 
 
 def read_published(repository: Path) -> Published:
-    """Blocks. Raises `FleetError`, also while a copy of the repository is incomplete."""
+    """Read the newest publication. Blocks. Raises `FleetError`, for example while a copy is incomplete."""
     source = FolderSource(repository)
     versions = root_versions(repository)
     if not versions:
-        raise FleetError(f"{repository} is no repository: make one with `gateway fleet init`")
+        raise FleetError(f"{repository} is not a repository: create one with `gateway fleet init`")
     root = metadata_path(ROOT, versions[-1])
     timestamp = _read(source, TIMESTAMP_PATH, _Role).signed
     listed = timestamp.meta.get(f"{SNAPSHOT}.json", _Listed())
     snapshot = _read(source, metadata_path(SNAPSHOT, listed.version), _Role).signed
     roles = {
-        name.removesuffix(".json"): _read(source, f"metadata/{one.version}.{name}", _Role)
-        for name, one in snapshot.meta.items()
+        name.removesuffix(".json"): _read(source, f"metadata/{entry.version}.{name}", _Role)
+        for name, entry in snapshot.meta.items()
     }
     plans = _plans(source, roles)
     awaiting: dict[str, GroupPlan] = {}
     for file in sorted((repository / PENDING).glob("*.json")):
         change = _read(source, f"{PENDING}/{file.name}", dict[str, _Role])
         if all(
-            one.signed.version > roles[role].signed.version for role, one in change.items() if role in roles
+            metadata.signed.version > roles[role].signed.version
+            for role, metadata in change.items()
+            if role in roles
         ):
             awaiting |= {
                 group: plan for group, plan in _plans(source, change).items() if plan != plans.get(group)
             }
-    signed = [_read(source, root, _Role).signed, timestamp, snapshot, *(one.signed for one in roles.values())]
-    expires_ms = min(int(one.expires.timestamp()) for one in signed) * 1000
+    signed = [
+        _read(source, root, _Role).signed,
+        timestamp,
+        snapshot,
+        *(metadata.signed for metadata in roles.values()),
+    ]
+    expires_ms = min(int(content.expires.timestamp()) for content in signed) * 1000
     return Published(timestamp.version, expires_ms, source.read(root, ROOT_BYTES_MAX), plans, awaiting)
 
 
@@ -97,4 +107,4 @@ def _read(source: FolderSource, path: str, shape: type[Shape]) -> Shape:
     try:
         return msgspec.json.decode(source.read(path, METADATA_BYTES_MAX), type=shape)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise FleetError(f"{source.folder / path} is damaged: {error}") from error
+        raise FleetError(f"{source.folder / path} is corrupt: {error}") from error

@@ -1,4 +1,4 @@
-"""Shows a change to the person who is to sign it, from the bytes that will be signed."""
+"""Describes a change for the person who will sign it, based on the exact bytes to be signed."""
 
 from __future__ import annotations
 
@@ -34,12 +34,15 @@ FILES_SHOWN: Final = 20
 
 
 def describe_change(state: RepositoryState, change: Change) -> Iterator[str]:
-    """Everything that is different afterwards. Raises `FleetError` for what cannot be shown in full."""
+    """Yield a line for every difference that a change makes.
+
+    Raises `FleetError` if it cannot be shown in full.
+    """
     after = state.after(change.roles)
     for role, metadata in change.roles.items():
-        dates = f"of {day(signed_ms(metadata.signed))}, valid until {day(expires_ms(metadata.signed))}"
+        dates = f"dated {day(signed_ms(metadata.signed))}, valid until {day(expires_ms(metadata.signed))}"
         yield _one_line(f"{role}, version {metadata.signed.version} {dates}:")
-        # Counted, so that a key that is listed a second time shows.
+        # Use counters, so that a key that is listed twice is visible.
         old, new = Counter(_facts(state, role) if role in state.roles else ()), Counter(_facts(after, role))
         lines = [
             f"{sign} {fact}"
@@ -48,39 +51,38 @@ def describe_change(state: RepositoryState, change: Change) -> Iterator[str]:
         ]
         if role.startswith(GROUP_PREFIX):
             lines += _plan_changes(state, after, role.removeprefix(GROUP_PREFIX))
-        unchanged = "only its signatures are renewed" if role in state.roles else "new, and empty"
+        unchanged = "only its signatures are renewed" if role in state.roles else "new and empty"
         yield from (f"  {_one_line(line)}" for line in lines or [unchanged])
         signed = (keyid for result in after.signatures(role, before=state) for keyid in result.signed)
         yield _one_line(
             "  signed by: "
-            f"{', '.join(_name(state, after, one) for one in dict.fromkeys(signed)) or 'nobody yet'}"
+            f"{', '.join(_name(state, after, key_id) for key_id in dict.fromkeys(signed)) or 'nobody yet'}"
         )
 
 
 def describe_waiting(state: RepositoryState, change: Change) -> str:
-    """For whom it waits, in one line."""
+    """Return one line that says whose signatures a pending change still needs."""
     after = state.after(change.roles)
     waits = []
     for role, (count, keyids) in missing_signatures(state, change).items():
-        names = [_name(state, after, one) for one in keyids]
-        whose = " or ".join(names) if count == 1 else f"{count} of {', '.join(names)}"
-        waits.append(f"{role} waits for {whose}")
+        names = [_name(state, after, key_id) for key_id in keyids]
+        signers = " or ".join(names) if count == 1 else f"{count} of {', '.join(names)}"
+        waits.append(f"{role} must be signed by {signers}")
     return _one_line(
-        "; ".join(waits)
-        or f"{', '.join(change.roles)} has its signatures, and waits for `gateway fleet publish`"
+        "; ".join(waits) or f"{', '.join(change.roles)} is fully signed and awaits `gateway fleet publish`"
     )
 
 
 def describe_key(state: RepositoryState, role: str, keyid: str) -> str:
-    """Its name, which anybody can choose, and its fingerprint."""
+    """Return a key's name, which is freely chosen and so proves nothing, and its fingerprint."""
     try:
         return f"{state.key_name(keyid)} ({key_fingerprint(state.delegator(role).get_key(keyid))})"
     except ValueError:
-        raise FleetError(f"{role} names the key {keyid[:64]!r}, which is not there") from None
+        raise FleetError(f"{role} refers to the key {keyid[:64]!r}, which does not exist") from None
 
 
 def describe_manifest(manifest: Manifest) -> str:
-    """What it holds and for whom, in one line."""
+    """Return one line that describes a manifest's contents and who may install it."""
     facts = []
     if manifest.content is not None:
         files = manifest.content.files
@@ -102,7 +104,10 @@ def describe_manifest(manifest: Manifest) -> str:
 
 
 def unpack_change(state: RepositoryState, change: Change, folder: Path) -> Iterator[Path]:
-    """Write what its new roll-outs would install, but for encrypted configurations. Yields each folder."""
+    """Unpack what the change's new roll-outs would install, except encrypted configurations.
+
+    Yield each folder.
+    """
     after = state.after(change.roles)
     for group in (role.removeprefix(GROUP_PREFIX) for role in change.roles if role.startswith(GROUP_PREFIX)):
         old = state.plan(group) if group in state.groups else GroupPlan(group=group)
@@ -110,7 +115,7 @@ def unpack_change(state: RepositoryState, change: Change, folder: Path) -> Itera
             for manifest in _manifests(after, rollout):
                 destination = folder / group / manifest.path.removesuffix(".json")
                 if destination.exists():
-                    raise FleetError(f"{destination} is there already: name an empty folder")
+                    raise FleetError(f"{destination} already exists: specify an empty folder")
                 if manifest.content is not None:
                     yield unpack_content(after, manifest.content, destination)
                 for gateway, piece in {"": manifest.configuration, **manifest.configurations}.items():
@@ -119,7 +124,7 @@ def unpack_change(state: RepositoryState, change: Change, folder: Path) -> Itera
 
 
 def _facts(state: RepositoryState, role: str) -> Iterator[str]:
-    """All that a role says, but for a group's plan."""
+    """Yield a line for everything that a role specifies, except a group's plan."""
     signed: Root | Targets = state.roles[role].signed
     if isinstance(signed, Root):
         yield f"consistent snapshots: {signed.consistent_snapshot}"
@@ -134,7 +139,11 @@ def _facts(state: RepositoryState, role: str) -> Iterator[str]:
     if signed.delegations is None:
         return
     roles = list((signed.delegations.roles or {}).values())
-    if role != TARGETS or not roles or any(not one.terminating or not one.paths for one in roles):
+    if (
+        role != TARGETS
+        or not roles
+        or any(not delegation.terminating or not delegation.paths for delegation in roles)
+    ):
         raise FleetError(f"{role} delegates in a way that `gateway fleet` never does: reject this change")
     yield from (
         f"new groups get the key {describe_key(state, PUBLISHER, keyid)}" for keyid in publishers(state)
@@ -160,10 +169,14 @@ def _plan_changes(state: RepositoryState, after: RepositoryState, group: str) ->
         != entry.hashes["sha256"]
     ):
         raise FleetError(
-            f"the plan of {group} holds more than this release can show: "
-            "approve it with the release that made it"
+            f"the plan of {group} contains data that this release cannot show: approve it with the release "
+            "that created it"
         )
-    yield from (f"- roll-out {one.number}: {one.title}" for one in old.rollouts if one not in new.rollouts)
+    yield from (
+        f"- roll-out {previous.number}: {previous.title}"
+        for previous in old.rollouts
+        if previous not in new.rollouts
+    )
     for rollout in _unapproved(old, new):
         role = "" if rollout in new.rollouts else " (for gateways that join while a newer one is stopped)"
         yield (
@@ -172,11 +185,19 @@ def _plan_changes(state: RepositoryState, after: RepositoryState, group: str) ->
         )
         yield from (f"    {line}" for line in describe_policy(rollout.policy))
         before = next(
-            (one for one in old.rollouts if (one.kind, one.name) == (rollout.kind, rollout.name)), None
+            (
+                previous
+                for previous in old.rollouts
+                if (previous.kind, previous.name) == (rollout.kind, rollout.name)
+            ),
+            None,
         )
         before = next((earlier for earlier in old.fallbacks if earlier.continues(rollout)), before)
         older = (
-            {one.needs.machine: one for one in state.manifests(before.kind, before.name, before.version)}
+            {
+                old_manifest.needs.machine: old_manifest
+                for old_manifest in state.manifests(before.kind, before.name, before.version)
+            }
             if before
             else {}
         )
@@ -187,16 +208,21 @@ def _plan_changes(state: RepositoryState, after: RepositoryState, group: str) ->
             )
     for sign, moves, others in (("-", old.moves, new.moves), ("+", new.moves, old.moves)):
         yield from (
-            f"{sign} {one} moves to the group {to}" for one, to in moves.items() if others.get(one) != to
+            f"{sign} {gateway} moves to the group {to}"
+            for gateway, to in moves.items()
+            if others.get(gateway) != to
         )
 
 
 def _unapproved(old: GroupPlan, new: GroupPlan) -> list[Rollout]:
-    """Return what gateways could newly install. A fallback that was published before needs no review."""
-    known = {*old.rollouts, *old.fallbacks}
+    """Return the roll-outs that gateways could newly install.
+
+    A previously published fallback needs no review.
+    """
+    published = {*old.rollouts, *old.fallbacks}
     return [
         *(rollout for rollout in new.rollouts if rollout not in old.rollouts),
-        *(rollout for rollout in new.fallbacks if rollout not in known),
+        *(rollout for rollout in new.fallbacks if rollout not in published),
     ]
 
 
@@ -205,7 +231,8 @@ def _manifests(state: RepositoryState, rollout: Rollout) -> Iterator[Manifest]:
     for reference in rollout.manifests:
         if reference.path not in signed or signed[reference.path].hashes["sha256"] != reference.sha256:
             raise FleetError(
-                f"{rollout.title} names a manifest that the key for {rollout.kind} has not signed: reject it"
+                f"{rollout.title} refers to a manifest that is not signed by the key for {rollout.kind}: "
+                "reject this change"
             )
         yield state.read(signed[reference.path], Manifest)
 
@@ -213,19 +240,19 @@ def _manifests(state: RepositoryState, rollout: Rollout) -> Iterator[Manifest]:
 def _file_changes(state: RepositoryState, manifest: Manifest, older: Manifest | None) -> list[str]:
     old, new = {} if older is None else _parts(state, older), _parts(state, manifest)
     lines = [f"{'changed' if name in old else 'new'}: {name}" for name in new if old.get(name) != new[name]]
-    lines += [f"gone: {name}" for name in old if name not in new]
+    lines += [f"removed: {name}" for name in old if name not in new]
     return lines[:FILES_SHOWN] + (
         [f"and {len(lines) - FILES_SHOWN:,} more"] if len(lines) > FILES_SHOWN else []
     )
 
 
 def _parts(state: RepositoryState, manifest: Manifest) -> dict[str, object]:
-    """Its files, or the configurations of its gateways."""
+    """Return a manifest's files, or its per-gateway configurations, by name."""
     if manifest.content is not None:
         tree = read_tree(state.source, manifest.content, read_recipe(state.source, manifest.content.recipe))
         return {entry.path: entry for entry in tree.entries}
     parts: dict[str, object] = {
-        f"the configuration of {name}": one for name, one in manifest.configurations.items()
+        f"the configuration of {name}": piece for name, piece in manifest.configurations.items()
     }
     if manifest.configuration is not None:
         parts |= open_configuration(read_piece(state.source, manifest.configuration), b"", "")
@@ -233,11 +260,13 @@ def _parts(state: RepositoryState, manifest: Manifest) -> dict[str, object]:
 
 
 def _name(state: RepositoryState, after: RepositoryState, keyid: str) -> str:
-    """As it is published, if it is: a change must not rename those who signed it."""
+    """Return a key's published name if it has one, so that a change cannot rename its own signers."""
     name = state.key_name(keyid)
     return after.key_name(keyid) if keyid.startswith(name) else name
 
 
 def _one_line(text: str) -> str:
-    """Words of the proposer must not look like lines of ours."""
-    return "".join(one if one.isprintable() else " " for one in text)
+    """Replace unprintable characters with spaces, so that text from the proposer cannot fake
+    lines of output.
+    """
+    return "".join(character if character.isprintable() else " " for character in text)

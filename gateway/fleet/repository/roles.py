@@ -1,4 +1,4 @@
-"""Who may sign what: a new repository, groups and their approvers, changed keys, and renewal."""
+"""Manages who may sign what: creating a repository, groups and their approvers, key changes and renewal."""
 
 from __future__ import annotations
 
@@ -17,23 +17,24 @@ from gateway.fleet.rollout import PLAN_BYTES_MAX, GroupPlan, plan_path
 from gateway.fleet.trust.client import expires_ms, signed_ms
 from gateway.fleet.trust.layout import GROUP_PREFIX, ROOT, SNAPSHOT, TARGETS, TIMESTAMP, group_role
 
-PUBLISHER: Final = "publisher"  # not a role: the keys with which a new group's plan is signed
+PUBLISHER: Final = "publisher"  # not a TUF role: the keys that sign a new group's plan
 KEY_USES: Final = (*TOP_ROLES, *KINDS, PUBLISHER)
-PUBLICATION_MONTHS: Final = 6  # of timestamp and snapshot
-ROLE_MONTHS: Final = 24  # of targets, kinds and groups
+PUBLICATION_MONTHS: Final = 6  # lifetime of timestamp and snapshot
+ROLE_MONTHS: Final = 24  # lifetime of the targets, kind and group roles
 ROOT_MONTHS: Final = 60
 GROUPS_MAX: Final = 1_000
 _ROOT_KEYS: Final = ("root-1", "root-2", "root-3")
 _TWO_PUBLISHERS: Final = (
-    "a repository with approvers has one key for the publisher: two publishers could approve for each other"
+    "a repository with approvers can have only one publisher key: two publishers could approve each "
+    "other's changes"
 )
-_PUBLISHERS_FIELD: Final = "x-publishers"  # of targets: the ids of these keys
+_PUBLISHERS_FIELD: Final = "x-publishers"  # field of the targets role: the ids of the publisher keys
 
 
 def check_new_folder(folder: Path, keys: Path) -> None:
-    """Raises `FleetError` unless a repository can be made there."""
+    """Raise `FleetError` unless a repository can be created in `folder` with its keys in `keys`."""
     refuse_inside(keys, folder)
-    if folder.exists() and (not folder.is_dir() or any(one.name != LOCK for one in folder.iterdir())):
+    if folder.exists() and (not folder.is_dir() or any(path.name != LOCK for path in folder.iterdir())):
         raise FleetError(f"{folder} is not empty: a new repository needs a new folder")
 
 
@@ -46,14 +47,18 @@ def create_repository(
     algorithm: Algorithm = "ed25519",
     passphrase: str = "",
 ) -> RepositoryState:
-    """With a new key for each of `KEY_USES`, and three for the root, of which two must sign."""
+    """Create a repository with a new key for each of `KEY_USES`.
+
+    The root gets three keys, two of which must sign.
+    """
     check_new_folder(folder, key_folder)
     try:
         folder.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        raise FleetError(f"{folder} cannot be made: {error.strerror}") from error
+        raise FleetError(f"cannot create {folder}: {error.strerror}") from error
     with locked(folder):
-        check_new_folder(folder, key_folder)  # another command may have been quicker
+        # check again under the lock: another command may have been faster
+        check_new_folder(folder, key_folder)
         public_keys = {
             use: [
                 read_public(make_key(key_folder, name, algorithm=algorithm, passphrase=passphrase))
@@ -69,7 +74,8 @@ def create_repository(
         editor.submit(change)
         state = RepositoryState.load(folder)
         keys.bind(
-            (one.key.keyid for use in KEY_USES for one in public_keys[use]), repository=state.first_root
+            (public_key.key.keyid for use in KEY_USES for public_key in public_keys[use]),
+            repository=state.first_root,
         )
     return state
 
@@ -87,18 +93,21 @@ def _first_roles(public_keys: Mapping[str, Sequence[PublicKey]]) -> Change:
 
 
 def publishers(state: RepositoryState) -> list[str]:
-    """The ids of the keys that propose plans."""
+    """Return the ids of the publisher keys, which propose plans."""
     return list(state.roles[TARGETS].signed.unrecognized_fields[_PUBLISHERS_FIELD])
 
 
 def add_group(editor: Editor, change: Change, group: str) -> None:
-    """With an empty plan that the publisher signs."""
-    check_name("the name of a group", group)
-    known = editor.state.after(change.roles).groups
-    if same := [one for one in known if one.casefold() == group.casefold()]:
-        raise FleetError(f"there is a group {same[0]} already, and sticks cannot tell it from {group}")
-    if len(known) >= GROUPS_MAX:
-        raise FleetError(f"found {len(known):,} groups, expected fewer than {GROUPS_MAX:,}")
+    """Add a group to `change`, with an empty plan that the publisher signs."""
+    check_name("a group name", group)
+    groups = editor.state.after(change.roles).groups
+    if same := [name for name in groups if name.casefold() == group.casefold()]:
+        raise FleetError(
+            f"the group {same[0]} already exists, and a stick's file system cannot distinguish it "
+            f"from {group}"
+        )
+    if len(groups) >= GROUPS_MAX:
+        raise FleetError(f"found {len(groups):,} groups, expected fewer than {GROUPS_MAX:,}")
     role, path = group_role(group), plan_path(group)
     delegated = DelegatedRole(role, publishers(editor.state), 1, terminating=True, paths=[path])
     editor.edit(change, TARGETS).delegations.roles[role] = delegated
@@ -108,20 +117,18 @@ def add_group(editor: Editor, change: Change, group: str) -> None:
 
 
 def set_group(editor: Editor, group: str, approvers: Sequence[PublicKey] | None = None) -> Outcome:
-    """Make a group, or give it these approvers in place of those it has. None leaves them as they are."""
+    """Create a group, or replace its approvers. If `approvers` is None, none are set or changed."""
     change, role = Change(), group_role(group)
     if role not in editor.state.roles:
         add_group(editor, change, group)
     elif approvers is None:
-        raise FleetError(f"there is a group {group} already. --approver and --no-approver change it")
+        raise FleetError(f"the group {group} already exists. Change it with --approver or --no-approver")
     if approvers is not None:
         proposing = publishers(editor.state)
         for use in KEY_USES:
-            for one in approvers:
-                if one.key.keyid in _keyids(editor.state, use):
-                    raise FleetError(
-                        f"{one.name} is a key for {use}: an approver needs a key that nobody else has"
-                    )
+            for approver in approvers:
+                if approver.key.keyid in _keyids(editor.state, use):
+                    raise FleetError(f"{approver.name} is a key for {use}: an approver needs a separate key")
         if approvers and len(proposing) > 1:
             raise FleetError(_TWO_PUBLISHERS)
         targets = editor.edit(change, TARGETS)
@@ -139,7 +146,7 @@ def change_keys(
     revoke: Sequence[str],
     threshold: int | None = None,
 ) -> Outcome:
-    """Add and revoke keys of some of `KEY_USES`, in one change. `revoke`: their names."""
+    """Add and revoke keys for some of `KEY_USES` in one change. `revoke` lists key names."""
     state, change = editor.state, Change()
     for use in uses or [""]:
         if use not in KEY_USES:
@@ -147,26 +154,32 @@ def change_keys(
                 f"found the role {use!r}, expected one of {', '.join(KEY_USES)}. "
                 "`gateway fleet group` changes approvers"
             )
-    known = {use: _known(state, _delegator_of(use), _keyids(state, use)) for use in uses}
-    names = [one.name for keys in known.values() for one in keys]
+    current_keys = {use: _known(state, _delegator_of(use), _keyids(state, use)) for use in uses}
+    names = [public_key.name for keys in current_keys.values() for public_key in keys]
     if unknown := [name for name in revoke if name not in names]:
         raise FleetError(f"found the key {unknown[0]!r}, expected one of {', '.join(names)}")
     approving = {keyid for group in state.groups for keyid in state.keys_of(group_role(group)).keyids}
-    for one in add:
-        if one.key.keyid in approving and one.key.keyid not in publishers(state):
-            raise FleetError(f"{one.name} is the key of an approver, and must sign nothing else")
-    for use, old in known.items():
-        _replace_keys(editor, change, use, [*(one for one in old if one.name not in revoke), *add], threshold)
+    for public_key in add:
+        if public_key.key.keyid in approving and public_key.key.keyid not in publishers(state):
+            raise FleetError(f"{public_key.name} is an approver's key, and must not sign anything else")
+    for use, old in current_keys.items():
+        _replace_keys(
+            editor,
+            change,
+            use,
+            [*(public_key for public_key in old if public_key.name not in revoke), *add],
+            threshold,
+        )
     return editor.submit(change)
 
 
 def _replace_keys(
     editor: Editor, change: Change, use: str, new: Sequence[PublicKey], threshold: int | None
 ) -> None:
-    """What they sign is signed anew."""
+    """Replace the keys of a role, and mark the metadata that they sign for re-signing."""
     needed = threshold or (1 if use == PUBLISHER else editor.state.keys_of(use).threshold)
     if needed > 1 and use in {SNAPSHOT, TIMESTAMP, PUBLISHER}:
-        raise FleetError(f"one key signs for {use}: a threshold cannot be set")
+        raise FleetError(f"{use} is signed by a single key: a threshold cannot be set")
     if len(new) < needed:
         raise FleetError(f"{use} needs {needed} of its keys and would have {len(new)}: add one with --add")
     signed = editor.edit(change, _delegator_of(use))
@@ -194,7 +207,7 @@ def _replace_publishers(editor: Editor, change: Change, new: Sequence[PublicKey]
 
 
 def due_roles(state: RepositoryState, now_ms: int) -> list[str]:
-    """Those that expire before a publication of today would."""
+    """Return the roles that would expire before a publication made today."""
     timestamp = state.roles[TIMESTAMP].signed
     until_ms = now_ms + expires_ms(timestamp) - signed_ms(timestamp) - DAY_MS
     others = (role for role in state.roles if role not in {SNAPSHOT, TIMESTAMP})
@@ -202,9 +215,9 @@ def due_roles(state: RepositoryState, now_ms: int) -> list[str]:
 
 
 def renew(editor: Editor, roles: Sequence[str] = (), *, months: int | None = None) -> Outcome:
-    """A new timestamp and snapshot, and new signatures for these roles, or else for all that are due.
+    """Renew the timestamp and snapshot, and re-sign `roles`, or else all roles that are due.
 
-    `months`: how long signatures of these roles last from now on; without roles, those of publications.
+    `months` sets the new signature lifetime of `roles` or, without roles, of publications.
     """
     editor.require_keys(SNAPSHOT, TIMESTAMP)
     for role in roles:
@@ -232,13 +245,13 @@ def _known(state: RepositoryState, delegator: str, keyids: Sequence[str]) -> lis
 
 
 def _set_keys(delegator: Root | Targets, use: str, keys: Sequence[PublicKey]) -> None:
-    """Give a role, or the publisher, exactly these keys. Keys that nothing uses any more go."""
-    keyids = [one.key.keyid for one in keys]
-    if len(set(keyids)) < len(keys) or len({one.name for one in keys}) < len(keys):
-        whose = use.replace(GROUP_PREFIX, "the group ", 1)
+    """Give a role, or the publisher, exactly these keys, and remove keys that are no longer used."""
+    keyids = [public_key.key.keyid for public_key in keys]
+    if len(set(keyids)) < len(keys) or len({public_key.name for public_key in keys}) < len(keys):
+        owner = use.replace(GROUP_PREFIX, "the group ", 1)
         raise FleetError(
-            f"found the keys {', '.join(one.name for one in keys)} for {whose}, "
-            "expected no key and no name twice"
+            f"found the keys {', '.join(public_key.name for public_key in keys)} for {owner}, expected no "
+            "duplicate keys or names"
         )
     fields = delegator.unrecognized_fields
     if use == PUBLISHER:
@@ -247,11 +260,11 @@ def _set_keys(delegator: Root | Targets, use: str, keys: Sequence[PublicKey]) ->
         delegator.get_delegated_role(use).keyids = keyids
     holder = delegator if isinstance(delegator, Root) else delegator.delegations
     if holder is None or holder.roles is None:
-        raise FleetError("the role targets delegates to no other: `gateway fleet init` did not make it")
+        raise FleetError("the targets role has no delegations: it was not created by `gateway fleet init`")
     used = {keyid for role in holder.roles.values() for keyid in role.keyids} | set(
         fields.get(_PUBLISHERS_FIELD, ())
     )
-    names = fields.get(KEY_NAMES_FIELD, {}) | {one.key.keyid: one.name for one in keys}
-    known = holder.keys | {one.key.keyid: one.key for one in keys}
-    holder.keys = {keyid: key for keyid, key in known.items() if keyid in used}
+    names = fields.get(KEY_NAMES_FIELD, {}) | {public_key.key.keyid: public_key.name for public_key in keys}
+    all_keys = holder.keys | {public_key.key.keyid: public_key.key for public_key in keys}
+    holder.keys = {keyid: key for keyid, key in all_keys.items() if keyid in used}
     fields[KEY_NAMES_FIELD] = {keyid: name for keyid, name in names.items() if keyid in used}

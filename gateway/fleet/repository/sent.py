@@ -1,6 +1,6 @@
-"""The files that each gateway receives from a version of a configuration.
+"""Records which files each gateway receives from a version of a configuration.
 
-Only its gateway can open an encrypted configuration. So a summary without secrets is stored beside the
+An encrypted configuration can be read only by its gateway. So a summary without secrets is stored next to the
 signing key, outside the repository.
 """
 
@@ -25,14 +25,14 @@ FOLDER: Final = "sent"
 
 
 class _Stored(msgspec.Struct):
-    """The file of one version."""
+    """The stored summaries of one configuration version."""
 
-    files: list[FileSummary] = []  # each only once
-    pieces: dict[str, dict[str, int]] = {}  # by the hash of a piece and by path: an index into `files`
+    files: list[FileSummary] = []  # without duplicates
+    pieces: dict[str, dict[str, int]] = {}  # indices into `files`, by piece hash and path
 
 
 class SentConfiguration:
-    """One version. Methods raise `FleetError`."""
+    """The per-gateway file summaries of one configuration version. Methods raise `FleetError`."""
 
     def __init__(self, editor: Editor, manifest: Manifest, summariser: Summariser) -> None:
         self._editor: Final = editor
@@ -44,12 +44,14 @@ class SentConfiguration:
         self._stored: Final = _read(self._path)
 
     def is_encrypted_for(self, gateway: str) -> bool:
-        """Return whether the gateway has a piece of its own that is encrypted."""
+        """Return whether the version has an encrypted piece specifically for this gateway."""
         piece = self._manifest.configurations.get(gateway)
         return piece is not None and is_encrypted(read_piece(self._editor.state.source, piece))
 
     def summary_of(self, gateway: str) -> Summary | None:
-        """Return the files of a gateway; None if they are encrypted and were not added on this machine."""
+        """Return a summary of a gateway's files, or None if they are encrypted and were not added on this
+        machine.
+        """
         piece = self._manifest.configurations.get(gateway, self._manifest.configuration)
         if piece is None:
             return {}
@@ -61,18 +63,18 @@ class SentConfiguration:
         )
 
     def store(self, files: Mapping[str, Mapping[str, bytes]]) -> None:
-        """Store the summaries of these gateways, in addition to those that are stored."""
+        """Add summaries of these gateways' files to the stored ones."""
         indexes = {file: index for index, file in enumerate(self._stored.files)}
-        for gateway, own in files.items():
+        for gateway, gateway_files in files.items():
             self._stored.pieces[self._manifest.configurations[gateway].sha256] = {
                 path: indexes.setdefault(file, len(indexes))
-                for path, file in self._summariser.summarise(own).items()
+                for path, file in self._summariser.summarise(gateway_files).items()
             }
         self._stored.files = list(indexes)
         try:
             write_durably(self._path, zstandard.compress(msgspec.msgpack.encode(self._stored)), mode=0o600)
         except OSError as error:
-            raise FleetError(f"{self._path} cannot be written: {error.strerror}") from error
+            raise FleetError(f"cannot write {self._path}: {error.strerror}") from error
 
 
 def _read(path: Path) -> _Stored:
@@ -81,6 +83,6 @@ def _read(path: Path) -> _Stored:
     except FileNotFoundError:
         return _Stored()
     except OSError as error:
-        raise FleetError(f"{path} cannot be read: {error.strerror}") from error
+        raise FleetError(f"cannot read {path}: {error.strerror}") from error
     except (zstandard.ZstdError, msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise FleetError(f"{path} is damaged ({error}): delete it") from error
+        raise FleetError(f"{path} is corrupt ({error}): delete it") from error

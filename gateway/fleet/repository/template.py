@@ -1,7 +1,7 @@
-"""Fills `${column}` in the files of a configuration with the values of one gateway.
+"""Replaces `${column}` in a configuration's files with one gateway's values.
 
-A YAML file is parsed first, and a value only ever becomes one scalar on one line. So it cannot change the
-structure, and faults keep their line numbers.
+A YAML file is parsed first, and a value always becomes a single scalar on one line. So a value cannot change
+the structure, and errors keep their line numbers.
 """
 
 from __future__ import annotations
@@ -28,18 +28,21 @@ _ROUNDED: Final = re.compile(r"[0-9]([.,][0-9]+)?E\+[0-9]{2}")  # how spreadshee
 
 
 class _Slot(msgspec.Struct, frozen=True):
-    """A scalar with placeholders."""
+    """A YAML scalar that contains placeholders."""
 
     place: str
-    parts: list[str]  # text, column, text, …
-    is_plain: bool  # it has no quotes, so it may become a number
+    parts: list[str]  # alternating literal text and column names
+    is_plain: bool  # unquoted, so it may become a number
 
 
 class FileTemplate:
-    """One file. Only YAML files, and secrets that consist of one placeholder, are filled."""
+    """The template of one file.
 
-    def __init__(self, path: str, data: bytes, shown_as: str) -> None:
-        """`path`: below the configuration. Raises `FleetError`."""
+    Only YAML files, and secrets that consist of a single placeholder, are filled in.
+    """
+
+    def __init__(self, path: str, data: bytes, display_path: str) -> None:
+        """Parse the file. `path` is relative to the configuration folder. Raises `FleetError`."""
         self._data = data
         self._parts: list[str | _Slot] = []
         self._is_secret = path.startswith(f"{CREDENTIALS}/")
@@ -47,19 +50,22 @@ class FileTemplate:
             return
         text = data.decode("utf-8-sig", errors="surrogateescape")
         if self._is_secret:
-            if whole := _PLACEHOLDER.fullmatch(text.strip()):
-                self._parts = [_Slot(f"{shown_as}:1", ["", column_name(whole[1]), ""], is_plain=True)]
+            if match := _PLACEHOLDER.fullmatch(text.strip()):
+                self._parts = [_Slot(f"{display_path}:1", ["", column_name(match[1]), ""], is_plain=True)]
         elif PurePosixPath(path).suffix in SUFFIXES:
-            self._parts = _split(text, shown_as)
+            self._parts = _split(text, display_path)
 
     @property
     def columns(self) -> dict[str, str]:
-        """Those that it uses, each with a place where it does."""
+        """The columns that the file uses, each with the position of one use."""
         slots = (part for part in self._parts if isinstance(part, _Slot))
         return {column: slot.place for slot in slots for column in slot.parts[1::2]}
 
     def fill(self, row: Row) -> bytes:
-        """The row has all `columns`. Raises `FleetError`."""
+        """Return the file filled with the values of `row`, which must have all `columns`.
+
+        Raises `FleetError`.
+        """
         if not self._parts:
             return self._data
         written = _text if self._is_secret else _scalar
@@ -67,38 +73,41 @@ class FileTemplate:
 
 
 def _split(text: str, file: str) -> list[str | _Slot]:
-    # Braces end a plain scalar inside of {…}, so a word stands in for each placeholder while YAML is parsed.
+    # Braces end a plain scalar inside {…}, so each placeholder is replaced by a marker while the YAML is
+    # parsed.
     mark = "placeholder"
     while mark in text:
         mark += "x"
     names = _PLACEHOLDER.findall(text)
     numbers = iter(range(len(names)))
     marked = _PLACEHOLDER.sub(lambda _: f"{mark}{next(numbers)}_", text)
-    word = re.compile(rf"{mark}([0-9]+)_")
+    marker_pattern = re.compile(rf"{mark}([0-9]+)_")
 
     def as_written(part: str) -> str:
-        return word.sub(lambda found: f"${{{names[int(found[1])]}}}", part)
+        return marker_pattern.sub(lambda found: f"${{{names[int(found[1])]}}}", part)
 
     parts: list[str | _Slot] = []
     done = 0
     for event, is_key in _scalars(marked, file):
         start, end = event.start_mark, event.end_mark
-        if start is None or end is None or not word.search(event.value):
+        if start is None or end is None or not marker_pattern.search(event.value):
             continue
-        place = f"{file}:{start.line + 1}"
+        position = f"{file}:{start.line + 1}"
         if is_key or start.line != end.line or event.tag or event.anchor:
-            where = "a key" if is_key else "a text of several lines, or one with a tag or an anchor"
-            raise FleetError(f"{place}: found a placeholder in {where}, expected it in a value on one line")
-        found = word.split(event.value)
-        found[1::2] = [column_name(names[int(number)]) for number in found[1::2]]
-        parts += [as_written(marked[done : start.index]), _Slot(place, found, is_plain=not event.style)]
+            context = "a key" if is_key else "a multi-line value, or one with a tag or an anchor"
+            raise FleetError(
+                f"{position}: found a placeholder in {context}, expected it in a single-line value"
+            )
+        segments = marker_pattern.split(event.value)
+        segments[1::2] = [column_name(names[int(number)]) for number in segments[1::2]]
+        parts += [as_written(marked[done : start.index]), _Slot(position, segments, is_plain=not event.style)]
         done = end.index
     return [*parts, as_written(marked[done:])]
 
 
 def _scalars(text: str, file: str) -> Iterator[tuple[yaml.ScalarEvent, bool]]:
-    """Each with whether it is a key."""
-    expects_key: list[bool | None] = []  # of each open collection; None for a list
+    """Yield each scalar of a YAML text, and whether it is a mapping key."""
+    expects_key: list[bool | None] = []  # one item per open collection; None for a list
     try:
         for event in yaml.parse(text, yaml.SafeLoader):
             if isinstance(event, yaml.CollectionEndEvent):
@@ -113,9 +122,9 @@ def _scalars(text: str, file: str) -> Iterator[tuple[yaml.ScalarEvent, bool]]:
                     expects_key.append(True if isinstance(event, yaml.MappingStartEvent) else None)
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
-        raise FleetError(f"{file}:{line}: found no valid YAML: {error.problem}") from None
+        raise FleetError(f"{file}:{line}: invalid YAML: {error.problem}") from None
     except yaml.YAMLError:
-        raise FleetError(f"{file}: found bytes that are no text, expected YAML in UTF-8") from None
+        raise FleetError(f"{file}: found bytes that are not text, expected YAML in UTF-8") from None
 
 
 def _text(slot: _Slot, row: Row) -> str:
@@ -138,9 +147,12 @@ def _scalar(slot: _Slot, row: Row) -> str:
     if slot.is_plain and GATEWAY not in slot.parts[1::2] and _NUMBER_OR_TRUTH.fullmatch(text):
         if row.has_decimal_comma and _GROUPED.fullmatch(text):
             raise FleetError(
-                f"{row.place}: found {text} in the column {slot.parts[1]}, which can be read in two ways: "
+                f"{row.place}: found {text} in the column {slot.parts[1]}, which is ambiguous: "
                 f"write {text.replace('.', '')} or {text}0"
             )
         return text
-    escaped = (one if one.isprintable() and one not in '"\\' else f"\\U{ord(one):08x}" for one in text)
+    escaped = (
+        character if character.isprintable() and character not in '"\\' else f"\\U{ord(character):08x}"
+        for character in text
+    )
     return f'"{"".join(escaped)}"'

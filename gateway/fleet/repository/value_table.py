@@ -1,4 +1,4 @@
-"""The values of each gateway: a CSV table as spreadsheets save it."""
+"""Reads the per-gateway values from a CSV table, in the dialects that spreadsheet programs save."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from gateway.config.whole_file import read_whole
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import NAME_PATTERN
 
-GATEWAY: Final = "gateway"  # the column with the names
+GATEWAY: Final = "gateway"  # the column with the gateway names
 GATEWAYS_MAX: Final = 10_000
 TABLE_BYTES_MAX: Final = 16_000_000
 _SEPARATORS: Final = ",;\t|"
 _TITLE_ROWS_MAX: Final = 20
 _SKIPPED_SHOWN: Final = 20
 _INVISIBLE: Final = re.compile("[\u200b-\u200f\u2060\ufeff]")
-_KEPT_AS_TEXT: Final = re.compile(r'="(.*)"', re.DOTALL)  # ="007", by which people keep zeros
+_KEPT_AS_TEXT: Final = re.compile(r'="(.*)"', re.DOTALL)  # matches ="007", which preserves leading zeros
 _SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|REF!|VALUE!|DIV/0!|NAME\?|NUM!|NULL!|NV|WERT!|BEZUG!)")
 
 
@@ -30,28 +30,31 @@ class Row(msgspec.Struct, frozen=True):
     """The values of one gateway."""
 
     place: str  # FILE:LINE
-    cells: dict[str, str]  # by `column_name`
-    has_decimal_comma: bool = False  # it may have: 1.500 is then 1500
+    cells: dict[str, str]  # keyed by `column_name`
+    has_decimal_comma: bool = False  # the table may use decimal commas, so 1.500 could mean 1500
 
 
 class ValueTable(msgspec.Struct, frozen=True):
-    """By gateway."""
+    """The rows of a value table by gateway name, and the warnings from reading it."""
 
     rows: dict[str, Row]
     notes: tuple[str, ...] = ()
 
 
 def column_name(text: str) -> str:
-    """`Meter address` and `meter_address` are the same column."""
+    """Normalise a column name, so that `Meter address` and `meter_address` are the same column."""
     return re.sub(r"[\s_-]+", "_", unicodedata.normalize("NFC", text).strip().casefold())
 
 
 def read_value_table(path: Path) -> ValueTable:
-    """Raises `FleetError`. Messages show no cell but names of gateways: others may be secrets."""
+    """Read and validate a CSV value table. Raises `FleetError`.
+
+    Error messages quote no values except gateway names, because other cells may be secrets.
+    """
     try:
         text, notes = _decode(read_whole(path, TABLE_BYTES_MAX), path)
     except OSError as error:
-        raise FleetError(f"{path} cannot be read: {error.strerror}") from error
+        raise FleetError(f"cannot read {path}: {error.strerror}") from error
     lines = io.StringIO(_INVISIBLE.sub("", text).removesuffix("\x1a"), newline=None).readlines()
     header_line, separator, columns = _find_header(lines, path)
     rows: dict[str, Row] = {}
@@ -59,18 +62,16 @@ def read_value_table(path: Path) -> ValueTable:
     line = header_line + 1
     skipped: list[str] = []
     try:
-        for found in reader:
-            place, line = f"{path}:{line}", header_line + reader.line_num + 1
-            cells = [_clean(cell) for cell in found]
+        for raw_cells in reader:
+            position, line = f"{path}:{line}", header_line + reader.line_num + 1
+            cells = [_clean(cell) for cell in raw_cells]
             if cells and cells[0].startswith("#"):
                 if _may_be_row(cells, columns):
-                    skipped.append(place)
+                    skipped.append(position)
             elif any(cells):
-                _add(rows, Row(place, _by_column(cells, columns, place), separator != ","))
+                _add(rows, Row(position, _by_column(cells, columns, position), separator != ","))
     except csv.Error as error:
-        raise FleetError(
-            f"{path}:{line}: found a quote that is not closed in its cell, or no CSV ({error})"
-        ) from None
+        raise FleetError(f"{path}:{line}: found an unclosed quote or other invalid CSV ({error})") from None
     comments = (_describe_skipped(skipped),) if skipped else ()
     if not rows:
         raise FleetError(
@@ -80,16 +81,16 @@ def read_value_table(path: Path) -> ValueTable:
 
 
 def _may_be_row(cells: list[str], columns: list[str]) -> bool:
-    """Return whether a line that begins with `#` could be the values of a gateway, and not only a remark."""
+    """Return whether a line that starts with `#` could be a gateway's row rather than just a comment."""
     is_name = columns[0] == GATEWAY and re.match(NAME_PATTERN, cells[0].lstrip("# ")) is not None
     return is_name or any(cells[1:]) or _SPREADSHEET_ERROR.fullmatch(cells[0]) is not None
 
 
-def _describe_skipped(places: list[str]) -> str:
-    lines = ", ".join(place.rpartition(":")[2] for place in places[1:_SKIPPED_SHOWN])
-    more = f" and {len(places) - _SKIPPED_SHOWN:,} more" if len(places) > _SKIPPED_SHOWN else ""
+def _describe_skipped(positions: list[str]) -> str:
+    lines = ", ".join(position.rpartition(":")[2] for position in positions[1:_SKIPPED_SHOWN])
+    more = f" and {len(positions) - _SKIPPED_SHOWN:,} more" if len(positions) > _SKIPPED_SHOWN else ""
     return (
-        f"{places[0]}: the row is left out as a comment, because its first cell begins with #"
+        f"{positions[0]}: the row is skipped as a comment because its first cell starts with #"
         + (f" (also line {lines}{more})" if lines else "")
         + ". If that is a value, put another column first"
     )
@@ -97,7 +98,7 @@ def _describe_skipped(places: list[str]) -> str:
 
 def _decode(data: bytes, path: Path) -> tuple[str, tuple[str, ...]]:
     if data.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):
-        raise FleetError(f"{path}: found a workbook, expected a table: save it as CSV UTF-8")
+        raise FleetError(f"{path}: found a spreadsheet workbook, expected a CSV table: save it as CSV UTF-8")
     encoding = "utf-8-sig"
     if data.startswith((b"\xff\xfe", b"\xfe\xff")):
         encoding = "utf-16"
@@ -108,18 +109,18 @@ def _decode(data: bytes, path: Path) -> tuple[str, tuple[str, ...]]:
     except UnicodeDecodeError as error:
         if encoding != "utf-8-sig" or re.search(rb"[\0\x81\x8d\x8f\x90\x9d]", data):
             raise FleetError(
-                f"{path}: found bytes that are no text, expected a table: save it as CSV UTF-8"
+                f"{path}: found bytes that are not text, expected a CSV table: save it as CSV UTF-8"
             ) from None
         line = data.count(b"\n", 0, error.start) + 1
-        note = (
+        warning = (
             f"{path}:{line}: the text is not UTF-8 and is read as Windows-1252. If that is wrong, "
             "save it as CSV UTF-8"
         )
-        return data.decode("cp1252"), (note,)
+        return data.decode("cp1252"), (warning,)
 
 
 def _find_header(lines: list[str], path: Path) -> tuple[int, str, list[str]]:
-    """Its line, the separator and the columns. Titles may stand above it."""
+    """Find the header and return its line number, separator and columns. Title rows may precede it."""
     headers = []
     for number, line in enumerate(lines[:_TITLE_ROWS_MAX], 1):
         for separator in _SEPARATORS:
@@ -134,44 +135,45 @@ def _find_header(lines: list[str], path: Path) -> tuple[int, str, list[str]]:
             f"{path}:1: found no column `{GATEWAY}`, expected a header such as gateway,address,site"
         )
     number, separator, columns = max(headers, key=lambda header: sum(map(bool, header[2])))
-    if twice := next((one for one in columns if one and columns.count(one) > 1), None):
+    if twice := next((column for column in columns if column and columns.count(column) > 1), None):
         raise FleetError(f"{path}:{number}: found the column {twice!r} twice, expected it once")
     return number, separator, columns
 
 
 def _clean(cell: str) -> str:
-    kept = _KEPT_AS_TEXT.fullmatch(cell.strip())
-    return kept[1] if kept else cell.strip()
+    match = _KEPT_AS_TEXT.fullmatch(cell.strip())
+    return match[1] if match else cell.strip()
 
 
-def _by_column(cells: list[str], columns: list[str], place: str) -> dict[str, str]:
+def _by_column(cells: list[str], columns: list[str], position: str) -> dict[str, str]:
     if any(cells[max(at for at, column in enumerate(columns) if column) + 1 :]):
         raise FleetError(
-            f"{place}: found more cells than the header has columns. Put a value with a separator in quotes"
+            f"{position}: found more cells than the header has columns. Put quotes around values that "
+            "contain the separator"
         )
-    found = {
+    values = {
         column: cell for column, cell in zip(columns, cells + [""] * len(columns), strict=False) if column
     }
-    for column, cell in found.items():
+    for column, cell in values.items():
         if _SPREADSHEET_ERROR.fullmatch(cell):
             raise FleetError(
-                f"{place}: found {cell} in the column {column}, expected a value: its formula failed"
+                f"{position}: found {cell} in the column {column}, expected a value: its formula failed"
             )
-    return found
+    return values
 
 
 def _add(rows: dict[str, Row], row: Row) -> None:
     gateway = row.cells[GATEWAY]
-    if column_name(gateway) == GATEWAY:  # the header again, where two tables were joined
+    if column_name(gateway) == GATEWAY:  # a repeated header, where two tables were concatenated
         return
     if not re.match(NAME_PATTERN, gateway):
         raise FleetError(
-            f"{row.place}: found {gateway[:80]!r} as the gateway, expected the name with which it joined"
+            f"{row.place}: found {gateway[:80]!r} as the gateway, expected its name in the fleet"
         )
     if gateway in rows:
         raise FleetError(
             f"{row.place}: found {gateway} again, expected it once (first: {rows[gateway].place})"
         )
     if len(rows) >= GATEWAYS_MAX:
-        raise FleetError(f"{row.place}: found more than {GATEWAYS_MAX:,} gateways, expected at most so many")
+        raise FleetError(f"{row.place}: found too many gateways, expected at most {GATEWAYS_MAX:,}")
     rows[gateway] = row

@@ -31,33 +31,40 @@ from gateway.fleet.trust.layout import (
     target_path,
 )
 
-DELTAS_MAX: Final = 3  # a gateway that has one of so many last versions fetches only the difference
+DELTAS_MAX: Final = 3  # deltas are built against this many previous versions
 
 
 def check_new(editor: Editor, manifest: Manifest) -> None:
-    """Before its pieces are written. A version never changes, so its name means the same everywhere."""
+    """Check that a version can be added, before its pieces are written.
+
+    A version is immutable, so that its name means the same everywhere.
+    """
     check_name("the name", manifest.name)
     check_name("the version", manifest.version)
     for group in manifest.groups:
-        check_name("the name of a group", group)
+        check_name("a group name", group)
     for release in filter(None, (manifest.needs.release_min, manifest.needs.release_max)):
-        check_name("the version of a release", release)
+        check_name("a release version", release)
     editor.require_keys(manifest.kind)
-    editor.edit(Change(), manifest.kind)  # refuses while a change of the role waits
-    if any(one.path.casefold() == manifest.path.casefold() for one in editor.state.entries(manifest.kind)):
+    editor.edit(Change(), manifest.kind)  # raises if a change to the role is pending
+    if any(
+        entry.path.casefold() == manifest.path.casefold() for entry in editor.state.entries(manifest.kind)
+    ):
         raise VersionExists(
-            f"the repository has {manifest.kind} {manifest.name} {manifest.version} already. "
-            "A version never changes: give this one a new number"
+            f"the repository already has {manifest.kind} {manifest.name} {manifest.version}. A version "
+            "cannot be changed: use a new version number"
         )
 
 
 def add_folder(editor: Editor, manifest: Manifest, folder: Path) -> tuple[Manifest, Outcome]:
-    """Pack a folder as the content of this manifest, with deltas against the last versions, and sign it."""
+    """Pack a folder as the manifest's content, with deltas against the latest versions, and sign the
+    manifest.
+    """
     check_new(editor, manifest)
     older = [
-        one.content
-        for one in editor.state.manifests(manifest.kind, manifest.name)
-        if one.content is not None and one.needs.machine in {"", manifest.needs.machine}
+        previous.content
+        for previous in editor.state.manifests(manifest.kind, manifest.name)
+        if previous.content is not None and previous.needs.machine in {"", manifest.needs.machine}
     ]
     content = pack(folder, editor.state.folder, older[-DELTAS_MAX:])
     manifest = msgspec.structs.replace(manifest, content=content)
@@ -65,7 +72,10 @@ def add_folder(editor: Editor, manifest: Manifest, folder: Path) -> tuple[Manife
 
 
 def add_manifest(editor: Editor, manifest: Manifest, change: Change | None = None) -> Outcome:
-    """Sign a manifest whose pieces are there. No gateway installs it until it is published to a group."""
+    """Sign a manifest whose pieces are already written.
+
+    No gateway installs it until it is published to a group.
+    """
     check_new(editor, manifest)
     change = change or Change()
     entry = editor.write_target(manifest.path, manifest, MANIFEST_BYTES_MAX)
@@ -77,7 +87,11 @@ def add_manifest(editor: Editor, manifest: Manifest, change: Change | None = Non
 def add_configuration(
     editor: Editor, manifest: Manifest, packed: Mapping[str, bytes], keys: Mapping[str, str] | None = None
 ) -> tuple[Manifest, Outcome]:
-    """`packed`: by gateway; under the empty name, for every gateway. `keys`: those it is encrypted for."""
+    """Write the packed configurations and sign their manifest.
+
+    `packed` is keyed by gateway; the empty name stands for every gateway. `keys` holds the public keys for
+    which the configurations are encrypted.
+    """
     pieces = {gateway: write_piece(editor.state.folder, data) for gateway, data in packed.items()}
     sync_file_system(editor.state.folder)
     for_all = pieces.pop("", None)
@@ -92,9 +106,9 @@ def add_configuration(
 def extend_configuration(
     editor: Editor, manifest: Manifest, packed: Mapping[str, bytes], keys: Mapping[str, str]
 ) -> tuple[Manifest, Outcome]:
-    """Add pieces for more gateways to a version, and to its roll-outs, in one change.
+    """Add pieces for more gateways to a version and its roll-outs, in one change.
 
-    The roll-outs keep their numbers, so gateways that have installed them do nothing.
+    The roll-outs keep their numbers, so gateways that have already installed them do nothing.
     """
     pieces = {gateway: write_piece(editor.state.folder, data) for gateway, data in packed.items()}
     sync_file_system(editor.state.folder)
@@ -118,7 +132,7 @@ def _key_ids(keys: Mapping[str, str]) -> dict[str, str]:
 
 
 def unpack_content(state: RepositoryState, content: Content, destination: Path) -> Path:
-    """Write its files into a new folder, and return that."""
+    """Unpack `content` into the new folder `destination`, and return that folder."""
     destination.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=destination.parent) as work:
         store = FileStore(Path(work))
@@ -127,20 +141,24 @@ def unpack_content(state: RepositoryState, content: Content, destination: Path) 
 
 
 def unpack_newest_maps(state: RepositoryState, folder: Path) -> list[Path]:
-    """A folder for each name, with the version that was added last."""
-    newest = {one.name: one.content for one in state.manifests("maps") if one.content is not None}
+    """Unpack the most recently added version of each set of maps, and return the folders."""
+    newest = {
+        manifest.name: manifest.content
+        for manifest in state.manifests("maps")
+        if manifest.content is not None
+    }
     return [unpack_content(state, content, folder / name) for name, content in newest.items()]
 
 
 def remove_versions(editor: Editor, kind: Kind, name: str, versions: Sequence[str]) -> Outcome:
-    """Unless a plan has one of them. Their files go with `remove_unused`."""
+    """Remove versions, unless a plan uses one of them. `remove_unused` deletes their files."""
     paths = {entry.path for version in versions for entry in editor.state.find(kind, name, version)}
     for state in _with_waiting(editor):
         for group in state.groups:
             for rollout in state.plan(group).rollouts:
                 if any(reference.path in paths for reference in rollout.manifests):
                     raise FleetError(
-                        f"{rollout.title} is published to {group}: publish another, or withdraw it"
+                        f"{rollout.title} is published to {group}: publish another version, or withdraw it"
                     )
     editor.require_keys(kind)
     change = Change()
@@ -150,7 +168,10 @@ def remove_versions(editor: Editor, kind: Kind, name: str, versions: Sequence[st
 
 
 def remove_unused(editor: Editor) -> int:
-    """Delete what neither the newest publication nor a waiting change needs. Returns the bytes."""
+    """Delete the files that neither the newest publication nor a pending change needs.
+
+    Return the bytes freed.
+    """
     folder = editor.state.folder
     used = {TIMESTAMP_PATH, *(metadata_path(ROOT, version) for version in root_versions(folder))}
     for state in _with_waiting(editor):

@@ -1,4 +1,4 @@
-"""The fleet server: serves the repository, enrols gateways and coordinates rollouts.
+"""The fleet server, which serves the repository, enrols gateways and coordinates roll-outs.
 
-Start with `service`; `coordinator` decides when each gateway updates.
+Start reading at `service`. `coordinator` decides when each gateway updates.
 """

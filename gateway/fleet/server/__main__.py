@@ -1,4 +1,4 @@
-"""`python -m gateway.fleet.server [--state DIR]`: as `gateway fleet serve`, without the other commands."""
+"""`python -m gateway.fleet.server [--state DIR]`: like `gateway fleet serve`, but loads no other command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who is told that there is something new: MQTT and gRPC by way of `News`, and webhooks."""
+"""Sends update notifications: over MQTT and gRPC through `News`, and to webhooks."""
 
 from __future__ import annotations
 
@@ -15,7 +15,11 @@ if TYPE_CHECKING:
 
 
 class Announcements:
-    """Lives as long as the process: a message to a webhook outlasts new settings and a lost store."""
+    """Sends the fleet server's notifications.
+
+    It lives as long as the process, so queued webhook messages survive a settings change or the loss of the
+    store.
+    """
 
     def __init__(self, clock: Clock, supervisor: Supervisor) -> None:
         self._clock: Final = clock
@@ -26,10 +30,10 @@ class Announcements:
         self.marks: Final = News()
 
     async def use(self, settings: ServerSettings) -> None:
-        """The webhooks of these settings, from now on."""
+        """Start and stop webhooks to match `settings`."""
         self._server = settings.gateway
-        for gone in self._webhooks.keys() - set(settings.webhooks):
-            await self._supervisor.stop(self._webhooks.pop(gone).name)
+        for removed in self._webhooks.keys() - set(settings.webhooks):
+            await self._supervisor.stop(self._webhooks.pop(removed).name)
         for new in set(settings.webhooks) - self._webhooks.keys():
             from gateway.fleet.server.webhooks import Webhook
 
@@ -37,22 +41,22 @@ class Announcements:
             self._supervisor.spawn(webhook.name, webhook.run)
 
     def publication(self, number: int) -> None:
-        """It is news if it is another one than before, and at a start."""
+        """Send a notification if the publication number has changed, or is the first since startup."""
         if number != self._publication:
             self._publication = number
             self.news()
 
     def news(self) -> None:
-        """Gateways should ask soon."""
+        """Notify gateways and webhooks that gateways should poll soon."""
         self.marks.announce()
         for webhook in self._webhooks.values():
             webhook.send(self._server, self._publication)
 
     def rollout(self, event: RolloutEvent) -> None:
-        """A roll-out has stopped or ended."""
+        """Notify the webhooks that a roll-out has stopped or ended."""
         for webhook in self._webhooks.values():
             webhook.send(self._server, self._publication, event)
 
     def troubles(self) -> list[str]:
-        """Of the webhooks."""
+        """Return the current errors of the webhooks."""
         return [webhook.trouble for webhook in self._webhooks.values() if webhook.trouble]

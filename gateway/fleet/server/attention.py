@@ -13,15 +13,18 @@ from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND
 
 
 def attention_reasons(gateway: GatewayView, now_ms: int, *, is_overdue: bool) -> Iterator[str]:
-    """Yield a line for each reason. Those from an outdated report say so."""
+    """Yield a line for each reason why a gateway needs attention.
+
+    Reasons from an outdated report are marked.
+    """
     if gateway.is_shut_out:
         return
     if gateway.is_silent or is_overdue:
-        heard_ms = gateway.heard_ms
+        last_report_ms = gateway.heard_ms
         yield (
             "it has never reported"
-            if heard_ms is None
-            else f"no report for {duration((now_ms - heard_ms) / 1000)}"
+            if last_report_ms is None
+            else f"no report for {duration((now_ms - last_report_ms) / 1000)}"
         )
     if gateway.clones:
         yield describe(gateway.clones)

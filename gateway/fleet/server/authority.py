@@ -1,6 +1,7 @@
-"""The fleet's certificate authority: it signs the certificates of gateways and of fleet servers.
+"""The fleet's certificate authority, which signs the certificates of gateways and fleet servers.
 
-It lies in the store, so that the server of another member has it too. It cannot sign updates.
+It is kept in the record store, so that the servers on other cluster members have it too. It cannot sign
+updates.
 """
 
 from __future__ import annotations
@@ -34,14 +35,14 @@ from gateway.fleet.server.records import RecordStore
 
 RECORDS: Final = "authority/"
 DAY_S: Final = 24 * 3600
-LIFE_S: Final = 90 * DAY_S  # of a gateway's certificate
+LIFE_S: Final = 90 * DAY_S  # lifetime of a gateway's certificate
 RENEW_BEFORE_S: Final = 30 * DAY_S
-_CLOCK_BEHIND_S: Final = 2 * DAY_S  # that of another member may be
+_CLOCK_BEHIND_S: Final = 2 * DAY_S  # how far another cluster member's clock may be behind
 _FILES: Final = (certificates.AUTHORITY, certificates.AUTHORITY_KEY)
 
 
 class CertificateSubject(msgspec.Struct, frozen=True, kw_only=True):
-    """What a gateway's certificate says. Times are seconds since 1970."""
+    """The name, key and validity period in a gateway's certificate. Times are Unix seconds."""
 
     gateway: str
     signing_key: str
@@ -49,23 +50,30 @@ class CertificateSubject(msgspec.Struct, frozen=True, kw_only=True):
     ends_s: float
 
     def is_due(self, now_s: float) -> bool:
-        """Whether it is to be renewed: it ends soon, or a clock that was far ahead dated it."""
+        """Return whether the certificate needs renewal: it expires soon, or was dated by a clock that was far
+        ahead.
+        """
         return not self.begins_s <= now_s < self.ends_s - RENEW_BEFORE_S
 
 
 def holder_of(certificate: bytes) -> CertificateSubject:
-    """`certificate`: DER, verified by TLS."""
-    found = x509.load_der_x509_certificate(certificate)
+    """Parse the subject of a DER certificate that TLS has already verified."""
+    parsed = x509.load_der_x509_certificate(certificate)
     return CertificateSubject(
-        gateway=str(found.subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value),
-        signing_key=found.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode(),
-        begins_s=found.not_valid_before_utc.timestamp(),
-        ends_s=found.not_valid_after_utc.timestamp(),
+        gateway=str(parsed.subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value),
+        signing_key=parsed.public_key()
+        .public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
+        .decode(),
+        begins_s=parsed.not_valid_before_utc.timestamp(),
+        ends_s=parsed.not_valid_after_utc.timestamp(),
     )
 
 
 def gateway_key(pem: str) -> ec.EllipticCurvePublicKey:
-    """Raises `FleetError` where it is not as `Member.signing_key` must be, to the letter."""
+    """Parse a gateway's public key.
+
+    Raises `FleetError` unless it has exactly the format of `Member.signing_key`.
+    """
     try:
         key = load_pem_public_key(pem.encode())
     except (ValueError, UnsupportedAlgorithm):
@@ -75,42 +83,45 @@ def gateway_key(pem: str) -> ec.EllipticCurvePublicKey:
         or not isinstance(key.curve, ec.SECP256R1)
         or key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode() != pem
     ):
-        raise FleetError("found no public key for ECDSA P-256 in PEM, expected the gateway's")
+        raise FleetError("found no ECDSA P-256 public key in PEM, expected the gateway's key")
     return key
 
 
 class Authority:
-    """`load_authority` makes it."""
+    """The fleet's CA, with the server's certificate and TLS context. Create it with `load_authority`."""
 
     def __init__(self, directory: Path, names: Iterable[str]) -> None:
-        """`directory` gets an authority where it has none. `names`: of this server. Raises `OSError`."""
+        """Load the CA from `directory`, creating it if needed.
+
+        `names` are this server's names. Raises `OSError`.
+        """
         self._directory: Final = directory
         self._names: Final = tuple(names)
         self.server = certificates.prepare(directory, self._names)
         self.certificate: Final = (directory / certificates.AUTHORITY).read_text()
         self._subject: Final = x509.load_pem_x509_certificate(self.certificate.encode()).subject
         key = load_pem_private_key((directory / certificates.AUTHORITY_KEY).read_bytes(), None)
-        assert isinstance(key, ec.EllipticCurvePrivateKey)  # `prepare` has made sure
+        assert isinstance(key, ec.EllipticCurvePrivateKey)  # guaranteed by `prepare`
         self._key: Final = key
         self.context: Final = fleet_context(ssl.PROTOCOL_TLS_SERVER, self.certificate)
-        self.context.verify_mode = ssl.CERT_OPTIONAL  # a gateway that pairs has no certificate yet
+        self.context.verify_mode = ssl.CERT_OPTIONAL  # a gateway that is pairing has no certificate yet
         self.context.num_tickets = 1
         self.context.set_alpn_protocols(["http/1.1"])
         self.context.load_cert_chain(self.server.file, self.server.key_file)
 
     @property
     def server_sha256(self) -> bytes:
-        """Of the certificate that this server shows."""
+        """The SHA-256 of the certificate that this server presents."""
         return bytes.fromhex(self.server.sha256.replace(":", ""))
 
     def renew_server(self) -> None:
-        """Where its certificate ends soon, new connections get another one. Raises `OSError`."""
+        """Renew the server's certificate for new connections if it expires soon. Raises `OSError`."""
         before, self.server = self.server, certificates.prepare(self._directory, self._names)
         if self.server != before:
             self.context.load_cert_chain(self.server.file, self.server.key_file)
 
     def issue(self, member: Member, now_s: float) -> str:
-        """A certificate for a client and for nothing else, in PEM."""
+        """Issue a member's certificate in PEM, valid only for client authentication."""
         key = gateway_key(member.signing_key)
         issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
         certificate = (
@@ -130,7 +141,7 @@ class Authority:
 
 
 async def load_authority(store: RecordStore, directory: Path, names: Iterable[str]) -> Authority:
-    """That of the store; a new fleet gets one. Raises `GatewayError`.
+    """Load the CA from the store, or create and store one for a new fleet. Raises `GatewayError`.
 
     `directory` holds copies for OpenSSL, which reads keys only from files.
     """
@@ -141,7 +152,7 @@ async def load_authority(store: RecordStore, directory: Path, names: Iterable[st
         authority = Authority(directory, names)
         files = {RECORDS + name: (directory / name).read_bytes() for name in _FILES}
     except (OSError, ValueError) as error:
-        raise FleetError(f"the server's certificate cannot be made in {directory}: {error}") from error
+        raise FleetError(f"cannot create the server's certificate in {directory}: {error}") from error
     if not stored:
         await store.write(files)
     return authority
@@ -152,7 +163,7 @@ def _write_copies(directory: Path, files: dict[str, bytes]) -> None:
     for name, data in files.items():
         path = directory / name
         if not path.exists() or path.read_bytes() != data:
-            (directory / certificates.SELF_MADE).unlink(missing_ok=True)  # another authority signed it
+            (directory / certificates.SELF_MADE).unlink(missing_ok=True)  # it was signed by a different CA
             replace_file(RealFileSystem(), path, data, mode=0o600)
 
 

@@ -13,15 +13,15 @@ import msgspec
 
 from gateway.fleet.report import Report
 
-RUNS_MAX: Final = 8  # remembered for each gateway; the one that has been silent longest is evicted
+RUNS_MAX: Final = 8  # runs remembered per gateway; the one that expires first is evicted
 LATE_S_MAX: Final = 150  # longer than the server waits for the rest of a request
 
 
 class _Run(msgspec.Struct, kw_only=True):
     first_s: float
-    expires_s: float = 0.0  # when it no longer counts as alive
+    expires_s: float = 0.0  # when the run no longer counts as alive
     machine: str = ""
-    was_late: bool = False  # it has reported once after a newer run
+    was_late: bool = False  # the run has reported once after a newer run did
     rival: _Run | None = None  # a newer run that was alive at the same time
 
 
@@ -32,7 +32,7 @@ class Clones:
         self._runs: Final[dict[str, dict[str, _Run]]] = {}  # by gateway and run id, oldest first
 
     def observe(self, report: Report, address: str, now_s: float) -> str:
-        """Record a check-in. Return a line for the audit if it reveals a clone, else an empty string."""
+        """Record a check-in. Return an audit message if it reveals a clone, otherwise an empty string."""
         if not report.run:
             return ""
         was_known = bool(self.machines(report.gateway, now_s))
@@ -59,7 +59,7 @@ class Clones:
         return tuple(sharing.values())
 
     def forget(self, gateway: str) -> None:
-        """Discard the runs of a gateway that has got a new key."""
+        """Discard the runs of a gateway whose key has changed."""
         self._runs.pop(gateway, None)
 
 

@@ -1,7 +1,7 @@
-"""The fleet's records in the store of a cluster, of whose servers one at a time coordinates.
+"""The fleet's records in a cluster's store. Only one member's fleet server is the coordinator at a time.
 
-That one holds a key with a lease. Each of its writes checks that the key is still the one it put, so a server
-that stood still for a while cannot overwrite what its successor decided.
+The coordinator holds a key with a lease. Each of its writes checks that this key is unchanged, so a server
+that was paused for a while cannot overwrite its successor's decisions.
 """
 
 from __future__ import annotations
@@ -25,16 +25,17 @@ from gateway.fleet.errors import FleetError
 
 # Applications can neither read nor write keys that begin with a zero byte.
 RECORDS: Final = b"\x00fleet/records/"
-COORDINATOR: Final = b"\x00fleet/coordinator"  # the number of the member whose server coordinates
-PATIENCE_S: Final = 10.0  # for a change of leader
-_LOOKS_A_LEASE: Final = 10  # by a server that stands by
+# holds the number of the member whose server is the coordinator
+COORDINATOR: Final = b"\x00fleet/coordinator"
+PATIENCE_S: Final = 10.0  # long enough for a leader change
+_LOOKS_A_LEASE: Final = 10  # how often a standby server polls per lease period
 
 
 class ClusterRecords:
-    """A `HeldRecords`. `cluster_records` opens it."""
+    """The `HeldRecords` implementation for a cluster. Open it with `cluster_records`."""
 
     def __init__(self, client: ClusterClient, lease: Lease, revision: int) -> None:
-        """`revision`: at which this server put `COORDINATOR`."""
+        """Create the store. `revision` is the revision at which this server wrote `COORDINATOR`."""
         self._client: Final = client
         self._lease: Final = lease
         self._is_ours: Final = Check(COORDINATOR, revision=revision)
@@ -42,23 +43,26 @@ class ClusterRecords:
 
     @property
     def is_held(self) -> bool:
-        """As `HeldRecords.is_held`."""
+        """Whether this server still holds the coordinator lease."""
         return self._lease.is_held and not self._is_lost
 
     async def load(self, prefix: str) -> Mapping[str, bytes]:
-        """As `RecordStore.load`."""
+        """Return all records whose key starts with `prefix`."""
         first = RECORDS + prefix.encode()
         end = end_of(first)
         records: dict[str, bytes] = {}
         while True:
-            found = await self._client.look(first, end)
-            records.update((one.key.removeprefix(RECORDS).decode(), one.value) for one in found.held)
-            if found.is_all:
+            page = await self._client.look(first, end)
+            records.update((entry.key.removeprefix(RECORDS).decode(), entry.value) for entry in page.held)
+            if page.is_all:
                 return records
-            first = found.held[-1].key + b"\0"
+            first = page.held[-1].key + b"\0"
 
     async def write(self, records: Mapping[str, bytes | None]) -> None:
-        """As `RecordStore.write`."""
+        """Write records in one transaction, provided that this server is still the coordinator.
+
+        None deletes a record.
+        """
         changes = tuple(
             Delete(RECORDS + key.encode()) if value is None else Put(RECORDS + key.encode(), value)
             for key, value in records.items()
@@ -66,7 +70,8 @@ class ClusterRecords:
         try:
             outcome = await self._client.change(Transaction((self._is_ours,), changes))
         except NoAnswer:
-            self._is_lost = True  # it may still arrive, after newer ones: only a new lease rules that out
+            # the write may still arrive after newer ones; only a new lease rules that out
+            self._is_lost = True
             raise
         if not outcome.is_done:
             self._is_lost = True
@@ -74,7 +79,7 @@ class ClusterRecords:
 
 
 def local_client(socket: Path, cluster: str, member: int, clock: Clock) -> ClusterClient:
-    """Of the member in the gateway on this machine, which offers its store at `socket`."""
+    """Return a client for the cluster member in the local gateway, which serves its store on `socket`."""
 
     async def open_socket(new_pump: Callable[[], Pump]) -> None:
         with address_of(socket) as address:
@@ -83,34 +88,36 @@ def local_client(socket: Path, cluster: str, member: int, clock: Clock) -> Clust
     async def connect(_member: NodeId) -> Link | str:
         return await greet(Link(cluster, clock), open_socket)
 
-    places = {member: MemberAddress(str(socket), 0)}
-    return ClusterClient(cluster, places, clock=clock, patience_s=PATIENCE_S, connect=connect)
+    addresses = {member: MemberAddress(str(socket), 0)}
+    return ClusterClient(cluster, addresses, clock=clock, patience_s=PATIENCE_S, connect=connect)
 
 
 @asynccontextmanager
 async def cluster_records(
     client: ClusterClient, member: int, *, standing_by: Callable[[int], None], lease_s: float
 ) -> AsyncIterator[ClusterRecords]:
-    """Waits until no other server coordinates. Raises `GatewayError`.
+    """Wait until no other server is the coordinator, then take the lease and yield the records.
 
-    `client`: open. `standing_by(other)`: the server of that member coordinates. The end of the block hands
-    over at once. Only where the store has failed, the others wait until the lease has ended.
+    `client` must be open. `standing_by(other)` is called while the server of member `other` is the
+    coordinator. Leaving the block hands over immediately, unless the store has failed: then the others wait
+    for the lease to expire. Raises `GatewayError`.
     """
     while True:
-        held = await client.get(COORDINATOR)
-        if held is not None and int(held.value) != member:  # our own number is left from an earlier start
-            standing_by(int(held.value))
+        current = await client.get(COORDINATOR)
+        # our own number is left over from an earlier start
+        if current is not None and int(current.value) != member:
+            standing_by(int(current.value))
             await asyncio.sleep(lease_s / _LOOKS_A_LEASE)
             continue
         async with client.lease(lease_s) as lease:
-            is_unchanged = Check(COORDINATOR, revision=0 if held is None else held.revision)
+            is_unchanged = Check(COORDINATOR, revision=0 if current is None else current.revision)
             claim = Put(COORDINATOR, b"%d" % member, lease.number)
             outcome = await client.change(Transaction((is_unchanged,), (claim,)))
             if not outcome.is_done:
                 continue
             try:
                 yield ClusterRecords(client, lease, outcome.revision)
-            except (FleetError, OSError):  # a fault of this machine: another member may do better
+            except (FleetError, OSError):  # a local error: another member may succeed
                 await client.change(Revoke(lease.number))
                 raise
             return

@@ -1,4 +1,4 @@
-"""The fleet's state, kept in the store: nothing is answered before what it decided is on disk."""
+"""Persists the fleet's state in the record store. No response is sent until its decisions are on disk."""
 
 from __future__ import annotations
 
@@ -25,31 +25,38 @@ from gateway.fleet.server.views import AuditLine, FleetView, GatewayFilter, Roll
 
 _log = logging.getLogger("gateway.fleet")
 
-SERVER: Final = "fleet server"  # in the audit, for what nobody asked for
-# Limit (Fleet): Lines in the fleet server's audit.
+SERVER: Final = "fleet server"  # the actor in the audit log for automatic actions
+# Limit (Fleet): Records in the fleet server's audit log.
 # Beyond: The oldest are deleted.
 AUDIT_LINES_MAX: Final = 5000
-REPLACED_MAX: Final = 50  # roll-outs that are remembered after newer ones took their place
+REPLACED_MAX: Final = 50  # how many replaced roll-outs are remembered
 WHY_CHARACTERS_MAX: Final = 500
 
 
 class Coordinator:
-    """Call `load` first, then `set_plans`. Every coroutine raises `GatewayError` where the store fails."""
+    """Handles reports and operator commands, and persists the resulting fleet state.
+
+    Call `load` first, then `set_plans`. Every coroutine raises `GatewayError` if the store fails.
+    """
 
     def __init__(
         self,
         store: RecordStore,
         clock: Clock,
         changed: Callable[[], None],
-        told: Callable[[RolloutEvent], None] = lambda _: None,
+        on_rollout_event: Callable[[RolloutEvent], None] = lambda _: None,
     ) -> None:
-        """`changed()`: gateways should ask soon. `told(event)`: a roll-out has stopped or ended."""
+        """Create the coordinator.
+
+        `changed()` is called when gateways should poll soon, and `on_rollout_event(event)` when a roll-out
+        has stopped or ended.
+        """
         self._store: Final = store
         self._clock: Final = clock
         self._changed: Final = changed
-        self._told: Final = told
+        self._told: Final = on_rollout_event
         self._state = FleetState(self._now())
-        self._noted: dict[int, RolloutRecord] = {}  # as they are in the store, or on their way there
+        self._noted: dict[int, RolloutRecord] = {}  # the records that are stored or queued for storing
         self._audit: dict[int, AuditLine] = {}
         self._unsaved: dict[str, bytes | None] = {}
         self._untold: list[RolloutEvent] = []
@@ -57,9 +64,9 @@ class Coordinator:
         self._saving: Final = asyncio.Lock()
 
     async def load(self) -> None:
-        """Forget all, and read the store."""
+        """Discard the state in memory and reload it from the store."""
         now, decode = self._now(), msgspec.json.decode
-        state, noted = FleetState(now), {}
+        state, records = FleetState(now), {}
         for data in (await self._store.load("members/")).values():
             state.registry.set_member(decode(data, type=Member))
         for data in (await self._store.load("reports/")).values():
@@ -68,14 +75,15 @@ class Coordinator:
             prefix = f"turns/{key.removeprefix('rollouts/')}/"
             stored = await self._store.load(prefix)
             turns = {
-                name.removeprefix(prefix): decode(turn, type=GatewayProgress) for name, turn in stored.items()
+                name.removeprefix(prefix): decode(encoded, type=GatewayProgress)
+                for name, encoded in stored.items()
             }
             record = decode(data, type=RolloutRecord)
-            noted[record.rollout.number] = record
+            records[record.rollout.number] = record
             state.rollouts[record.rollout.number] = RolloutProgress(record, turns, now)
         lines = sorted((await self._store.load("audit/")).items())
         self._audit = {int(key.removeprefix("audit/")): decode(data, type=AuditLine) for key, data in lines}
-        self._state, self._noted, self._unsaved, self._untold = state, noted, {}, []
+        self._state, self._noted, self._unsaved, self._untold = state, records, {}, []
 
     async def set_plans(
         self,
@@ -85,7 +93,7 @@ class Coordinator:
         plans: Mapping[str, GroupPlan],
         awaiting: Mapping[str, GroupPlan],
     ) -> None:
-        """What the repository says now."""
+        """Apply the repository's current publication and plans."""
         state = self._state
         state.publication, state.expires_ms, state.awaiting = publication, expires_ms, awaiting
         state.set_plans(plans, self._now())
@@ -94,19 +102,19 @@ class Coordinator:
     # Gateways
 
     def member(self, gateway: str) -> Member | None:
-        """Also one that is shut out."""
+        """Return the member with this name, even if it is shut out, or None."""
         return self._state.registry.members.get(gateway)
 
     def members(self) -> list[Member]:
-        """By name, also those that are shut out."""
+        """Return all members sorted by name, including those that are shut out."""
         return [member for _, member in sorted(self._state.registry.members.items())]
 
     def reports(self) -> list[Report]:
-        """The last one of each gateway, by name."""
+        """Return the last report of each gateway, sorted by name."""
         return [contact.report for _, contact in sorted(self._state.registry.contacts.items())]
 
     async def admit(self, member: Member) -> None:
-        """Replaces a member of the same name. With another key it is another machine, and begins anew."""
+        """Add or replace a member. A different key means a different machine, so its history is reset."""
         before = self.member(member.gateway)
         self._set_member(member)
         if before is not None and (before.signing_key != member.signing_key or before.is_shut_out):
@@ -118,7 +126,10 @@ class Coordinator:
         await self._save()
 
     async def shut_out(self, gateway: str, *, by: str, why: str) -> None:
-        """It gets nothing more, and no roll-out waits for it. Raises `FleetError`."""
+        """Block a gateway, so that it receives nothing more and no roll-out waits for it.
+
+        Raises `FleetError`.
+        """
         self._set_member(replace(self._state.registry.known(gateway), is_shut_out=True))
         self._note(by, _with_reason(f"shut out {gateway}", why))
         await self._save()
@@ -126,13 +137,16 @@ class Coordinator:
     async def check_in(
         self, gateway: str, report: Report, *, by_stick: bool = False, address: str = ""
     ) -> Orders:
-        """`gateway`: who has proved to be the sender. Raises `FleetError` for a stranger."""
+        """Process a report and return the gateway's orders.
+
+        `gateway` is the authenticated sender. Raises `FleetError` if it is unknown or shut out.
+        """
         state, now = self._state, self._now()
         member = state.registry.known(gateway)
         if member.is_shut_out:
             raise FleetError(f"{gateway} is shut out of this fleet")
         if report.gateway != gateway:
-            raise FleetError(f"found a report of {report.gateway}, expected one of {gateway}")
+            raise FleetError(f"found a report from {report.gateway}, expected one from {gateway}")
         orders = Orders(publication=state.publication)
         last = state.registry.contacts.get(gateway)
         if by_stick and last is not None and report.serial <= last.report.serial:
@@ -150,7 +164,12 @@ class Coordinator:
         return orders
 
     def _follow_move(self, member: Member, group: str) -> bool:
-        """A gateway's own word is not enough: it could stop the roll-outs of any group."""
+        """Move a member to the group that it reports, but only if its plan says so.
+
+        Return whether it was moved.
+
+        The report alone is not trusted, because a gateway could otherwise stop any group's roll-outs.
+        """
         plan = self._state.plans.get(member.group)
         if plan is None or plan.moves.get(member.gateway) != group:
             return False
@@ -164,77 +183,83 @@ class Coordinator:
         self._unsaved[f"members/{member.gateway}"] = msgspec.json.encode(member)
 
     async def each_second(self) -> None:
-        """Ends pauses, and fails those that are silent."""
+        """End stage pauses that are over, and fail gateways whose reports are overdue.
+
+        Call this every second.
+        """
         state, now = self._state, self._now()
         for progress in state.rollouts.values():
             progress.fail_overdue(state.registry.heard_s, now)
             progress.advance(state.size(progress), now)
         await self._save()
 
-    # People
+    # Operator commands
 
-    def view(self, wanted: GatewayFilter | None = None) -> FleetView:
-        """From memory."""
-        return overview(self._state, wanted or GatewayFilter(), self._now())
+    def view(self, gateway_filter: GatewayFilter | None = None) -> FleetView:
+        """Return an overview of the fleet from the state in memory."""
+        return overview(self._state, gateway_filter or GatewayFilter(), self._now())
 
-    async def audit(self, by: str, did: str) -> None:
-        """Write a line into the fleet's audit."""
-        self._note(by, did)
+    async def audit(self, by: str, description: str) -> None:
+        """Append a record to the fleet's audit log."""
+        self._note(by, description)
         await self._save()
 
     def actions(self) -> dict[str, Action]:
-        """For the server's socket. `stop`, `resume` and `return` take `rollout` and `why`."""
+        """Return the handlers for the server's local socket.
 
-        async def status(question: Question) -> FleetView:
+        `stop`, `resume` and `return` take `rollout` and `why`.
+        """
+
+        async def status(request: Question) -> FleetView:
             try:
-                return self.view(msgspec.convert(question.arguments, GatewayFilter, strict=False))
+                return self.view(msgspec.convert(request.arguments, GatewayFilter, strict=False))
             except msgspec.ValidationError as error:
                 raise FleetError(f"status: {error}") from None
 
         async def audit(_: Question) -> list[AuditLine]:
             return list(self._audit.values())
 
-        async def shut_out(question: Question) -> None:
-            await self.shut_out(question.argument("gateway"), by=question.by, why=_why(question))
+        async def shut_out(request: Question) -> None:
+            await self.shut_out(request.argument("gateway"), by=request.by, why=_why(request))
 
-        steering = dict.fromkeys(("stop", "resume", "return"), self._steer)
-        return {"status": status, "audit": audit, "shut-out": shut_out, **steering}
+        controls = dict.fromkeys(("stop", "resume", "return"), self._steer)
+        return {"status": status, "audit": audit, "shut-out": shut_out, **controls}
 
-    async def _steer(self, question: Question) -> None:
-        progress, now = self._state.rollout(question.argument("rollout")), self._now()
-        why, name = _why(question), _name_of(progress.record)
-        if question.action == "stop":
-            progress.stop(_with_reason(f"by {question.by}", why), now)
-            did = f"stopped {name}"
-        elif question.action == "resume":
-            retry = question.arguments.get("retry") == "yes"
+    async def _steer(self, request: Question) -> None:
+        progress, now = self._state.rollout(request.argument("rollout")), self._now()
+        reason, name = _why(request), _name_of(progress.record)
+        if request.action == "stop":
+            progress.stop(_with_reason(f"by {request.by}", reason), now)
+            description = f"stopped {name}"
+        elif request.action == "resume":
+            retry = request.arguments.get("retry") == "yes"
             progress.resume(now, retry=retry)
-            did = f"let {name} go on" + ", also where it had failed" * retry
+            description = f"resumed {name}" + ", retrying failed gateways" * retry
         else:
-            progress.go_back(_with_reason(f"by {question.by}", why), now)
-            did = f"sent the gateways of {name} back"
-        self._note(question.by, _with_reason(did, why))
+            progress.go_back(_with_reason(f"by {request.by}", reason), now)
+            description = f"rolled back {name}"
+        self._note(request.by, _with_reason(description, reason))
         self._is_changed = True
         self._noted[progress.record.rollout.number] = progress.record
         self._unsaved[f"rollouts/{progress.record.rollout.number}"] = msgspec.json.encode(progress.record)
-        if question.action == "stop":
+        if request.action == "stop":
             self._untold.append(_event("stopped", progress.record))
         await self._save()
 
-    # The store
+    # Persistence
 
-    def _note(self, by: str, did: str) -> None:
+    def _note(self, by: str, description: str) -> None:
         number = next(reversed(self._audit), 0) + 1
-        line = self._audit[number] = AuditLine(time_ms=self._now().wall_ms, by=by, did=did)
+        line = self._audit[number] = AuditLine(time_ms=self._now().wall_ms, by=by, did=description)
         self._unsaved[f"audit/{number:012}"] = msgspec.json.encode(line)
-        _log.info("the fleet has changed", extra={"by": by, "did": did})
+        _log.info("fleet changed", extra={"by": by, "did": description})
         if len(self._audit) > AUDIT_LINES_MAX:
             oldest = next(iter(self._audit))
             del self._audit[oldest]
             self._unsaved[f"audit/{oldest:012}"] = None
 
     def _collect(self) -> None:
-        """What has changed in roll-outs."""
+        """Queue the changed roll-out records and turns for writing, and prune old replaced roll-outs."""
         rollouts = self._state.rollouts
         for number, progress in rollouts.items():
             before, record = self._noted.get(number), progress.record
@@ -249,7 +274,9 @@ class Coordinator:
                     None if turn is None else msgspec.json.encode(turn)
                 )
         if len(rollouts) > REPLACED_MAX:
-            replaced = sorted(number for number, one in rollouts.items() if one.record.course == "replaced")
+            replaced = sorted(
+                number for number, candidate in rollouts.items() if candidate.record.course == "replaced"
+            )
             for number in replaced[:-REPLACED_MAX]:
                 del rollouts[number], self._noted[number]
                 self._unsaved[f"rollouts/{number}"] = None
@@ -259,7 +286,7 @@ class Coordinator:
         if before is None or not record.rollout.continues(before.rollout):
             self._note(record.rollout.published_by, f"published {name} to {', '.join(record.groups)}")
         elif before.rollout != record.rollout:
-            self._note(SERVER, f"found {name} extended to new or replaced gateways")
+            self._note(SERVER, f"detected that {name} was extended to new or replaced gateways")
             self._is_changed = True
         elif record.course == "stopped" and before.course != "stopped":
             self._note(SERVER, f"stopped {name}: {record.reason}")
@@ -267,18 +294,23 @@ class Coordinator:
         elif record.is_finished and not before.is_finished:
             is_back, outcomes = record.course == "returning", progress.outcomes
             result = (
-                "all gateways are back"
+                "all gateways were rolled back"
                 if is_back
                 else f"{outcomes['kept']} kept it, {outcomes['failed']} failed"
             )
             self._note(SERVER, f"ended {name}: {result}")
             self._untold.append(replace(_event("returned" if is_back else "finished", record), reason=result))
         elif record.stage != before.stage:
-            self._note(SERVER, f"began stage {record.stage + 1} ({progress.stages[record.stage]}) of {name}")
+            self._note(
+                SERVER, f"started stage {record.stage + 1} ({progress.stages[record.stage]}) of {name}"
+            )
             self._is_changed = True
 
     async def _save(self) -> None:
-        """Whoever comes while a write is under way shares the next one."""
+        """Write all pending changes, then send notifications.
+
+        Callers that arrive during a write share the next one.
+        """
         self._collect()
         async with self._saving:
             while self._unsaved:
@@ -298,15 +330,17 @@ class Coordinator:
         return BothClocks(self._clock.wall_ns() // 1_000_000, self._clock.monotonic_ns() / 1e9)
 
 
-def _why(question: Question) -> str:
-    why = " ".join(question.arguments.get("why", "").split())
-    if len(why) > WHY_CHARACTERS_MAX:
-        raise FleetError(f"found a reason of {len(why):,} characters, expected at most {WHY_CHARACTERS_MAX}")
-    return why
+def _why(request: Question) -> str:
+    reason = " ".join(request.arguments.get("why", "").split())
+    if len(reason) > WHY_CHARACTERS_MAX:
+        raise FleetError(
+            f"found a reason of {len(reason):,} characters, expected at most {WHY_CHARACTERS_MAX}"
+        )
+    return reason
 
 
-def _with_reason(text: str, why: str) -> str:
-    return f"{text}: {why}" if why else text
+def _with_reason(text: str, reason: str) -> str:
+    return f"{text}: {reason}" if reason else text
 
 
 def _name_of(record: RolloutRecord) -> str:

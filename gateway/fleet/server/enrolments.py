@@ -1,4 +1,4 @@
-"""The server's end of pairing with an enrolment token, and the actions that manage tokens."""
+"""The server's side of pairing with an enrolment token, and the actions that manage tokens."""
 
 from __future__ import annotations
 
@@ -45,7 +45,10 @@ _log = logging.getLogger("gateway.fleet")
 
 
 class Enrolments:
-    """Call `load` first. `actions` are for administrators, `enrol` is for the network."""
+    """Manages enrolment tokens and admits gateways that present one.
+
+    Call `load` first. `actions` serves administrators, and `enrol` serves requests from the network.
+    """
 
     def __init__(
         self,
@@ -58,7 +61,10 @@ class Enrolments:
         default_url: Callable[[], str],
         read_group: Callable[[str], str],
     ) -> None:
-        """`read_group` validates a typed group, and returns it as the repository spells it."""
+        """Create the handler.
+
+        `read_group` validates a group name and returns it as spelled in the repository.
+        """
         self._tokens: Final = TokenStore(records)
         self._coordinator: Final = coordinator
         self._authority: Final = authority
@@ -76,15 +82,19 @@ class Enrolments:
     # Gateways
 
     async def enrol(self, request: EnrolmentRequest, address: str) -> Admission:
-        """Admit a gateway. Raises `FleetError` for a rejection, and other `GatewayError`s for the store."""
-        identifier = self._tokens.by_secret(request.secret).id  # a peer without a token takes no lock
+        """Admit a gateway.
+
+        Raises `FleetError` if it is rejected, and another `GatewayError` if the store fails.
+        """
+        # a peer without a valid token never takes the lock
+        identifier = self._tokens.by_secret(request.secret).id
         try:
             async with self._lock:
                 return await self._enrol(self._tokens.by_id(identifier), request)
         except FleetError as error:
             rejection = f"{request.gateway} at {address}: {error}"
             if self._tokens.rejections.get(identifier) != rejection:
-                _log.warning("an enrolment is rejected", extra={"id": identifier, "reason": rejection})
+                _log.warning("enrolment rejected", extra={"id": identifier, "reason": rejection})
                 self._tokens.rejections[identifier] = rejection
             raise
 
@@ -129,7 +139,7 @@ class Enrolments:
         try:
             return FolderSource(self._repository).read(metadata_path(ROOT, version), ROOT_BYTES_MAX)
         except FleetError as error:
-            raise SourceUnavailable(f"the repository's root {version} cannot be read: {error}") from error
+            raise SourceUnavailable(f"cannot read the repository's root {version}: {error}") from error
 
     # Administrators
 
@@ -147,25 +157,25 @@ class Enrolments:
         }
 
     def _locked(self, action: Callable[[Question], Awaitable[object]]) -> Action:
-        async def act(question: Question) -> object:
+        async def act(request: Question) -> object:
             async with self._lock:
-                return await action(question)
+                return await action(request)
 
         return act
 
     async def _list(self, _: Question) -> list[EnrolmentTokenView]:
         return [self._tokens.view(record, self._now_ms()) for record in self._tokens.all()]
 
-    async def _create(self, question: Question) -> EnrolmentTokenView:
+    async def _create(self, request: Question) -> EnrolmentTokenView:
         try:
-            new = msgspec.convert(question.arguments, NewEnrolmentToken, strict=False)
+            new = msgspec.convert(request.arguments, NewEnrolmentToken, strict=False)
         except msgspec.ValidationError as error:
-            raise FleetError(f"the token cannot be created: {error}") from None
+            raise FleetError(f"cannot create the token: {error}") from None
         names = check_template(new.names.strip() or HOSTNAME)
         if new.uses > 1 and HOSTNAME not in names and MACHINE_ID not in names:
             raise FleetError(
-                f"found the one name {names} for {new.uses} gateways, "
-                f"expected {HOSTNAME} or {MACHINE_ID} in it"
+                f"found the fixed name {names} for {new.uses} gateways, expected {HOSTNAME} "
+                f"or {MACHINE_ID} in it"
             )
         version = max(await asyncio.to_thread(root_versions, self._repository), default=1)
         root = await asyncio.to_thread(self._read_root, version)
@@ -183,13 +193,13 @@ class Enrolments:
             root_version=version,
             root_fingerprint=root_fingerprint(root),
             created_ms=now_ms,
-            created_by=question.by,
+            created_by=request.by,
             expires_ms=now_ms + 1000 * new.valid_s,
         )
         await self._tokens.add(record)
         expires = datetime.fromtimestamp(record.expires_ms / 1000, UTC)
         await self._coordinator.audit(
-            question.by,
+            request.by,
             f"created the enrolment token {record.id} for {counted(record.uses, 'gateway')} of the group "
             f"{record.group}, until {expires:%Y-%m-%d %H:%M} UTC",
         )
@@ -203,13 +213,13 @@ class Enrolments:
         )
         return replace(self._tokens.view(record, now_ms), token=format_token(token))
 
-    async def _revoke(self, question: Question) -> EnrolmentTokenView:
-        return await self._revoke_record(self._tokens.by_id(question.argument("id")), question.by)
+    async def _revoke(self, request: Question) -> EnrolmentTokenView:
+        return await self._revoke_record(self._tokens.by_id(request.argument("id")), request.by)
 
-    async def _revoke_of_creator(self, question: Question) -> list[EnrolmentTokenView]:
-        creator = question.argument("created_by")
+    async def _revoke_of_creator(self, request: Question) -> list[EnrolmentTokenView]:
+        creator = request.argument("created_by")
         return [
-            await self._revoke_record(record, question.by)
+            await self._revoke_record(record, request.by)
             for record in self._tokens.all()
             if record.created_by == creator and not record.is_revoked
         ]

@@ -1,4 +1,4 @@
-"""Chooses what a new gateway installs while the roll-out of its group is stopped or sent back. No I/O."""
+"""Chooses what a new gateway installs while its group's roll-out is stopped or rolled back. No I/O."""
 
 from __future__ import annotations
 
@@ -28,25 +28,33 @@ class KnownFleet(Protocol):
 
 
 def fallbacks_for(state: KnownFleet, report: Report) -> Iterator[Rollout]:
-    """Yield the earlier roll-outs that the others run, where the gateway has had none of that kind."""
+    """Yield the earlier roll-outs that the rest of the group runs, for each kind that this gateway has none
+    of.
+    """
     plan = state.plans.get(report.group)
     if plan is None or not plan.fallbacks:
         return
     for progress in state.rollouts_of(report.group):
-        held = progress.record.rollout
+        suspended = progress.record.rollout
         if progress.record.course == "running" or progress.outcome(report.gateway) != "open":
             continue
-        own = [installed for installed in report.installed if held.replaces(installed.kind, installed.name)]
-        if any(installed.rollout for installed in own):
+        installed_versions = [
+            installed for installed in report.installed if suspended.replaces(installed.kind, installed.name)
+        ]
+        if any(installed.rollout for installed in installed_versions):
             continue
-        earlier = [rollout for rollout in plan.fallbacks if held.replaces(rollout.kind, rollout.name)]
+        earlier = [rollout for rollout in plan.fallbacks if suspended.replaces(rollout.kind, rollout.name)]
         chosen = _most_used(state, report.group, earlier) if earlier else None
-        if chosen is not None and not any(_is_same_version(chosen, installed) for installed in own):
+        if chosen is not None and not any(
+            _is_same_version(chosen, installed) for installed in installed_versions
+        ):
             yield chosen
 
 
 def _most_used(state: KnownFleet, group: str, earlier: list[Rollout]) -> Rollout | None:
-    """Return the roll-out that most gateways of the group run; if none does, the newest that went well."""
+    """Return the roll-out that most gateways in the group run or, if none is running, the newest successful
+    one.
+    """
     registry = state.registry
     users = Counter(
         installed.rollout
@@ -59,11 +67,14 @@ def _most_used(state: KnownFleet, group: str, earlier: list[Rollout]) -> Rollout
 
 
 def _went_well(state: KnownFleet, rollout: Rollout) -> bool:
-    """A replaced roll-out keeps the reason why it was stopped or sent back."""
+    """Return whether a roll-out was kept by a gateway and never stopped or rolled back.
+
+    A replaced roll-out retains the reason why it was stopped or rolled back.
+    """
     progress = state.rollouts.get(rollout.number)
     return progress is not None and "kept" in progress.record.outcomes and not progress.record.reason
 
 
 def _is_same_version(rollout: Rollout, installed: Installed) -> bool:
-    """A gateway may have the release from its package."""
+    """Return whether the gateway already runs this release, which it may have from its Debian package."""
     return rollout.kind == "release" and installed.version == rollout.version

@@ -1,4 +1,4 @@
-"""The fleet's records on a gateway without a cluster: a SQLite file in its state."""
+"""The fleet's records on a gateway without a cluster: a SQLite file in its state directory."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ _TABLES: Final = (
 
 
 class FileRecords:
-    """A `HeldRecords`. `file_records` opens it."""
+    """The `HeldRecords` implementation that uses a SQLite file. Open it with `file_records`."""
 
-    is_held: Final = True  # no other server has this file
+    is_held: Final = True  # no other server uses this file
 
     def __init__(self, path: Path, database: Connection, worker: Worker) -> None:
         self._path: Final = path
@@ -27,14 +27,14 @@ class FileRecords:
         self._worker: Final = worker
 
     async def load(self, prefix: str) -> Mapping[str, bytes]:
-        """As `RecordStore.load`."""
+        """Return all records whose key starts with `prefix`."""
         query = "SELECT key, value FROM records WHERE key >= ? AND key < ?"
         bounds = (prefix, prefix + "\U0010ffff")
         with storage_faults(self._path):
             return await self._worker.run(lambda: dict(self._database.execute(query, bounds)))
 
     async def write(self, records: Mapping[str, bytes | None]) -> None:
-        """As `RecordStore.write`."""
+        """Write records in one transaction. A value of None deletes the record."""
         with storage_faults(self._path):
             await self._worker.run(lambda: self._write(records))
 
@@ -49,7 +49,7 @@ class FileRecords:
 
 @asynccontextmanager
 async def file_records(path: Path) -> AsyncIterator[FileRecords]:
-    """The file is made where it is missing. Raises `StorageError`."""
+    """Open the record file, creating it if it is missing. Raises `StorageError`."""
     with storage_faults(path):
         database = open_database(path, _TABLES)
     with closing(database), closing(Worker("fleet-records")) as worker:

@@ -1,4 +1,7 @@
-"""Registry, plans and roll-outs together: which orders a report gets. No I/O; time is an argument."""
+"""Combines the registry, plans and roll-outs to compute the orders for each report.
+
+No I/O; time is an argument.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +19,11 @@ from gateway.fleet.server.fallbacks import fallbacks_for
 from gateway.fleet.server.progress import BothClocks, RolloutProgress, RolloutRecord
 from gateway.fleet.server.registry import Registry
 
-ASK_AGAIN_S_MAX: Final = 120  # while a gateway waits for its turn, or has it
+ASK_AGAIN_S_MAX: Final = 120  # longest poll interval while a gateway waits for its turn or is updating
 
 
 class FleetState:
-    """All that the fleet server knows."""
+    """The fleet server's complete in-memory state."""
 
     def __init__(self, started: BothClocks) -> None:
         self.started: Final = started
@@ -34,25 +37,27 @@ class FleetState:
         self._by_group: dict[str, list[RolloutProgress]] = {}
 
     def rollout(self, number: str) -> RolloutProgress:
-        """By its number, as a person typed it. Raises `FleetError`."""
-        for known, progress in self.rollouts.items():
-            if str(known) == number.strip().lstrip("#"):
+        """Return the roll-out with the number that a user typed. Raises `FleetError`."""
+        for rollout_number, progress in self.rollouts.items():
+            if str(rollout_number) == number.strip().lstrip("#"):
                 return progress
-        numbers = ", ".join(map(str, sorted(self.rollouts)[-10:])) or "none was published"
-        raise FleetError(f"found the roll-out {number!r:.40}, expected the number of one: {numbers}")
+        numbers = ", ".join(map(str, sorted(self.rollouts)[-10:])) or "none has been published"
+        raise FleetError(
+            f"found the roll-out {number!r:.40}, expected an existing roll-out number: {numbers}"
+        )
 
     def rollouts_of(self, group: str) -> list[RolloutProgress]:
-        """In the order in which a gateway installs them."""
+        """Return a group's roll-outs in the order in which a gateway installs them."""
         return self._by_group.get(group, [])
 
     def size(self, progress: RolloutProgress) -> int:
-        """How many gateways a roll-out is for."""
+        """Return the number of gateways that a roll-out targets."""
         return sum(self.registry.group_sizes[group] for group in progress.record.groups)
 
     # Plans
 
     def set_plans(self, plans: Mapping[str, GroupPlan], now: BothClocks) -> None:
-        """Begin the roll-outs that are new, and end those that newer ones have replaced."""
+        """Start the new roll-outs in `plans`, and end those that have been replaced."""
         self.plans = plans
         planned: dict[int, tuple[Rollout, list[str]]] = {}
         for group, plan in sorted(plans.items()):
@@ -62,22 +67,24 @@ class FleetState:
             if number not in planned and progress.record.course != "replaced":
                 _replace(progress, now)
         for number, (rollout, groups) in planned.items():
-            known = self.rollouts.get(number)
-            is_known = known is not None and rollout.continues(known.record.rollout)
-            if known is not None and is_known and known.record.course != "replaced":
-                known.extended(rollout, now)
-                known.record = replace(known.record, groups=tuple(groups))
+            existing = self.rollouts.get(number)
+            is_known = existing is not None and rollout.continues(existing.record.rollout)
+            if existing is not None and is_known and existing.record.course != "replaced":
+                existing.extended(rollout, now)
+                existing.record = replace(existing.record, groups=tuple(groups))
                 continue
             record = RolloutRecord(rollout=rollout, groups=tuple(groups), since_ms=now.wall_ms)
-            if is_known:  # an older copy of the folder is back
-                record = replace(record, course="stopped", reason="it was replaced, and is in the plan again")
+            if is_known:  # an older copy of the repository was restored
+                record = replace(
+                    record, course="stopped", reason="it was replaced, but has reappeared in the plan"
+                )
             self.rollouts[number] = RolloutProgress(record, {}, now)
-            if known is not None:
-                self.rollouts[number].unsaved.update(known.turns, known.unsaved)
+            if existing is not None:
+                self.rollouts[number].unsaved.update(existing.turns, existing.unsaved)
         self._by_group = {
             group: [
                 self.rollouts[rollout.number]
-                for rollout in sorted(plan.rollouts, key=lambda one: (KINDS.index(one.kind), one.number))
+                for rollout in sorted(plan.rollouts, key=lambda item: (KINDS.index(item.kind), item.number))
             ]
             for group, plan in plans.items()
         }
@@ -91,7 +98,9 @@ class FleetState:
         return member is not None and not member.is_shut_out and member.group in progress.record.groups
 
     def forget_turns(self, gateway: str, *, everywhere: bool = False) -> None:
-        """In the roll-outs that are no longer for it."""
+        """Discard a gateway's turns in the roll-outs that no longer target it, or in all of them with
+        `everywhere`.
+        """
         for progress in self.rollouts.values():
             if everywhere or not self._is_for(progress, gateway):
                 progress.forget(gateway)
@@ -99,20 +108,31 @@ class FleetState:
     # Reports
 
     def updates_of(self, report: Report) -> Iterator[tuple[RolloutProgress, Update | None]]:
-        """Each roll-out of its group, with what the gateway says of it."""
-        said = {one.rollout: Update(rollout=one.rollout, phase="kept") for one in report.installed}
-        said.update({update.rollout: update for update in report.updates})
+        """Yield each roll-out of the gateway's group, with the update that the gateway reports for it, if
+        any.
+        """
+        reported = {
+            installed.rollout: Update(rollout=installed.rollout, phase="kept")
+            for installed in report.installed
+        }
+        reported.update({update.rollout: update for update in report.updates})
         for progress in self.rollouts_of(report.group):
-            yield progress, said.get(progress.record.rollout.number)
+            yield progress, reported.get(progress.record.rollout.number)
 
     def take(self, report: Report, now: BothClocks, *, by_stick: bool) -> None:
-        """Note how far a gateway is. Of a stick only results count: no further report will follow soon."""
+        """Record a gateway's progress.
+
+        For a report from a stick only final results count, as no other will follow soon.
+        """
         for progress, update in self.updates_of(report):
             if update is not None and not (by_stick and update.phase in UNDER_WAY):
                 progress.reported(report.gateway, update, now)
 
     def orders(self, report: Report, now: BothClocks) -> Orders:
-        """One update at a time. Gives a turn where one is due."""
+        """Return the orders for a report, granting a turn if one is due.
+
+        A gateway installs one update at a time.
+        """
         gateway = report.gateway
         start: list[Permit] = []
         go_back: list[int] = []
@@ -157,12 +177,17 @@ class FleetState:
         )
 
     def _may_fetch(self, report: Report) -> bool:
-        """False in the many check-ins of a gateway that installs, and has all it needs."""
+        """Return whether a gateway may still need downloads.
+
+        False while it is installing and has all files.
+        """
         phases = {"fetching" if update is None else update.phase for _, update in self.updates_of(report)}
         return bool(phases & {"fetching", "waiting"}) or not phases & {"ready", *UNDER_WAY}
 
     def _later_turns(self, report: Report, now: BothClocks) -> dict[int, int]:
-        """Of roll-outs that a gateway has yet to fetch, and whose stage has no room for it."""
+        """Return the estimated seconds until a turn, for roll-outs not yet downloaded whose current stage is
+        full.
+        """
         turns: dict[int, int] = {}
         for progress, update in self.updates_of(report):
             rollout = progress.record.rollout
@@ -174,30 +199,38 @@ class FleetState:
         return turns
 
     def obstacle(self, report: Report) -> str:
-        """Why a gateway may not begin now, whatever the stage; empty where it may."""
+        """Return why a gateway may not start an update now, regardless of the stage, or an empty string if it
+        may.
+        """
         if self._is_updating(report.gateway):
-            return "its other update comes first"
+            return "another update must finish first"
         if report.cluster is not None and report.cluster.away:
-            return f"member {', '.join(map(str, report.cluster.away))} of its cluster is away"
+            return f"member {', '.join(map(str, report.cluster.away))} of its cluster is offline"
         for other in self.registry.fellow_members(report):
             if self._is_updating(other):
                 return f"{other} of its cluster is being updated"
         return ""
 
     def obstacle_to_return(self, report: Report, progress: RolloutProgress, now: BothClocks) -> str:
-        """Members of a cluster return in the order of their names. One that is silent holds nobody up."""
+        """Return why a gateway may not roll back yet, or an empty string.
+
+        Cluster members roll back in name order. An unresponsive member does not block the others.
+        """
         for other in self.registry.fellow_members(report):
             is_first = other < report.gateway and progress.outcome(other) in {"kept", "under way"}
             if is_first and self.silence_s(other, now) <= progress.record.rollout.policy.silent_s:
-                return f"{other} of its cluster returns first"
+                return f"{other} of its cluster rolls back first"
         return ""
 
     def silence_s(self, gateway: str, now: BothClocks) -> float:
-        """Since its last report, or since the server started."""
+        """Return the seconds since a gateway's last report, or since the server started."""
         return now.running_s - self.registry.heard_s.get(gateway, self.started.running_s)
 
     def _is_updating(self, gateway: str) -> bool:
-        """By its own report too: its roll-out may have been replaced meanwhile."""
+        """Return whether a gateway is updating.
+
+        Its report counts too, as its roll-out may have been replaced.
+        """
         report = self.registry.contacts[gateway].report
         return any(update.phase in UNDER_WAY for update in report.updates) or any(
             progress.outcome(gateway) == "under way" for progress in self.rollouts_of(report.group)

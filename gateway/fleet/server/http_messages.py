@@ -1,4 +1,4 @@
-"""The requests and responses of the fleet server, and which requests it accepts. No I/O."""
+"""The fleet server's HTTP requests and responses, and the rules for which requests it accepts. No I/O."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ import msgspec
 
 from gateway.aio.http.server_session import BadRequest, Event, RequestHead, ServerSession
 
-# Limit (Fleet): Request line and header at the fleet server.
-# Beyond: 431.
+# Limit (Fleet): Size of the request line and headers at the fleet server.
+# Beyond: The server responds with 431.
 HEAD_BYTES_MAX: Final = 8192  # request line and header fields together
 _WITHOUT_LENGTH: Final = frozenset({HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED})
-_NOT_HTTP: Final = "found no request of HTTP/1.1, expected one"
+_NOT_HTTP: Final = "found a malformed request, expected HTTP/1.1"
 _NOT_SIZED: Final = "found Transfer-Encoding, expected Content-Length"
 
 Fields: TypeAlias = tuple[tuple[str, str], ...]
@@ -22,7 +22,10 @@ JSON: Final[Fields] = (("Content-Type", "application/json"),)
 
 
 class Request(msgspec.Struct):
-    """`path`: without its query, and still percent-encoded. `fields`: by their names in lower case."""
+    """An HTTP request.
+
+    `path` has no query and is still percent-encoded. `fields` is keyed by lower-case name.
+    """
 
     method: str
     path: str
@@ -31,7 +34,7 @@ class Request(msgspec.Struct):
 
 
 class FilePart(msgspec.Struct):
-    """What is still to be sent of an open file. Whoever gets it closes it."""
+    """The part of an open file that remains to be sent. The receiver must close the descriptor."""
 
     descriptor: int
     offset: int
@@ -39,12 +42,12 @@ class FilePart(msgspec.Struct):
 
 
 class Response(msgspec.Struct):
-    """A response. Its `fields` never contain text from the client."""
+    """An HTTP response. Its `fields` never contain text from the client."""
 
     status: int
     body: bytes = b""
     fields: Fields = ()
-    file: FilePart | None = None  # in place of `body`
+    file: FilePart | None = None  # sent instead of `body`
 
     def all_fields(self, date: str) -> Fields:
         """Return `fields` with Date and Content-Length."""
@@ -59,7 +62,9 @@ def refusal(status: int, reason: str, fields: Fields = ()) -> Response:
 
 
 class FleetSession(ServerSession):
-    """Accepts only what gateways send: strict syntax, a path as the target, and a body of known length."""
+    """An HTTP session that accepts only what gateways send: strict syntax, a path as target, and a known body
+    length.
+    """
 
     def __init__(self, body_bytes_max: int) -> None:
         super().__init__(header_bytes_max=HEAD_BYTES_MAX, strict=True)
@@ -67,16 +72,16 @@ class FleetSession(ServerSession):
 
     @property
     def is_empty(self) -> bool:
-        """Whether no request has begun to arrive, and none is being answered."""
+        """Whether the session is idle: no request is arriving or being handled."""
         return self.is_between_requests and not self.buffered_bytes
 
     @property
     def is_overrun(self) -> bool:
-        """Whether more than the longest request waits to be parsed."""
+        """Whether the unparsed input is longer than the longest allowed request."""
         return self.buffered_bytes > HEAD_BYTES_MAX + self._body_bytes_max
 
     def next_request(self) -> Request | None:
-        """Return the next complete request once the previous one is answered. Raises `BadRequest`."""
+        """Return the next complete request once the previous response has been sent. Raises `BadRequest`."""
         while True:
             try:
                 event = self.next_event()
@@ -110,9 +115,9 @@ def _joined(head: RequestHead) -> dict[str, str]:
 def _reworded(error: BadRequest) -> BadRequest:
     """Replace the parser's message, which may quote the client."""
     if error.status == HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE:
-        return BadRequest(431, f"found a header of more than {HEAD_BYTES_MAX:,} bytes, expected no more")
+        return BadRequest(431, f"found a header that is too large, expected at most {HEAD_BYTES_MAX:,} bytes")
     if error.status == HTTPStatus.NOT_IMPLEMENTED:  # a transfer coding other than chunked
         return BadRequest(411, _NOT_SIZED)
     if str(error) in {"bad Content-Length", "conflicting Content-Length headers"}:
-        return BadRequest(400, "found a Content-Length that is not one number, expected one")
+        return BadRequest(400, "found an invalid Content-Length, expected a single number")
     return BadRequest(400, _NOT_HTTP)

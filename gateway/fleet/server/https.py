@@ -1,7 +1,7 @@
-"""Connections of the fleet server: TLS, one request after the other, and a limit on everything.
+"""The fleet server's HTTPS connections, which handle requests sequentially and limit every resource.
 
-TLS runs here and not in asyncio's transport, so that a connection counts from its first byte on. A slow
-gateway holds one block of a file and nothing else: the next block is read when it has taken the last one.
+TLS runs here instead of in asyncio's transport, so that a connection is counted from its first byte. A slow
+gateway ties up only one block of a file: the next block is read after it has received the previous one.
 """
 
 from __future__ import annotations
@@ -24,45 +24,54 @@ from gateway.core.tasks import Launch
 from gateway.fleet.report import REPORT_BYTES_MAX
 from gateway.fleet.server.http_messages import FilePart, FleetSession, Request, Response, refusal
 
-BACKLOG: Final = 1024  # after a notification all gateways come at once
+BACKLOG: Final = 1024  # all gateways connect at once after a notification
 BLOCK_BYTES: Final = 64 * 1024
 _RECORD_BYTES: Final = 16 * 1024  # RFC 8446 §5.1
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
-    """A stranger is whoever has not shown the certificate of a member, or not yet."""
+    """Connection limits and timeouts.
 
-    strangers: int = 1024  # above it, the address with the most connections loses its oldest
-    members: int = 4096  # above it, the gateway with the most connections loses its oldest
+    A "stranger" is a peer that has not presented a member's certificate.
+    """
+
+    strangers: int = 1024  # above this, the address with the most connections loses its oldest
+    members: int = 4096  # above this, the gateway with the most connections loses its oldest
     of_one_member: int = 8
     stranger_body_bytes: int = 4096
     handshake_s: float = 30.0
-    request_s: float = 120.0  # from its first byte to its last, however it trickles
-    idle_s: float = 150.0  # longer than a gateway waits between two check-ins of an update
-    stalled_s: float = 300.0  # for a peer that takes no more of its answer
+    request_s: float = 120.0  # from a request's first byte to its last, however slowly it arrives
+    idle_s: float = 150.0  # longer than the interval between check-ins during an update
+    stalled_s: float = 300.0  # for a peer that stops reading its response
 
 
 class Peer(msgspec.Struct, frozen=True):
-    """`certificate`: DER, signed by the fleet's authority; empty where it showed none."""
+    """A client's address and its DER certificate from the fleet's CA, which is empty if it presented none."""
 
     address: str
     certificate: bytes = b""
 
 
 class Routes(Protocol):
-    """What the connections serve."""
+    """The request handler that the server's connections call."""
 
     def member_behind(self, peer: Peer) -> str:
-        """Its name; empty for a stranger."""
+        """Return the name of the member that `peer` is, or an empty string if it is not a member."""
         ...
 
     def answer(self, peer: Peer, request: Request) -> Response | Coroutine[Any, Any, Response]:
-        """At once where that is possible."""
+        """Handle a request.
+
+        Return the response directly if possible, otherwise a coroutine that produces it.
+        """
         ...
 
 
 class _Pool:
-    """Connections by address or by gateway, under the listener policy. A new one always gets a place."""
+    """Connections by address or by gateway, limited by the listener policy.
+
+    A new connection is always accepted.
+    """
 
     def __init__(self, connections_max: int, peer_connections_max: int = 0) -> None:
         self._table: Final = ConnectionTable["_Connection"](
@@ -76,7 +85,10 @@ class _Pool:
         return iter(list(self._table))
 
     def add(self, key: str, connection: _Connection) -> None:
-        """Add a connection. If the pool is full, the peer that holds most loses its oldest."""
+        """Add a connection.
+
+        If the pool is full, close the oldest connection of the peer that has the most.
+        """
         evicted = self._table.admit(connection, key, time.monotonic_ns()).evicted
         if evicted is not None:
             evicted.abort()
@@ -90,7 +102,7 @@ class _Pool:
 
 
 class HttpsServer:
-    """`start` it, call `each_second`, and `close` it."""
+    """The fleet's HTTPS server. Call `start`, then `each_second` every second, and finally `close`."""
 
     def __init__(
         self,
@@ -99,7 +111,7 @@ class HttpsServer:
         launch: Launch,
         limits: Limits,
     ) -> None:
-        """`launch`: as `Supervisor.launch`."""
+        """Create the server. `launch` starts a task, like `Supervisor.launch`."""
         self.context: Final = context
         self.routes: Final = routes
         self.launch: Final = launch
@@ -111,25 +123,27 @@ class HttpsServer:
         self._listener: asyncio.Server | None = None
 
     async def start(self, host: str, port: int) -> int:
-        """The port. Raises `OSError`."""
+        """Start listening and return the bound port. Raises `OSError`."""
         self._listener = await self.loop.create_server(lambda: _Connection(self), host, port, backlog=BACKLOG)
         return int(self._listener.sockets[0].getsockname()[1])
 
     def each_second(self) -> None:
-        """End the connections whose time is over."""
+        """Update the Date header, and abort the connections that have timed out."""
         self.date, now_s = formatdate(usegmt=True), self.loop.time()
         for connection in (*self.strangers, *self.members):
             if connection.until_s < now_s:
                 connection.abort()
 
     def drop_former_members(self) -> None:
-        """End the connections of gateways that were shut out or replaced, also in the middle of a file."""
+        """Abort the connections of gateways that were shut out or replaced, even in the middle
+        of a download.
+        """
         for connection in self.members:
             if not self.routes.member_behind(connection.peer):
                 connection.abort()
 
     def close(self) -> None:
-        """With all connections."""
+        """Close the listener and abort all connections."""
         if self._listener is not None:
             self._listener.close()
         for connection in (*self.strangers, *self.members):
@@ -143,7 +157,7 @@ class _Connection(asyncio.Protocol):
         self._outgoing: Final = ssl.MemoryBIO()
         self._tls: Final = server.context.wrap_bio(self._incoming, self._outgoing, server_side=True)
         self._transport: asyncio.Transport
-        self._http: FleetSession | None = None  # there once the handshake is done
+        self._http: FleetSession | None = None  # set once the handshake is complete
         self._member = ""
         self._file: FilePart | None = None
         self._is_answering = False
@@ -164,8 +178,8 @@ class _Connection(asyncio.Protocol):
         try:
             self._decrypt()
         except ssl.SSLWantReadError:
-            pass  # the rest of the record comes later
-        except ssl.SSLError:  # its alert tells the peer why
+            pass  # the rest of the TLS record arrives later
+        except ssl.SSLError:  # the TLS alert tells the peer why
             self._close()
             return
         self._serve()
@@ -183,7 +197,7 @@ class _Connection(asyncio.Protocol):
         self._forget()
 
     def abort(self) -> None:
-        """Now, whatever was not taken."""
+        """Close the connection immediately, discarding unsent data."""
         self._forget()
         self._transport.abort()
 
@@ -206,16 +220,17 @@ class _Connection(asyncio.Protocol):
         self.peer = Peer(self.peer.address, self._tls.getpeercert(binary_form=True) or b"")
         self._member = server.routes.member_behind(self.peer)
         if not self._member:
-            # A gateway that is shut out may send its whole report, and then reads why it is refused.
+            # A gateway that is shut out may send its whole report, so that it can then read why it is
+            # rejected.
             return FleetSession(REPORT_BYTES_MAX if self.peer.certificate else limits.stranger_body_bytes)
         server.strangers.remove(self)
         server.members.add(self._member, self)
         return FleetSession(REPORT_BYTES_MAX)
 
-    # Answering
+    # Responding
 
     def _serve(self) -> None:
-        """One step: a block of a file, or a request. Other connections have their turn before the next."""
+        """Send one block of a file or handle one request, so that other connections can run in between."""
         if self._is_ended:
             return
         if self._http is not None and not self._is_paused:
@@ -234,15 +249,15 @@ class _Connection(asyncio.Protocol):
         if request is None:
             return
         self._is_answering = True
-        answer = self._server.routes.answer(self.peer, request)
-        if isinstance(answer, Response):
-            self._send(http, answer)
+        result = self._server.routes.answer(self.peer, request)
+        if isinstance(result, Response):
+            self._send(http, result)
         else:
-            self._server.launch("answer to a gateway", self._send_later(http, answer))
+            self._server.launch("response to a gateway", self._send_later(http, result))
 
-    async def _send_later(self, http: FleetSession, answer: Coroutine[Any, Any, Response]) -> None:
+    async def _send_later(self, http: FleetSession, result: Coroutine[Any, Any, Response]) -> None:
         try:
-            response = await answer
+            response = await result
         except BaseException:
             self.abort()
             raise
@@ -264,7 +279,7 @@ class _Connection(asyncio.Protocol):
             block = os.pread(file.descriptor, min(file.length, BLOCK_BYTES), file.offset)
         except OSError:
             block = b""
-        if file.length and not block:  # cut or unreadable: the gateway sees too few bytes, and asks again
+        if file.length and not block:  # truncated or unreadable: the gateway gets too few bytes and retries
             self.abort()
             return
         self._tls.write(head + http.send_body(block))
@@ -296,12 +311,12 @@ class _Connection(asyncio.Protocol):
     def _allow(self, seconds: float) -> None:
         self.until_s = self._server.loop.time() + seconds
 
-    # Ending
+    # Closing
 
     def _close(self) -> None:
-        """After what is written has gone out. It counts until then."""
+        """Close the connection once buffered data is sent. It counts towards the limits until then."""
         self._is_ended = True
-        with contextlib.suppress(ssl.SSLError):  # nobody waits for the peer's close_notify
+        with contextlib.suppress(ssl.SSLError):  # do not wait for the peer's close_notify
             self._tls.unwrap()
         self._flush()
         self._allow(self._server.limits.stalled_s)

@@ -1,4 +1,4 @@
-"""What makes the fleet server a program: logs, signals, and room for its connections."""
+"""The fleet server's process setup: logging, signals and the file descriptor limit."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.process import on_stop_signal, run_process
 from gateway.fleet.locations import Locations
 
-DESCRIPTORS: Final = 16_384  # for each connection one, and one for the file that it gets
+DESCRIPTORS: Final = 16_384  # two per connection: its socket and the file that it downloads
 
 
 def serve_fleet(state: Path) -> NoReturn:
     """Serve until SIGTERM or SIGINT, then exit. Raises `FleetError`."""
     from gateway.fleet.server.process import ServerProcess
 
-    allowed, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if allowed < DESCRIPTORS:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (min(DESCRIPTORS, most), most))
+    soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft_limit < DESCRIPTORS:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (min(DESCRIPTORS, hard_limit), hard_limit))
     gc.freeze()
 
     async def serve() -> None:

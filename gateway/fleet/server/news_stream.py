@@ -1,4 +1,7 @@
-"""Tells gateways of news over a gRPC stream. Imported only where `fleet: server: stream` is set."""
+"""Sends update notifications to gateways over a gRPC stream.
+
+Imported only if `fleet: server: stream` is set.
+"""
 
 from __future__ import annotations
 
@@ -22,19 +25,20 @@ from gateway.fleet.server.https import Peer
 from gateway.fleet.settings import Address
 
 STREAMS_MAX: Final = 4096
-OF_ONE_GATEWAY_MAX: Final = 2  # above it the oldest ends: its line may be dead
+OF_ONE_GATEWAY_MAX: Final = 2  # above this, a gateway's oldest stream is closed: its connection may be dead
 _OPTIONS: Final = (
     ("grpc.so_reuseport", 0),
     ("grpc.max_allowed_incoming_connections", STREAMS_MAX),
     ("grpc.server_handshake_timeout_ms", 30_000),
     ("grpc.max_connection_idle_ms", 60_000),
     ("grpc.max_receive_message_length", 1024),
-    ("grpc.http2.min_ping_interval_without_data_ms", 60_000),  # what gateways may do
+    # the shortest ping interval allowed for gateways
+    ("grpc.http2.min_ping_interval_without_data_ms", 60_000),
 )
 
 
 class NewsStream:
-    """Have it `listen`, then `stop` it."""
+    """The gRPC server for update notifications. Call `listen` to start it and `stop` to end it."""
 
     def __init__(
         self, address: Address, news: News, authority: Authority, member_behind: Callable[[Peer], str]
@@ -42,16 +46,18 @@ class NewsStream:
         self._news: Final = news
         self._authority: Final = authority
         self._member_behind: Final = member_behind
-        self._streams: Final[dict[asyncio.Future[None], Peer]] = {}  # oldest first; cancelled to end one
+        # oldest first; cancel a future to end its stream
+        self._streams: Final[dict[asyncio.Future[None], Peer]] = {}
         self._connections: Final = GrpcConnections("fleet stream", STREAMS_MAX)
         self._server: grpc.aio.Server | None = None
-        self._shown = b""  # the hash of its certificate
-        self.address = address  # with the port that it got, once it listens
+        self._shown = b""  # hash of the certificate in use
+        self.address = address  # holds the bound port once the server is listening
 
     async def listen(self) -> None:
-        """Anew where the server's certificate is another; gateways connect again. Raises `FleetError`.
+        """Start listening, or restart if the server's certificate has changed. Raises `FleetError`.
 
-        With dynamic credentials grpcio crashes where handshakes overlap while the certificate is replaced.
+        Gateways reconnect after a restart. Dynamic credentials are not used, because grpcio crashes if
+        handshakes overlap while the certificate is being replaced.
         """
         if self._server is not None and self._shown == self._authority.server_sha256:
             return
@@ -66,13 +72,13 @@ class NewsStream:
         try:
             port = server.add_secure_port(str(self.address), self._credentials())
         except RuntimeError as error:
-            raise FleetError(f"stream: cannot listen on {self.address}: is the port taken?") from error
+            raise FleetError(f"stream: cannot listen on {self.address}: is the port in use?") from error
         await server.start()
         self._server, self._shown = server, self._authority.server_sha256
         self.address = Address(self.address.host, port)
 
     async def stop(self) -> None:
-        """With all streams."""
+        """Stop the server and end all streams."""
         server, self._server = self._server, None
         if server is not None:
             await server.stop(0)
@@ -83,16 +89,16 @@ class NewsStream:
         return self._connections.load()
 
     def drop_former_members(self) -> None:
-        """As `HttpsServer.drop_former_members`."""
+        """End the streams of gateways that were shut out or replaced."""
         for stream, peer in self._streams.items():
             if not self._member_behind(peer):
                 stream.cancel()
 
     def _credentials(self) -> grpc.ServerCredentials:
         server = self._authority.server
-        own = (Path(server.key_file).read_bytes(), Path(server.file).read_bytes())
+        key_pair = (Path(server.key_file).read_bytes(), Path(server.file).read_bytes())
         return grpc.ssl_server_credentials(
-            [own], self._authority.certificate.encode(), require_client_auth=True
+            [key_pair], self._authority.certificate.encode(), require_client_auth=True
         )
 
     async def _watch(self, request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> None:
@@ -104,13 +110,13 @@ class NewsStream:
         peer = Peer(context.peer(), ssl.PEM_cert_to_DER_cert(certificate.decode()))
         if self._member_behind(peer):
             self._connections.mark_valid(peer.address)
-            own = [
+            gateway_streams = [
                 stream
                 for stream, other in self._streams.items()
                 if other.certificate == peer.certificate and not stream.done()
             ]
-            if len(own) >= OF_ONE_GATEWAY_MAX:
-                own[0].cancel()
+            if len(gateway_streams) >= OF_ONE_GATEWAY_MAX:
+                gateway_streams[0].cancel()
             stream = asyncio.get_running_loop().create_future()
             self._streams[stream] = peer
             try:
@@ -118,19 +124,24 @@ class NewsStream:
             finally:
                 del self._streams[stream]
         if not self._member_behind(peer):
-            await context.abort(grpc.StatusCode.PERMISSION_DENIED, "this gateway is no member of the fleet")
+            await context.abort(
+                grpc.StatusCode.PERMISSION_DENIED, "this gateway is not a member of the fleet"
+            )
 
     async def _tell(self, context: grpc.aio.ServicerContext[Any, Any], stream: asyncio.Future[None]) -> None:
-        """Only the wait for news is cut short: after a cancelled write grpcio cannot end the call."""
-        told = "nothing yet"
+        """Send a message for each new notification until `stream` is cancelled.
+
+        Only the wait is interrupted, never a write: after a cancelled write, grpcio cannot end the call.
+        """
+        last_mark = "nothing yet"
         while not stream.done():
-            news = asyncio.create_task(
-                self._news.await_news(Question(action=ACTION, arguments={"seen": told}))
+            next_mark = asyncio.create_task(
+                self._news.await_news(Question(action=ACTION, arguments={"seen": last_mark}))
             )
             try:
-                await asyncio.wait((news, stream), return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait((next_mark, stream), return_when=asyncio.FIRST_COMPLETED)
             finally:
-                news.cancel()
-            if not stream.done() and news.result() != told:
-                told = news.result()
-                await context.write(WatchResponse(mark=told))
+                next_mark.cancel()
+            if not stream.done() and next_mark.result() != last_mark:
+                last_mark = next_mark.result()
+                await context.write(WatchResponse(mark=last_mark))

@@ -1,4 +1,4 @@
-"""Opens the fleet's records where the settings say: in the cluster's store, or in a file."""
+"""Opens the fleet's records, either in the cluster's store or in a local file, according to the settings."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from gateway.fleet.settings import ClusterSettings
 from gateway.fleet.trust.layout import write_durably
 
 RECORDS_FILE: Final = "records.sqlite"
-IN_CLUSTER: Final = "in-cluster"  # a file with the name of the cluster that has the records
+IN_CLUSTER: Final = "in-cluster"  # marker file with the name of the cluster that holds the records
 
 
 @asynccontextmanager
@@ -30,31 +30,35 @@ async def open_records(
     standing_by: Callable[[int], None],
     lease_s: float,
 ) -> AsyncIterator[HeldRecords]:
-    """As `cluster_records`. A gateway that becomes a member takes its fleet into the cluster."""
+    """Open the records and yield them. See `cluster_records` for the arguments.
+
+    When a gateway becomes a cluster member, its local records are migrated into the cluster's store.
+    """
     file, mark = locations.server / RECORDS_FILE, locations.server / IN_CLUSTER
     if cluster is None:
         if mark.exists():
             raise FleetError(
-                f"the fleet lies in the store of the cluster {mark.read_text()}, and this gateway is no "
-                f"member now: bring back the section `cluster`, or remove {mark} to begin without that store"
+                f"the fleet's records are in the store of the cluster {mark.read_text()}, but this gateway "
+                f"is no longer a member: restore the `cluster` section, or remove {mark} to start without "
+                "that store"
             )
         async with file_records(file) as records:
             yield records
         return
     from gateway.fleet.server.cluster_records import cluster_records, local_client
 
-    async with AsyncExitStack() as at_end:
+    async with AsyncExitStack() as exit_stack:
         client = local_client(locations.server_store, cluster.name, cluster.member, clock)
-        at_end.push_async_callback(client.close)
+        exit_stack.push_async_callback(client.close)
         try:
-            await at_end.enter_async_context(client)
-            shared = await at_end.enter_async_context(
+            await exit_stack.enter_async_context(client)
+            shared = await exit_stack.enter_async_context(
                 cluster_records(client, cluster.member, standing_by=standing_by, lease_s=lease_s)
             )
         except GatewayError as error:
             raise StorageError(
-                f"the store of the cluster {cluster.name} does not answer ({error}): see whether the gateway "
-                "runs, and `gateway cluster status`"
+                f"the store of the cluster {cluster.name} is not responding ({error}): check that the "
+                "gateway is running, and see `gateway cluster status`"
             ) from error
         if file.exists() and not mark.exists():
             await _move(file, shared)
@@ -63,20 +67,23 @@ async def open_records(
 
 
 async def _move(file: Path, shared: RecordStore) -> None:
-    """The authority goes last: a store that has it has all. The file stays as it is."""
+    """Copy the records from the local file into the cluster's store. The file is left unchanged.
+
+    The CA is written last, so a store that has it has all records.
+    """
     async with file_records(file) as local:
         records = dict(await local.load(""))
-    own = {key: records.pop(key) for key in tuple(records) if key.startswith(authority.RECORDS)}
-    there = await shared.load(authority.RECORDS)
-    if there:
-        if there != own and any(key.startswith("members/") for key in records):
+    local_authority = {key: records.pop(key) for key in tuple(records) if key.startswith(authority.RECORDS)}
+    cluster_authority = await shared.load(authority.RECORDS)
+    if cluster_authority:
+        if cluster_authority != local_authority and any(key.startswith("members/") for key in records):
             raise FleetError(
-                f"the cluster keeps a fleet already, and {file} has another one: remove that file to serve "
-                "the cluster's fleet, and pair its gateways again"
+                f"the cluster already has a fleet, and {file} contains a different one: remove that file to "
+                "serve the cluster's fleet, and pair the file's gateways again"
             )
         return
     while batch := next_write(records):
         await shared.write(batch)
         for key in batch:
             del records[key]
-    await shared.write(own)
+    await shared.write(local_authority)

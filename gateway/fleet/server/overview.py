@@ -1,4 +1,6 @@
-"""Who runs what, and what waits for what: the fleet's state put into words."""
+"""Builds the human-readable view of the fleet: what each gateway runs, and what each roll-out
+is waiting for.
+"""
 
 from __future__ import annotations
 
@@ -28,26 +30,34 @@ from gateway.fleet.server.views import (
     VersionCount,
 )
 
-SILENT_S: Final = 2 * 3600  # a gateway that has not reported for so long is shown as silent
+SILENT_S: Final = 2 * 3600  # a gateway that has not reported for this long is shown as silent
 FAILURES_SHOWN: Final = 20
 
 
-def overview(state: FleetState, wanted: GatewayFilter, now: BothClocks) -> FleetView:
-    """Looks at each roll-out of each gateway once."""
+def overview(state: FleetState, gateway_filter: GatewayFilter, now: BothClocks) -> FleetView:
+    """Build the view of the fleet, visiting each roll-out of each gateway once."""
     gateways = [_gateway(state, member, now) for member in state.registry.members.values()]
-    members = [one for one in gateways if not one.is_shut_out]
-    versions = Counter((one.kind, one.name, one.version) for member in members for one in member.installed)
-    words = wanted.find.casefold().split()
+    members = [gateway for gateway in gateways if not gateway.is_shut_out]
+    versions = Counter(
+        (installed.kind, installed.name, installed.version)
+        for member in members
+        for installed in member.installed
+    )
+    terms = gateway_filter.find.casefold().split()
     matching = sorted(
-        (one for one in gateways if (one.needs_attention or not wanted.attention) and _has_words(one, words)),
-        key=lambda one: (not one.needs_attention, one.gateway),
+        (
+            gateway
+            for gateway in gateways
+            if (gateway.needs_attention or not gateway_filter.attention) and _has_words(gateway, terms)
+        ),
+        key=lambda gateway: (not gateway.needs_attention, gateway.gateway),
     )
     return FleetView(
         now_ms=now.wall_ms,
         publication=state.publication,
         expires_ms=state.expires_ms,
         rollouts=tuple(
-            [_rollout(state, one, now) for _, one in sorted(state.rollouts.items(), reverse=True)]
+            [_rollout(state, progress, now) for _, progress in sorted(state.rollouts.items(), reverse=True)]
         ),
         awaiting=tuple(_awaiting(state)),
         versions=tuple(
@@ -55,30 +65,33 @@ def overview(state: FleetState, wanted: GatewayFilter, now: BothClocks) -> Fleet
             for (kind, name, version), count in sorted(versions.items())
         ),
         members=len(members),
-        need_attention=sum(one.needs_attention for one in members),
+        need_attention=sum(gateway.needs_attention for gateway in members),
         matching=len(matching),
-        gateways=tuple(matching[: wanted.limit]),
+        gateways=tuple(matching[: gateway_filter.limit]),
     )
 
 
-def _has_words(gateway: GatewayView, words: list[str]) -> bool:
-    if not words:
+def _has_words(gateway: GatewayView, terms: list[str]) -> bool:
+    if not terms:
         return True
     texts = [gateway.gateway, gateway.group, gateway.site, gateway.trouble, *gateway.attention]
     texts += () if gateway.condition is None else gateway.condition.findings
-    texts += [f"{one.kind} {one.name} {one.version}" for one in gateway.installed]
-    texts += [f"{one.phase} {one.reason}" for one in gateway.updates]
+    texts += [f"{installed.kind} {installed.name} {installed.version}" for installed in gateway.installed]
+    texts += [f"{update.phase} {update.reason}" for update in gateway.updates]
     text = " ".join(texts).casefold()
-    return all(word in text for word in words)
+    return all(term in text for term in terms)
 
 
 def _awaiting(state: FleetState) -> Iterator[AwaitingApproval]:
     for group, plan in sorted(state.awaiting.items()):
         published = {progress.record.rollout.number for progress in state.rollouts_of(group)}
-        for one in plan.rollouts:
-            if one.number not in published:
+        for rollout in plan.rollouts:
+            if rollout.number not in published:
                 yield AwaitingApproval(
-                    group=group, title=one.title, published_by=one.published_by, published_ms=one.published_ms
+                    group=group,
+                    title=rollout.title,
+                    published_by=rollout.published_by,
+                    published_ms=rollout.published_ms,
                 )
 
 
@@ -95,7 +108,7 @@ def _rollout(state: FleetState, progress: RolloutProgress, now: BothClocks) -> R
         for gateway, turn in progress.turns.items()
         if turn.outcome == "failed"
     )
-    shown, reason = _state_of(state, progress, now)
+    rollout_state, reason = _state_of(state, progress, now)
     return RolloutView(
         number=rollout.number,
         kind=rollout.kind,
@@ -104,7 +117,7 @@ def _rollout(state: FleetState, progress: RolloutProgress, now: BothClocks) -> R
         groups=record.groups,
         published_ms=rollout.published_ms,
         published_by=rollout.published_by,
-        state=shown,
+        state=rollout_state,
         reason=reason,
         since_ms=record.since_ms,
         stages=progress.stages,
@@ -117,7 +130,10 @@ def _rollout(state: FleetState, progress: RolloutProgress, now: BothClocks) -> R
         returned=outcomes["returned"],
         waiting=gateways - outcomes.total() + outcomes["open"],
         failures=tuple(
-            [Failure(gateway=name, reason=why, since_ms=at) for at, name, why in failures[:FAILURES_SHOWN]]
+            [
+                Failure(gateway=name, reason=failure_reason, since_ms=at)
+                for at, name, failure_reason in failures[:FAILURES_SHOWN]
+            ]
         ),
     )
 
@@ -131,20 +147,20 @@ def _state_of(state: FleetState, progress: RolloutProgress, now: BothClocks) -> 
     if record.is_finished:
         return "finished", ""
     if (left_s := progress.pause_left_s(now)) is not None:
-        return "pausing", f"the next stage begins in {duration(left_s)}"
+        return "pausing", f"the next stage starts in {duration(left_s)}"
     gateways = state.size(progress)
     if not gateways:
         return "running", f"no gateway is in {' or '.join(record.groups)}"
     if not progress.included(gateways):
-        return "running", "it has nothing for any gateway yet"
+        return "running", "it does not include any gateway yet"
     missing = (
         stage_size(progress.stages[record.stage], progress.included(gateways)) - progress.outcomes["kept"]
     )
     if record.stage == len(progress.stages) - 1:
         missing -= progress.outcomes["failed"] + progress.outcomes["returned"]
     if missing <= 0:
-        return "running", "waits for those that are under way"
-    return "running", f"waits for {counted(missing, 'more gateway')} to keep it"
+        return "running", "waiting for the updates in progress"
+    return "running", f"waiting for {counted(missing, 'more gateway')} to keep it"
 
 
 # Gateways
@@ -157,7 +173,7 @@ def _gateway(state: FleetState, member: Member, now: BothClocks) -> GatewayView:
         valid_s = contact.report.valid_s or SILENT_S
         silence_s = state.silence_s(member.gateway, now)
         is_overdue = not contact.by_stick and silence_s > valid_s
-        # After a restart of the server, the stored report is older than the silence that it has measured.
+        # After a server restart, the stored report is older than the silence measured since startup.
         is_stored = member.gateway not in state.registry.heard_s
         is_old = is_stored and (now.wall_ms - contact.heard_ms) / 1000 > valid_s
         view = replace(view, is_outdated=contact.by_stick or is_overdue or is_old)
@@ -173,7 +189,7 @@ def _last_report(state: FleetState, member: Member, now: BothClocks) -> GatewayV
         )
     report = contact.report
     is_in_its_group = report.group == member.group
-    wrong_group = f"it says that it is in the group {report.group}, but nobody has moved it there"
+    wrong_group = f"it reports the group {report.group}, but was never moved there"
     return GatewayView(
         gateway=member.gateway,
         group=member.group,
@@ -209,16 +225,18 @@ def _fallback_updates(state: FleetState, report: Report) -> Iterator[UpdateView]
 
 def _updates(state: FleetState, report: Report, now: BothClocks) -> Iterator[UpdateView]:
     yield from _fallback_updates(state, report)
-    for progress, said in state.updates_of(report):
+    for progress, reported in state.updates_of(report):
         rollout, turn = progress.record.rollout, progress.turns.get(report.gateway)
-        update = said or Update(rollout=rollout.number, phase="waiting", reason="it has not seen it yet")
+        update = reported or Update(
+            rollout=rollout.number, phase="waiting", reason="not seen by the gateway yet"
+        )
         phase, reason = update.phase, update.reason
         if progress.record.course == "returning":
             if progress.outcome(report.gateway) == "open":
                 continue
             if phase == "kept":
                 phase = "waiting"
-                reason = reason or state.obstacle_to_return(report, progress, now) or "it is to return"
+                reason = reason or state.obstacle_to_return(report, progress, now) or "rollback pending"
         elif phase == "kept":
             continue
         elif awaits_configuration(update) and not progress.may_begin(report.gateway, update):
@@ -237,9 +255,9 @@ def _updates(state: FleetState, report: Report, now: BothClocks) -> Iterator[Upd
 
 def _why_not_begun(state: FleetState, progress: RolloutProgress, report: Report) -> str:
     if progress.outcome(report.gateway) == "under way":
-        return "it is its turn"
+        return "its turn has started"
     if progress.record.course == "stopped":
         return "the roll-out is stopped"
     if not progress.has_room(state.size(progress)):
-        return "waits for the next stage"
-    return state.obstacle(report) or "begins when it next reports"
+        return "waiting for the next stage"
+    return state.obstacle(report) or "starts at its next report"

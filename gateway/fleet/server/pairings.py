@@ -1,7 +1,7 @@
-"""The server's end of pairing.
+"""The server's side of pairing by code.
 
-Only a person makes the server remember a code. A gateway that waits for that person takes no place here, so
-strangers cannot use up the places.
+The server stores a code only when an operator enters it. A gateway that is waiting for that occupies no
+entry, so unauthenticated peers cannot fill the table.
 """
 
 from __future__ import annotations
@@ -31,23 +31,23 @@ from gateway.fleet.server.server_view import WaitingGateway
 
 _log = logging.getLogger("gateway.fleet")
 
-TYPED_S: Final = 20.0  # for the gateway to answer; it asks every 2 s. Less than a local question may take
-SHOWN_S: Final = 10.0  # a gateway that asks no more is listed for so long
+TYPED_S: Final = 20.0  # wait for the gateway, which polls every 2 s; shorter than the local socket's timeout
+SHOWN_S: Final = 10.0  # a gateway stays listed for this long after its last poll
 SHOWN_MAX: Final = 200
 SHOWN_OF_ONE_ADDRESS_MAX: Final = 20
 _WRONG: Final = (
-    "the gateway and this server have different codes, or somebody stands between them. "
-    "The code is used up: run `sudo gateway fleet pair` at the gateway again"
+    "the gateway and this server have different codes, or the connection is intercepted. The code is used "
+    "up: run `sudo gateway fleet pair` on the gateway again"
 )
 
 
 class Invitation(msgspec.Struct, frozen=True, kw_only=True):
-    """What the person said who typed a code."""
+    """A pairing code that an operator entered, with the options for admitting its gateway."""
 
     code: PairingCode
     group: str
     by: str
-    name: str = ""  # in place of the one that the gateway asks for
+    name: str = ""  # overrides the name that the gateway requests
     may_replace: bool = False
 
 
@@ -65,7 +65,10 @@ class _Pairing:
 
 
 class Pairings:
-    """`invite` is for people, `hello` and `confirm` for the network."""
+    """The pairings in progress.
+
+    `invite` serves operators; `hello` and `confirm` serve requests from the network.
+    """
 
     def __init__(
         self,
@@ -74,20 +77,24 @@ class Pairings:
         check: Callable[[Member, Invitation], None],
         admit: Callable[[Member], Awaitable[Admission]],
     ) -> None:
-        """`check` raises `FleetError` where the registry would refuse; `admit` enters a gateway there."""
+        """Create the table.
+
+        `check` raises `FleetError` if the registry would reject a gateway; `admit` registers it.
+        """
         self._clock: Final = clock
         self._check: Final = check
         self._admit: Final = admit
-        self._typed: Final[dict[str, _Pairing]] = {}  # these three by the public part of the code
-        self._used: dict[str, float] = {}  # until when
+        # this and the next two are keyed by the public part of the code
+        self._typed: Final[dict[str, _Pairing]] = {}
+        self._used: dict[str, float] = {}  # used codes and when they expire
         self._shown: dict[str, tuple[WaitingGateway, float]] = {}
 
     async def invite(self, invitation: Invitation) -> Member:
-        """Returns once the gateway with this code is a member. Raises `GatewayError`."""
+        """Wait until the gateway with this code is admitted, and return it. Raises `GatewayError`."""
         code = invitation.code
         if code.public_part in self._used or code.public_part in self._typed:
             raise FleetError(
-                f"the code {code} was used already: run `sudo gateway fleet pair` at the gateway again"
+                f"the code {code} was already used: run `sudo gateway fleet pair` on the gateway again"
             )
         pairing = self._typed[code.public_part] = _Pairing(invitation)
         try:
@@ -96,10 +103,11 @@ class Pairings:
             self._typed.pop(code.public_part, None)
         if not pairing.outcome.done():
             raise FleetError(
-                f"no gateway with the code {code} has asked within {TYPED_S:g} s: is `gateway fleet pair` "
+                f"no gateway with the code {code} connected within {TYPED_S:g} s: is `gateway fleet pair` "
                 "still running there, with the address of this server?"
                 if pairing.challenged is None
-                else "the gateway did not finish in time: see what `gateway fleet pair` says there"
+                else "the gateway did not finish pairing in time: see the output of `gateway fleet "
+                "pair` there"
             )
         outcome = pairing.outcome.result()
         if isinstance(outcome, GatewayError):
@@ -107,9 +115,12 @@ class Pairings:
         return outcome
 
     def hello(self, hello: Hello, address: str, server_sha256: bytes) -> Challenge | None:
-        """None while nobody has typed its code. Raises `FleetError`."""
+        """Return the challenge for a `Hello`, or None if its code has not been entered yet.
+
+        Raises `FleetError`.
+        """
         if hello.code in self._used:
-            raise FleetError("this code was used already")
+            raise FleetError("this code was already used")
         pairing = self._typed.get(hello.code)
         if pairing is None or pairing.outcome.done():
             self._show(hello, address)
@@ -125,7 +136,8 @@ class Pairings:
         )
         try:
             self._check(member, invitation)
-        except FleetError as error:  # no guess was made: the person may type the same code with another name
+        # no guess was used up: the operator may enter the same code with another name
+        except FleetError as error:
             pairing.end(error)
             return None
         self._used[hello.code] = self._now_s() + VALID_S
@@ -138,11 +150,11 @@ class Pairings:
         return side.challenge
 
     async def confirm(self, confirmation: Confirmation, address: str) -> Welcome:
-        """Raises `GatewayError`."""
+        """Verify a gateway's proof, admit it, and return the welcome message. Raises `GatewayError`."""
         pairing = self._typed.get(confirmation.code)
         if pairing is None or pairing.challenged is None:
-            raise FleetError("no pairing with this code is under way")
-        del self._typed[confirmation.code]  # one proof, right or wrong
+            raise FleetError("no pairing with this code is in progress")
+        del self._typed[confirmation.code]  # only one attempt, right or wrong
         side, member = pairing.challenged
         try:
             side.check(confirmation)
@@ -158,38 +170,39 @@ class Pairings:
         return side.welcome(admission)
 
     def waiting(self) -> list[WaitingGateway]:
-        """Longest first. One that is not listed can be admitted all the same."""
-        return [one for one, _ in self._shown.values()]
+        """Return the gateways that are waiting to pair, oldest first.
+
+        An unlisted gateway can still be admitted.
+        """
+        return [gateway for gateway, _ in self._shown.values()]
 
     def each_second(self) -> None:
-        """Forget what is over."""
+        """Remove the expired codes and waiting gateways."""
         now_s = self._now_s()
         self._used = {code: until_s for code, until_s in self._used.items() if until_s > now_s}
-        self._shown = {code: shown for code, shown in self._shown.items() if shown[1] > now_s}
+        self._shown = {code: entry for code, entry in self._shown.items() if entry[1] > now_s}
 
     def _show(self, hello: Hello, address: str) -> None:
         if hello.code in self._shown:
-            one = self._shown[hello.code][0]
+            gateway = self._shown[hello.code][0]
         elif (
             len(self._shown) < SHOWN_MAX
             and sum(other.address == address for other in self.waiting()) < SHOWN_OF_ONE_ADDRESS_MAX
         ):
             now_ms = self._clock.wall_ns() // 1_000_000
-            one = WaitingGateway(
+            gateway = WaitingGateway(
                 gateway=hello.gateway, address=address, code_begins=hello.code[:4], since_ms=now_ms
             )
         else:
             return
-        self._shown[hello.code] = one, self._now_s() + SHOWN_S
+        self._shown[hello.code] = gateway, self._now_s() + SHOWN_S
 
     def _now_s(self) -> float:
         return self._clock.monotonic_ns() / 1e9
 
 
 def _failed(pairing: _Pairing, address: str) -> NotProved:
-    _log.warning(
-        "a pairing has failed: the codes differ", extra={"peer": address, "by": pairing.invitation.by}
-    )
+    _log.warning("pairing failed: the codes differ", extra={"peer": address, "by": pairing.invitation.by})
     error = NotProved(_WRONG)
     pairing.end(error)
     return error

@@ -1,4 +1,6 @@
-"""The fleet server's process: serves as the gateway's settings say, until a signal or until they are gone."""
+"""The fleet server's process, which serves according to the gateway's settings until a signal or their
+removal.
+"""
 
 from __future__ import annotations
 
@@ -28,13 +30,16 @@ from gateway.fleet.settings import ServerSettings, read_settings
 
 _log = logging.getLogger("gateway.fleet")
 
-LEASE_S: Final = 15.0  # after so long another member's server takes over
-HAND_OVER_S: Final = 2.0  # for telling the others at a stop
-_TICKS_TO_RETRY: Final = 3  # longer than a server that stands by needs to take its turn
+LEASE_S: Final = 15.0  # after this long, another member's server takes over
+HAND_OVER_S: Final = 2.0  # time allowed at shutdown for handing over to the other members
+_TICKS_TO_RETRY: Final = 3  # longer than a standby server needs to take over
 
 
 class _Actions(Mapping[str, Action]):
-    """Those that the process always answers, and those of its server. Without a server all others say why."""
+    """The socket actions of the process and of its server.
+
+    While there is no server, its actions fail with the reason.
+    """
 
     def __init__(self, always: Mapping[str, Action], refuse: Action) -> None:
         self._always: Final = always
@@ -54,7 +59,7 @@ class _Actions(Mapping[str, Action]):
 
 
 class ServerProcess:
-    """`run` it once."""
+    """Runs the fleet server, and restarts it when the settings change. Call `run` once."""
 
     def __init__(
         self,
@@ -65,7 +70,7 @@ class ServerProcess:
         tick_s: float = 1.0,
         lease_s: float = LEASE_S,
     ) -> None:
-        """`tick_s`: as of `FleetServer`."""
+        """Create the process. See `FleetServer` for `tick_s`."""
         self._locations: Final = locations
         self._settings_file: Final = locations.server_settings
         self._socket: Final = locations.server_socket
@@ -78,38 +83,43 @@ class ServerProcess:
         always = {news.ACTION: self._announcements.marks.await_news, server_view.ACTION: self._view}
         self._actions: Final = _Actions(always, self._refuse)
         self._server: FleetServer | None = None
-        self._trouble = "it starts"
+        self._trouble = "starting"
         self._stands_by_for = 0
         self._is_stopped: Final = asyncio.Event()
 
     def stop(self) -> None:
-        """`run` returns soon."""
+        """Ask `run` to return soon."""
         self._is_stopped.set()
 
     async def run(self) -> None:
-        """Raises `FleetError` where there is nothing to serve, or its state is not its own."""
+        """Serve until stopped.
+
+        Raises `FleetError` if no server is configured, or its state folder is locked or replaced.
+        """
         settings = read_settings(self._settings_file, ServerSettings)
         if settings is None:
             raise FleetError(
-                f"the gateway with the state {self._locations.state} keeps no fleet: write "
-                "`fleet: {server: {repository: FOLDER}}` into its configuration, and start or reload it"
+                "the gateway with the state "
+                f"directory {self._locations.state} is not a fleet server: add `fleet: {{server: {{repository: FOLDER}}}}` "
+                "to its configuration, and start or reload it"
             )
-        async with contextlib.AsyncExitStack() as at_end:
-            await self._open_socket(at_end)
+        async with contextlib.AsyncExitStack() as exit_stack:
+            await self._open_socket(exit_stack)
             await self._tasks.__aenter__()
-            at_end.push_async_callback(self._tasks.__aexit__, None, None, None)  # errors pass as they are
+            # exceptions propagate unchanged
+            exit_stack.push_async_callback(self._tasks.__aexit__, None, None, None)
             while settings is not None and not self._is_stopped.is_set():
                 await self._announcements.use(settings)
                 settings = await self._serve_until_changed(settings)
 
-    async def _open_socket(self, at_end: contextlib.AsyncExitStack) -> None:
+    async def _open_socket(self, exit_stack: contextlib.AsyncExitStack) -> None:
         folder, socket = self._locations.server, self._socket
         try:
-            at_end.callback(RealFileSystem().lock(folder / "lock").close)
-            at_end.callback(socket.unlink, missing_ok=True)
-            at_end.callback((await serve(socket, self._actions)).close)
+            exit_stack.callback(RealFileSystem().lock(folder / "lock").close)
+            exit_stack.callback(socket.unlink, missing_ok=True)
+            exit_stack.callback((await serve(socket, self._actions)).close)
         except StorageError:
-            raise FleetError(f"another fleet server runs with {folder}") from None
+            raise FleetError(f"another fleet server is already using {folder}") from None
         except OSError as error:
             raise FleetError(f"{error.filename or socket}: {error.strerror}") from error
 
@@ -117,19 +127,19 @@ class ServerProcess:
         settings = read_settings(self._settings_file, ServerSettings)
         if settings is not None and not self._socket.exists():
             raise FleetError(
-                f"{self._locations.server} was replaced, as by a restore: start the server again"
+                f"{self._locations.server} was replaced, for example by a restore: restart the server"
             )
         return settings
 
     async def _serve_until_changed(self, settings: ServerSettings) -> ServerSettings | None:
-        """The new settings."""
+        """Serve until the settings change or the process is stopped, and return the current settings."""
         is_over = asyncio.Event()
         work = asyncio.create_task(self._keep_serving(settings, is_over))
-        found: ServerSettings | None = settings
+        current: ServerSettings | None = settings
         try:
-            while found == settings and not self._is_stopped.is_set() and not work.done():
+            while current == settings and not self._is_stopped.is_set() and not work.done():
                 await wait_at_most(self._tick_s, self._is_stopped)
-                found = self._settings_now()
+                current = self._settings_now()
         finally:
             is_over.set()
             if self._server is not None:
@@ -137,8 +147,8 @@ class ServerProcess:
             work.cancel()
             await asyncio.wait([work])
         if not work.cancelled():
-            work.result()  # a fault of ours ends the process, and systemd starts it again
-        return found
+            work.result()  # an internal error ends the process, and systemd restarts it
+        return current
 
     async def _keep_serving(self, settings: ServerSettings, is_over: asyncio.Event) -> None:
         while not is_over.is_set():
@@ -167,30 +177,30 @@ class ServerProcess:
             )
             async with server.serving():
                 self._server, self._actions.of_server = server, server.actions()
-                self._trouble, self._stands_by_for = "it starts", 0
+                self._trouble, self._stands_by_for = "starting", 0
                 try:
                     while records.is_held and not is_over.is_set():
                         await wait_at_most(self._tick_s, is_over)
                 finally:
                     self._server, self._actions.of_server = None, {}
             if not records.is_held:
-                raise StorageError("it has lost its cluster's store: see `gateway cluster status`")
+                raise StorageError("lost the connection to the cluster's store: see `gateway cluster status`")
 
-    def _note(self, trouble: str, stands_by_for: int = 0) -> None:
-        if trouble != self._trouble:
+    def _note(self, reason: str, stands_by_for: int = 0) -> None:
+        if reason != self._trouble:
             level = logging.INFO if stands_by_for else logging.WARNING
-            _log.log(level, "the fleet server does not serve", extra={"reason": trouble})
-        self._trouble, self._stands_by_for = trouble, stands_by_for
+            _log.log(level, "the fleet server is not serving", extra={"reason": reason})
+        self._trouble, self._stands_by_for = reason, stands_by_for
 
     def _stand_by(self, member: int) -> None:
-        self._note(f"it stands by while the server of member {member} serves: ask there", member)
+        self._note(f"on standby while the server of member {member} is active: use that member", member)
 
-    async def _view(self, _question: Question) -> ServerView:
+    async def _view(self, _request: Question) -> ServerView:
         if self._server is not None:
             return self._server.view()
         if self._stands_by_for:
             return ServerView(stands_by_for=self._stands_by_for)
         return ServerView(troubles=(self._trouble,))
 
-    async def _refuse(self, _question: Question) -> None:
-        raise FleetError(f"this fleet server does not serve: {self._trouble}")
+    async def _refuse(self, _request: Question) -> None:
+        raise FleetError(f"this fleet server is not serving: {self._trouble}")

@@ -1,7 +1,9 @@
-"""One roll-out: whose turn it is, when the next stage begins, and when it stops. No I/O; time is an argument.
+"""Tracks one roll-out: whose turn it is, when the next stage starts, and when it stops.
 
-A stage ends when enough gateways have *kept* the update. One that failed leaves its place to another, so a
-roll-out never goes on without the evidence that its stage asks for.
+No I/O; time is an argument.
+
+A stage ends when enough gateways have *kept* the update. A gateway that fails is replaced by another, so a
+roll-out never continues without the number of successes that its stage requires.
 """
 
 from __future__ import annotations
@@ -23,41 +25,45 @@ Outcome: TypeAlias = Literal["open", "under way", "kept", "failed", "returned"]
 
 
 class BothClocks(NamedTuple):
-    """Pauses and silence are measured in running time, so a clock that is set changes neither."""
+    """Wall-clock and monotonic time.
+
+    Pauses and timeouts use the latter, so setting the clock does not affect them.
+    """
 
     wall_ms: int
     running_s: float
 
 
 class RolloutRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """What the store keeps of a roll-out."""
+    """The persisted state of a roll-out."""
 
     rollout: Rollout
     groups: tuple[str, ...]
     course: Course = "running"
-    reason: str = ""  # why it is stopped or returns
+    reason: str = ""  # why it was stopped or is rolling back
     since_ms: int = 0
-    stage: int = 0  # from 0
-    is_finished: bool = False  # no gateway was left to do it, or to return
-    outcomes: dict[Outcome, int] = {}  # once it is replaced, and its turns are forgotten
+    stage: int = 0  # zero-based
+    is_finished: bool = False  # no gateway remains to be updated or rolled back
+    outcomes: dict[Outcome, int] = {}  # final counts, set when it is replaced and its turns are discarded
 
 
 class GatewayProgress(msgspec.Struct, frozen=True, kw_only=True):
-    """What the store keeps of one gateway in one roll-out."""
+    """The persisted state of one gateway in one roll-out."""
 
     outcome: Outcome
     attempt: int
-    phase: Phase  # as the gateway last said
+    phase: Phase  # as last reported by the gateway
     reason: str = ""
     since_ms: int = 0
-    is_excused: bool = False  # a person has seen this failure, and let the roll-out go on
-    is_overdue: bool = False  # it failed by the server's verdict, not by its own report
-    awaits_configuration: bool = False  # the configuration has nothing for it; the outcome is `open`
-    is_outdated: bool = False  # the configuration was extended after its turn began
+    is_excused: bool = False  # an operator resumed the roll-out despite this failure
+    is_overdue: bool = False  # failed by the server's timeout, not by its own report
+    # the configuration does not include this gateway; the outcome is `open`
+    awaits_configuration: bool = False
+    is_outdated: bool = False  # the configuration was extended after this gateway's turn began
 
 
 def stage_size(stage: str, gateways: int) -> int:
-    """How many of so many gateways a stage is for. A share is rounded up."""
+    """Return the size of a stage for a roll-out to `gateways` gateways. A percentage is rounded up."""
     if stage == "all":
         return gateways
     if stage.endswith("%"):
@@ -66,7 +72,10 @@ def stage_size(stage: str, gateways: int) -> int:
 
 
 class RolloutProgress:
-    """`unsaved` names the gateways whose turns changed; whoever saves them empties it."""
+    """The state machine of one roll-out.
+
+    `unsaved` holds the gateways whose turns have changed. The caller empties it when it saves them.
+    """
 
     def __init__(self, record: RolloutRecord, turns: dict[str, GatewayProgress], now: BothClocks) -> None:
         self.record = record
@@ -77,26 +86,28 @@ class RolloutProgress:
         self.stages: Final = stages if stages[-1:] in {("all",), ("100%",)} else (*stages, "all")
         self._failures: Final = {name for name, turn in turns.items() if _counts_as_failure(turn)}
         self.awaiting_configuration: Final = {name for name in turns if turns[name].awaits_configuration}
-        # Of those under way: when their phase began. After a restart the wait begins again.
+        # When the current phase began, for each gateway that is updating. The timeouts restart with the
+        # server.
         self._began_s: Final = {name: now.running_s for name in turns if turns[name].outcome == "under way"}
         self._pause_ends_s: float | None = None
-        self._stop_at_too_many_failures(now)  # the server may have ended between saving one and the other
+        # the server may have exited between saving a failure and the stop
+        self._stop_at_too_many_failures(now)
 
     def outcome(self, gateway: str) -> Outcome:
-        """`open` where it has not begun."""
+        """Return a gateway's outcome, which is `open` if it has not started."""
         turn = self.turns.get(gateway)
         return "open" if turn is None else turn.outcome
 
     def pause_left_s(self, now: BothClocks) -> float | None:
-        """None outside the pause between two stages."""
+        """Return the seconds left in the pause between two stages, or None if there is no pause now."""
         return None if self._pause_ends_s is None else max(0.0, self._pause_ends_s - now.running_s)
 
     def included(self, gateways: int) -> int:
-        """Return how many of so many gateways count: not those that the configuration has nothing for."""
+        """Return `gateways` minus those that the configuration does not include."""
         return gateways - len(self.awaiting_configuration)
 
     def extended(self, rollout: Rollout, now: BothClocks) -> None:
-        """Continue with a configuration that was extended. Installers that could not open it try again."""
+        """Switch to an extended version of the configuration. Installers that could not decrypt it retry."""
         if rollout == self.record.rollout:
             return
         self.record = replace(self.record, rollout=rollout)
@@ -107,20 +118,20 @@ class RolloutProgress:
                 self.turns[gateway] = replace(turn, is_outdated=True)
                 self.unsaved.add(gateway)
 
-    # What gateways say
+    # Gateway reports
 
     def reported(self, gateway: str, update: Update, now: BothClocks) -> None:
-        """Take over what a gateway says of itself. What it says of an earlier attempt is ignored."""
+        """Record the update status that a gateway reports. A status from an earlier attempt is ignored."""
         turn = self.turns.get(gateway)
         if awaits_configuration(update):
             self._await_configuration(gateway, update, now)
             return
-        has_begun = update.phase in UNDER_WAY or update.phase in {"kept", "returned", "failed"}
-        if turn is None and not has_begun and update.phase != "refused":
+        has_started = update.phase in UNDER_WAY or update.phase in {"kept", "returned", "failed"}
+        if turn is None and not has_started and update.phase != "refused":
             return
         attempt = 0 if turn is None else turn.attempt
         outcome = self._outcome_of(update, turn)
-        if outcome is None or (outcome != "kept" and has_begun and update.attempt < attempt):
+        if outcome is None or (outcome != "kept" and has_started and update.attempt < attempt):
             return
         is_same = turn is not None and (turn.outcome, turn.phase) == (outcome, update.phase)
         if is_same and gateway not in self.awaiting_configuration:
@@ -139,7 +150,10 @@ class RolloutProgress:
         )
 
     def _await_configuration(self, gateway: str, update: Update, now: BothClocks) -> None:
-        """`update.attempt` is 0 where the agent noticed it, and higher where the installer did."""
+        """Record that the configuration does not include a gateway.
+
+        `update.attempt` is 0 if the agent detected this, and higher if the installer did.
+        """
         turn = self.turns.get(gateway)
         attempt = update.attempt
         if turn is not None:
@@ -157,12 +171,13 @@ class RolloutProgress:
         self._set(gateway, waiting, now)
 
     def _outcome_of(self, update: Update, turn: GatewayProgress | None) -> Outcome | None:
-        """None where the report changes nothing."""
+        """Return the outcome that a reported update implies, or None if it changes nothing."""
         phase = update.phase
         if phase == "kept" or phase == "returned":
             return phase
         if turn is not None and phase in FAILURES and update.attempt < turn.attempt:
-            # It still tells of the attempt before, unless it was refused before the installer saw it.
+            # The report is about the previous attempt, unless the update was rejected before it reached the
+            # installer.
             return "failed" if update.attempt == 0 and turn.outcome == "under way" else None
         if phase in FAILURES:
             return "failed"
@@ -175,7 +190,7 @@ class RolloutProgress:
         return "open"
 
     def may_begin(self, gateway: str, update: Update) -> bool:
-        """Whether a gateway waits for a permit."""
+        """Return whether a gateway is waiting for a permit to start."""
         turn = self.turns.get(gateway)
         if turn is None or (awaits_configuration(update) and not update.attempt):
             return update.phase == "ready"
@@ -183,16 +198,16 @@ class RolloutProgress:
         return turn.outcome in {"open", "under way"} and (update.phase == "ready" or is_second_try)
 
     def has_room(self, gateways: int) -> bool:
-        """Whether one more of so many gateways may begin now."""
+        """Return whether another gateway may start now, in a roll-out to `gateways` gateways."""
         if self.record.course != "running":
             return False
         if self.record.stage == len(self.stages) - 1:
             return True
-        begun = self.outcomes["kept"] + self.outcomes["under way"]
-        return begun < stage_size(self.stages[self.record.stage], max(1, self.included(gateways)))
+        started = self.outcomes["kept"] + self.outcomes["under way"]
+        return started < stage_size(self.stages[self.record.stage], max(1, self.included(gateways)))
 
     def begin(self, gateway: str, now: BothClocks) -> None:
-        """It is a gateway's turn."""
+        """Start a gateway's turn."""
         turn = self.turns.get(gateway)
         attempt = 1 if turn is None else max(1, turn.attempt)
         self._set(
@@ -202,7 +217,7 @@ class RolloutProgress:
         )
 
     def forget(self, gateway: str) -> None:
-        """It is no longer one of those that the roll-out is for."""
+        """Discard a gateway's turn, for example because the roll-out no longer targets it."""
         turn = self.turns.pop(gateway, None)
         if turn is not None:
             self.outcomes[turn.outcome] -= 1
@@ -211,15 +226,18 @@ class RolloutProgress:
             self._began_s.pop(gateway, None)
             self.unsaved.add(gateway)
 
-    # What time does
+    # Timeouts and stages
 
-    def fail_overdue(self, heard_s: dict[str, float], now: BothClocks) -> None:
-        """Those that began, and are silent or stand still. `heard_s`: when each last reported."""
+    def fail_overdue(self, last_report_s: dict[str, float], now: BothClocks) -> None:
+        """Fail the updating gateways that have stopped reporting or make no progress.
+
+        `last_report_s` holds the time of each gateway's last report.
+        """
         policy = self.record.rollout.policy
         for gateway, began_s in tuple(self._began_s.items()):
             turn = self.turns[gateway]
-            if now.running_s - max(began_s, heard_s.get(gateway, began_s)) > policy.silent_s:
-                reason = f"silent for more than {duration(policy.silent_s)} since its turn began"
+            if now.running_s - max(began_s, last_report_s.get(gateway, began_s)) > policy.silent_s:
+                reason = f"no report for more than {duration(policy.silent_s)} since its turn began"
             elif now.running_s - began_s > policy.silent_s + policy.watch_s:
                 reason = f"still {turn.phase} after {duration(policy.silent_s + policy.watch_s)}"
             else:
@@ -228,7 +246,9 @@ class RolloutProgress:
             self._set(gateway, overdue, now)
 
     def advance(self, gateways: int, now: BothClocks) -> None:
-        """Begin the next stage once this one is complete and its pause is over; note the end."""
+        """Start the next stage once the current one is complete and its pause is over, and record when all is
+        finished.
+        """
         record, outcomes, gateways = self.record, self.outcomes, self.included(gateways)
         if record.course == "returning":
             self._finish(is_finished=not outcomes["kept"] + outcomes["under way"], now=now)
@@ -250,38 +270,41 @@ class RolloutProgress:
             while (
                 stage < len(self.stages) - 1 and stage_size(self.stages[stage], gateways) <= outcomes["kept"]
             ):
-                stage += 1  # 10 % of twenty gateways are fewer than the five before
+                stage += 1  # skip it: 10 % of twenty gateways is fewer than an earlier stage of five
             self.record = replace(self.record, stage=stage)
 
     def _finish(self, *, is_finished: bool, now: BothClocks) -> None:
         if is_finished != self.record.is_finished:
             self.record = replace(self.record, is_finished=is_finished, since_ms=now.wall_ms)
 
-    # What people do
+    # Operator commands
 
     def stop(self, reason: str, now: BothClocks) -> None:
-        """No more gateways begin; those under way end their update. Raises `FleetError`."""
+        """Stop starting new gateways. Updates in progress are completed. Raises `FleetError`."""
         self._expect("running")
         self._set_course("stopped", reason, now)
 
     def resume(self, now: BothClocks, *, retry: bool) -> None:
-        """Failures count from zero again. `retry`: those that failed try once more. Raises `FleetError`."""
+        """Resume and reset the failure count.
+
+        With `retry`, failed gateways try again. Raises `FleetError`.
+        """
         self._expect(*(("stopped", "running") if retry else ("stopped",)))
         self._set_course("running", "", now)
         for gateway, turn in tuple(self.turns.items()):
             if retry and (turn.outcome == "failed" or (turn.awaits_configuration and turn.attempt)):
-                again = replace(turn, outcome="open", attempt=turn.attempt + 1, is_overdue=False)
-                self._set(gateway, again, now)
+                retried = replace(turn, outcome="open", attempt=turn.attempt + 1, is_overdue=False)
+                self._set(gateway, retried, now)
             elif turn.outcome == "failed":
                 self._set(gateway, replace(turn, is_excused=True), now)
 
     def go_back(self, reason: str, now: BothClocks) -> None:
-        """Gateways return to what they ran before. Raises `FleetError`."""
+        """Start rolling the gateways back to their previous version. Raises `FleetError`."""
         self._expect("running", "stopped")
         if not self.record.rollout.policy.may_return:
             raise FleetError(
-                f"roll-out {self.record.rollout.number} was signed without a way back for the server: "
-                "publish the version of before anew"
+                f"the signed policy of roll-out {self.record.rollout.number} does not allow the server to "
+                "roll it back: publish the previous version again"
             )
         self._set_course("returning", reason, now)
 

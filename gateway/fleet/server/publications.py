@@ -1,4 +1,4 @@
-"""Notices a new publication in the repository's folder, and refuses one that is older than the last."""
+"""Detects a new publication in the repository folder, and rejects one that is older than the last."""
 
 from __future__ import annotations
 
@@ -13,11 +13,12 @@ from gateway.fleet.server.records import RecordStore
 from gateway.fleet.source import FolderSource
 from gateway.fleet.trust.layout import PENDING, ROOT, ROOT_BYTES_MAX, TIMESTAMP_PATH, metadata_path
 
-RECORDS: Final = "publications/"  # and the hash of the first root: another repository counts from 1 again
+# followed by the first root's hash, because another repository counts from 1 again
+RECORDS: Final = "publications/"
 
 
 class Publications:
-    """Call `look` every second."""
+    """Watches the repository folder for new publications. Call `look` every second."""
 
     def __init__(self, folder: Path, store: RecordStore) -> None:
         self._folder: Final = folder
@@ -27,17 +28,20 @@ class Publications:
         self._seen: list[tuple[int, ...]] | None = None
 
     async def look(self) -> Published | None:
-        """None where nothing has changed. Raises `GatewayError`, and tries again at the next call."""
+        """Return the current publication if the folder has changed, otherwise None.
+
+        Raises `GatewayError`, in which case the next call tries again.
+        """
         marks = self._marks()
         if marks == self._seen:
             return None
         published, first_root = await asyncio.to_thread(self._read)
         key = RECORDS + hashlib.sha256(first_root).hexdigest()
         newest = int((await self._store.load(key)).get(key, b"0"))
-        if published.publication < newest:  # its plans would end the roll-outs that began since
+        if published.publication < newest:  # its plans would end the roll-outs that have started since
             raise FleetError(
-                f"{self._folder}: found publication {published.publication}, expected {newest} or a newer "
-                "one, as gateways may have seen it: copy the newest repository here"
+                f"{self._folder}: found publication {published.publication}, expected {newest} or newer, "
+                "which gateways may already have seen: copy the newest repository here"
             )
         if published.publication > newest:
             await self._store.write({key: b"%d" % published.publication})
@@ -49,13 +53,13 @@ class Publications:
         return published, FolderSource(self._folder).read(metadata_path(ROOT, 1), ROOT_BYTES_MAX)
 
     def _marks(self) -> list[tuple[int, ...]]:
-        """Of the files that a publication or a proposal replaces."""
+        """Return the inode, ctime and size of the files that a publication or a pending change replaces."""
         try:
             paths = (self._timestamp, *(sorted(self._pending.iterdir()) if self._pending.is_dir() else ()))
-            return [(one.st_ino, one.st_ctime_ns, one.st_size) for one in map(Path.stat, paths)]
+            return [(status.st_ino, status.st_ctime_ns, status.st_size) for status in map(Path.stat, paths)]
         except OSError as error:
             self._seen = None
             raise FleetError(
-                f"{error.filename} cannot be read: {error.strerror}. `fleet: server: repository` must name "
-                "a folder that `gateway fleet init` made, and that the gateway's user may read"
+                f"cannot read {error.filename}: {error.strerror}. `fleet: server: repository` must be a "
+                "folder that `gateway fleet init` created and that the gateway's user can read"
             ) from error

@@ -1,4 +1,4 @@
-"""Where the fleet server keeps its registry, its roll-outs and its audit."""
+"""The storage interface for the fleet server's registry, roll-outs and audit log."""
 
 from __future__ import annotations
 
@@ -6,23 +6,26 @@ from collections.abc import Mapping
 from typing import Final, Protocol
 
 RECORDS_A_WRITE: Final = 100
-BYTES_A_WRITE: Final = 1_000_000  # a cluster takes no more in one transaction
+BYTES_A_WRITE: Final = 1_000_000  # the size limit of one cluster transaction
 
 
 class RecordStore(Protocol):
-    """The fleet's part of the store of the gateway or cluster. Keys are relative to that part."""
+    """The fleet's part of the gateway's or the cluster's store. Keys are relative to that part."""
 
     async def load(self, prefix: str) -> Mapping[str, bytes]:
-        """All records whose keys begin so. Raises `GatewayError`."""
+        """Return all records whose key starts with `prefix`. Raises `GatewayError`."""
         ...
 
     async def write(self, records: Mapping[str, bytes | None]) -> None:
-        """One `next_write`: all or none, durable when it returns. None removes one. Raises `GatewayError`."""
+        """Write one batch from `next_write`, atomically and durably.
+
+        None deletes a record. Raises `GatewayError`.
+        """
         ...
 
 
 class HeldRecords(RecordStore, Protocol):
-    """Records that one server at a time works with."""
+    """A record store that only one server uses at a time."""
 
     @property
     def is_held(self) -> bool:
@@ -31,7 +34,7 @@ class HeldRecords(RecordStore, Protocol):
 
 
 def next_write(waiting: Mapping[str, bytes | None]) -> dict[str, bytes | None]:
-    """The first of these records, as many as one write takes."""
+    """Return the first records of `waiting`, as many as fit into one write."""
     records: dict[str, bytes | None] = {}
     size_bytes = 0
     for key, data in waiting.items():

@@ -1,4 +1,4 @@
-"""The gateways of a fleet, and what each one last said. No I/O."""
+"""The gateways of a fleet and the last report of each. No I/O."""
 
 from __future__ import annotations
 
@@ -14,40 +14,44 @@ from gateway.fleet.server.progress import BothClocks
 
 GATEWAYS_MAX: Final = 10_000
 NEIGHBOURS_MAX: Final = 64
-SAVE_CONTACT_MS: Final = 6 * 3_600_000  # a report that says nothing new is saved only so often
+SAVE_CONTACT_MS: Final = 6 * 3_600_000  # an unchanged report is saved at most this often
 
 
 class Contact(msgspec.Struct, frozen=True, kw_only=True):
     """A gateway's last report."""
 
     report: Report
-    heard_ms: int  # by the server's clock
+    heard_ms: int  # when it was received, by the server's clock
     by_stick: bool = False
 
 
 class Registry:
-    """Members by name, with what check-ins need at once: sizes of groups, neighbours, fellow members."""
+    """The fleet's members by name, with indexes for fast check-ins: group sizes, site neighbours and cluster
+    peers.
+    """
 
     def __init__(self) -> None:
         self.members: Final[dict[str, Member]] = {}
         self.contacts: Final[dict[str, Contact]] = {}
-        self.heard_s: Final[dict[str, float]] = {}  # in running time, since the server started
-        self.group_sizes: Final[Counter[str]] = Counter()  # without those that are shut out
+        # monotonic time of each gateway's last report since the server started
+        self.heard_s: Final[dict[str, float]] = {}
+        self.group_sizes: Final[Counter[str]] = Counter()  # excluding gateways that are shut out
         self._saved_ms: Final[dict[str, int]] = {}
-        self._sites: Final[defaultdict[str, dict[str, str]]] = defaultdict(dict)  # gateway → `shares_at`
+        # by site: gateway → `shares_at`
+        self._sites: Final[defaultdict[str, dict[str, str]]] = defaultdict(dict)
         self._clusters: Final[defaultdict[str, set[str]]] = defaultdict(set)
 
     def known(self, gateway: str) -> Member:
-        """Raises `FleetError`."""
+        """Return the member with this name. Raises `FleetError` if there is none."""
         if gateway not in self.members:
-            raise FleetError(f"found the gateway {gateway!r:.80}, expected one of this fleet")
+            raise FleetError(f"found the gateway {gateway!r:.80}, expected a member of this fleet")
         return self.members[gateway]
 
     def set_member(self, member: Member) -> None:
-        """A new one, or another state of a known one. Raises `FleetError`."""
+        """Add a member or update an existing one. Raises `FleetError` if the fleet is full."""
         before = self.members.get(member.gateway)
         if before is None and len(self.members) >= GATEWAYS_MAX:
-            raise FleetError(f"this fleet has {GATEWAYS_MAX:,} gateways, and takes no more")
+            raise FleetError(f"the fleet is full: the limit is {GATEWAYS_MAX:,} gateways")
         if before is not None and not before.is_shut_out:
             self.group_sizes[before.group] -= 1
         self.members[member.gateway] = member
@@ -57,34 +61,37 @@ class Registry:
             self.group_sizes[member.group] += 1
 
     def set_contact(self, contact: Contact, now: BothClocks | None = None) -> bool:
-        """Whether it is worth saving. Without `now` it comes from the store."""
+        """Record a gateway's last report and return whether it needs saving.
+
+        Omit `now` when loading from the store.
+        """
         report = contact.report
         gateway, before = report.gateway, self.contacts.get(report.gateway)
         if now is not None and not contact.by_stick:
             self.heard_s[gateway] = now.running_s
-        is_news = before is None or contact.by_stick or before.by_stick or _is_news(before.report, report)
-        if is_news:
+        has_changed = before is None or contact.by_stick or before.by_stick or _is_news(before.report, report)
+        if has_changed:
             self._unlist(gateway)
         self.contacts[gateway] = contact
-        if is_news and not self.members[gateway].is_shut_out:
+        if has_changed and not self.members[gateway].is_shut_out:
             self._list(report)
-        if is_news or abs(contact.heard_ms - self._saved_ms[gateway]) > SAVE_CONTACT_MS:
+        if has_changed or abs(contact.heard_ms - self._saved_ms[gateway]) > SAVE_CONTACT_MS:
             self._saved_ms[gateway] = contact.heard_ms
             return True
         return False
 
     def forget_contact(self, gateway: str) -> None:
-        """Another machine has taken its name."""
+        """Discard a gateway's last report, because another machine has taken its name."""
         self._unlist(gateway)
         self.contacts.pop(gateway, None)
         self.heard_s.pop(gateway, None)
 
     def neighbours(self, report: Report) -> tuple[str, ...]:
-        """Where the gateways of its site share their pieces."""
+        """Return the addresses at which the gateways of the reporter's site share their pieces."""
         return tuple(sorted(self._sites.get(report.site, {}).values())[:NEIGHBOURS_MAX])
 
     def fellow_members(self, report: Report) -> list[str]:
-        """The other gateways of its cluster."""
+        """Return the other gateways in the reporter's cluster."""
         if report.cluster is None:
             return []
         return sorted(self._clusters.get(report.cluster.name, set()) - {report.gateway})

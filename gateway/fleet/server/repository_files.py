@@ -1,4 +1,4 @@
-"""The repository's files as answers: with ranges (RFC 9110 §14) and entity tags (§13)."""
+"""Serves the repository's files over HTTP, with range requests (RFC 9110 §14) and entity tags (§13)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ from urllib.parse import unquote
 from gateway.fleet.server.http_messages import JSON, Fields, FilePart, Request, Response, refusal
 from gateway.fleet.source import FolderSource
 
-# Keys and drafts may lie beside these three folders. No part begins with a dot.
+# Only these three folders are served, because keys and drafts may be next to them. No component starts with a
+# dot.
 _SERVED: Final = re.compile(r"/(?:metadata|targets|pieces)(?:/[A-Za-z0-9][A-Za-z0-9._+~%-]{0,254}){1,8}")
 _RANGE: Final = re.compile(r"bytes=([0-9]{0,18})-([0-9]{0,18})", re.IGNORECASE)
 _NOT_THERE: Final = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP})
@@ -21,13 +22,13 @@ _BYTES: Final = (("Content-Type", "application/octet-stream"),)
 
 
 class RepositoryFiles:
-    """Only plain files below `metadata`, `targets` and `pieces`. Links are not followed."""
+    """Serves the regular files under `metadata`, `targets` and `pieces`. Symlinks are not followed."""
 
     def __init__(self, folder: Path) -> None:
         self._source: Final = FolderSource(folder)
 
     def answer(self, request: Request) -> Response:
-        """To GET or HEAD."""
+        """Return the response to a GET or HEAD request."""
         path = unquote(request.path)
         if not _SERVED.fullmatch(path):
             return _not_found()
@@ -44,31 +45,36 @@ class RepositoryFiles:
 
 
 def _answer_with(descriptor: int, request: Request, content_type: Fields) -> Response:
-    found = os.fstat(descriptor)
-    if not stat.S_ISREG(found.st_mode):
+    status = os.fstat(descriptor)
+    if not stat.S_ISREG(status.st_mode):
         return _not_found()
-    # No Last-Modified: two publications within one second would have the same.
-    size, tag = found.st_size, f'"{found.st_mtime_ns:x}-{found.st_size:x}"'
+    # Last-Modified is omitted: two publications within one second would have the same value.
+    size, tag = status.st_size, f'"{status.st_mtime_ns:x}-{status.st_size:x}"'
     fields: Fields = (("ETag", tag), ("Accept-Ranges", "bytes"))
-    known = request.fields.get("if-none-match", "")
-    if tag in known or known == "*":
+    cached_tags = request.fields.get("if-none-match", "")
+    if tag in cached_tags or cached_tags == "*":
         return Response(304, fields=fields)
-    wanted = _wanted_range(request, tag, size)
-    if wanted is None:
+    byte_range = _wanted_range(request, tag, size)
+    if byte_range is None:
         return Response(200, fields=content_type + fields, file=FilePart(descriptor, 0, size))
-    if not wanted:
+    if not byte_range:
         reason = f"found a range outside the file, expected one within its {size:,} bytes"
         return refusal(416, reason, (("Content-Range", f"bytes */{size}"),))
-    fields += (("Content-Range", f"bytes {wanted.start}-{wanted.stop - 1}/{size}"),)
-    return Response(206, fields=content_type + fields, file=FilePart(descriptor, wanted.start, len(wanted)))
+    fields += (("Content-Range", f"bytes {byte_range.start}-{byte_range.stop - 1}/{size}"),)
+    return Response(
+        206, fields=content_type + fields, file=FilePart(descriptor, byte_range.start, len(byte_range))
+    )
 
 
 def _wanted_range(request: Request, tag: str, size: int) -> range | None:
-    """None for the whole file, as for several ranges: a server may ignore what it is asked for (§14.2)."""
-    asked = _RANGE.fullmatch(request.fields.get("range", ""))
-    if asked is None or request.method != "GET" or request.fields.get("if-range", tag) != tag:
+    """Return the requested byte range, or None to send the whole file.
+
+    Multiple ranges also give None, because a server may ignore the Range header (RFC 9110 §14.2).
+    """
+    match = _RANGE.fullmatch(request.fields.get("range", ""))
+    if match is None or request.method != "GET" or request.fields.get("if-range", tag) != tag:
         return None
-    first, last = asked.groups()
+    first, last = match.groups()
     if not first:
         return range(max(0, size - int(last)), size) if last else None
     if last and int(last) < int(first):

@@ -26,24 +26,25 @@ from gateway.fleet.local_socket import Action, Question
 from gateway.fleet.report import Orders, Report
 from gateway.fleet.server.coordinator import SERVER, Coordinator
 
-# Limit (Fleet): Requested logs and support files at the fleet server.
-# Beyond: The oldest finished one is discarded. If all are waiting, the request is refused.
+# Limit (Fleet): Requested logs and support files on the fleet server.
+# Beyond: The oldest finished one is discarded. If all are still pending, the request is rejected.
 FILES_MAX: Final = 16
-KEEP_S: Final = 3600  # a finished request; also the least time that a gateway gets to respond
-FOLLOW_UP_S: Final = 600  # for so long after an upload, the gateway reports often: more requests are likely
+KEEP_S: Final = 3600  # how long a finished request is kept; also the minimum time for a gateway to respond
+# the gateway reports more often for this long after an upload, as more requests are likely
+FOLLOW_UP_S: Final = 600
 FOLLOW_UP_ASK_S: Final = 20
 _TITLES: Final = {"log": "log", "support": "support file"}
 
 
 class _Transfer(msgspec.Struct, kw_only=True):
     view: FileView
-    deadline_s: float  # for the upload while it is waiting; after that, for the download
+    deadline_s: float  # the upload deadline while waiting, and afterwards the download deadline
     data: bytearray = msgspec.field(default_factory=bytearray)
     sha256: str | None = None
 
 
 class RequestedFiles:
-    """Each request, its outcome and each download is written to the fleet's audit."""
+    """Tracks file requests to gateways. Each request, outcome and download is recorded in the audit log."""
 
     def __init__(self, coordinator: Coordinator, clock: Clock) -> None:
         self._coordinator: Final = coordinator
@@ -55,7 +56,7 @@ class RequestedFiles:
         return {"request-file": self._request, "files": self._list, "download": self._download}
 
     def add_requests(self, gateway: str, orders: Orders) -> Orders:
-        """Return the response to a check-in with the open requests for that gateway."""
+        """Return `orders` with the gateway's pending file requests added."""
         transfers = [transfer for transfer in self._transfers.values() if transfer.view.gateway == gateway]
         views = [transfer.view for transfer in transfers if transfer.view.state == "waiting"]
         recent_s = self._now_s() + KEEP_S - FOLLOW_UP_S
@@ -100,11 +101,14 @@ class RequestedFiles:
             else:
                 self._transfers.pop(key, None)
 
-    async def _request(self, question: Question) -> FileView:
-        """Arguments: `gateway` and `kind`. Returns the same request again while it is waiting."""
-        gateway, kind = question.argument("gateway"), _kind(question.argument("kind"))
+    async def _request(self, request: Question) -> FileView:
+        """Request a file from a gateway, or return the same request if it is pending.
+
+        Arguments: `gateway` and `kind`.
+        """
+        gateway, kind = request.argument("gateway"), _kind(request.argument("kind"))
         report = self._last_report(gateway)
-        await self._coordinator.audit(question.by, f"requested the {_TITLES[kind]} of {gateway}")
+        await self._coordinator.audit(request.by, f"requested the {_TITLES[kind]} of {gateway}")
         for transfer in self._transfers.values():
             if (transfer.view.gateway, transfer.view.kind, transfer.view.state) == (gateway, kind, "waiting"):
                 return transfer.view
@@ -115,7 +119,7 @@ class RequestedFiles:
             id=secrets.token_hex(8),
             gateway=gateway,
             kind=kind,
-            by=question.by,
+            by=request.by,
             requested_ms=now_ms,
             reason=f"waiting for its next report; it reports every {duration(report.ask_s)}",
             file_name=f"{gateway}-{kind}-{stamp}.{'txt' if kind == 'log' else 'zip'}",
@@ -125,7 +129,7 @@ class RequestedFiles:
         return view
 
     def _last_report(self, gateway: str) -> Report:
-        """Raises `FleetError` if the gateway cannot upload a file."""
+        """Return a gateway's last report. Raises `FleetError` if the gateway cannot upload files."""
         member = self._coordinator.member(gateway)
         if member is None or member.is_shut_out:
             raise FleetError(f"found the gateway {gateway!r:.80}, expected a member of this fleet")
@@ -135,7 +139,7 @@ class RequestedFiles:
         if report.remote_support is None:
             raise FleetError(f"the agent of {gateway} is too old to upload files: update its release")
         if not report.remote_support:
-            raise FleetError(f"{gateway} uploads no files: {TURNED_OFF}")
+            raise FleetError(f"{gateway} does not upload files: {TURNED_OFF}")
         return report
 
     def _make_room(self) -> None:
@@ -143,21 +147,21 @@ class RequestedFiles:
             return
         finished = [key for key, transfer in self._transfers.items() if transfer.view.state != "waiting"]
         if not finished:
-            raise FleetError(f"{FILES_MAX} requests are waiting already: retry when one has ended")
+            raise FleetError(f"{FILES_MAX} requests are already pending: retry when one has finished")
         del self._transfers[finished[0]]
 
-    async def _list(self, _question: Question) -> list[FileView]:
+    async def _list(self, _request: Question) -> list[FileView]:
         return [transfer.view for transfer in reversed(self._transfers.values())]
 
-    async def _download(self, question: Question) -> FileContent:
-        key = question.argument("id")
+    async def _download(self, request: Question) -> FileContent:
+        key = request.argument("id")
         transfer = self._transfers.get(key)
         if transfer is None:
             raise FleetError(f"found no file {key!r:.40}: it has expired, or the fleet server has restarted")
         view = transfer.view
         if view.state != "ready":
-            raise FleetError(f"the {_TITLES[view.kind]} of {view.gateway} is not here: {view.reason}")
-        await self._coordinator.audit(question.by, f"downloaded the {_TITLES[view.kind]} of {view.gateway}")
+            raise FleetError(f"the {_TITLES[view.kind]} of {view.gateway} is not available: {view.reason}")
+        await self._coordinator.audit(request.by, f"downloaded the {_TITLES[view.kind]} of {view.gateway}")
         return FileContent(file_name=view.file_name, data=bytes(transfer.data))
 
     async def _complete(self, transfer: _Transfer) -> None:
@@ -166,14 +170,16 @@ class RequestedFiles:
             return
         view = transfer.view = replace(transfer.view, state="ready", reason="", size_bytes=len(transfer.data))
         transfer.deadline_s = self._now_s() + KEEP_S
-        did = f"received the {_TITLES[view.kind]} of {view.gateway} ({size(view.size_bytes)})"
-        await self._coordinator.audit(SERVER, did)
+        description = f"received the {_TITLES[view.kind]} of {view.gateway} ({size(view.size_bytes)})"
+        await self._coordinator.audit(SERVER, description)
 
     async def _fail(self, transfer: _Transfer, reason: str) -> None:
         view = transfer.view = replace(transfer.view, state="failed", reason=reason)
         transfer.data.clear()
         transfer.deadline_s = self._now_s() + KEEP_S
-        await self._coordinator.audit(SERVER, f"got no {_TITLES[view.kind]} of {view.gateway}: {reason}")
+        await self._coordinator.audit(
+            SERVER, f"did not receive the {_TITLES[view.kind]} of {view.gateway}: {reason}"
+        )
 
     def _now_s(self) -> float:
         return self._clock.monotonic_ns() / 1e9
