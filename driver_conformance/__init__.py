@@ -1,7 +1,8 @@
-"""The laws that every value driver must obey, as a test suite.
+"""A conformance test suite: the rules ("laws") that every value driver must obey.
 
 Each law runs a gateway with the driver's default configuration against the driver's simulator, and observes
-it from outside: at an MQTT broker, at an OPC UA server, in the history and in the data of the console.
+it from outside: at an MQTT broker, at an OPC UA server, in the history and in the console's data.
+
 Start with `adapter.py`; docs/development/drivers.md has an example.
 """
 

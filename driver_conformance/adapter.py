@@ -16,7 +16,7 @@ LEVEL: Final = "level"
 """A numeric tag that stays available when `FLOW` fails."""
 
 FLOW: Final = "flow"
-"""A numeric tag that can fail alone: it is in another message, node or block than `LEVEL`."""
+"""A numeric tag that can fail on its own: it is in a different message, node or block from `LEVEL`."""
 
 SETPOINT: Final = "setpoint"
 """A writable numeric tag."""
@@ -33,7 +33,7 @@ class Extreme:
     send: Callable[[], None]
     """Make the device send the value from now on."""
     exact: object = None
-    """The value as JSON carries it without loss. None if the tag must not be good."""
+    """The expected value in lossless JSON form, or None if the tag's quality must not be good."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -56,23 +56,26 @@ class Adapter(abc.ABC):
 
     clock: Clock
     folder: Path
-    """The directory of the configuration, for files that it names."""
+    """The configuration directory, for files that the configuration refers to."""
     writes: list[tuple[str, float]] = field(default_factory=list)
-    """Append (tag, value) for each tag that a write sets in the device."""
+    """The writes that the device has received.
+
+    The adapter appends (tag, value) for each tag that a write sets.
+    """
 
     @property
     @abc.abstractmethod
     def stale_after_s(self) -> float:
-        """The time after which the manual says that the tags of a silent device are not good."""
+        """The documented time after which the tags of an unresponsive device are no longer good."""
 
     @property
     def recovers_within_s(self) -> float:
-        """The longest time until the driver reads a device or point that has returned."""
+        """The longest time that the driver may take to read a device or point that is available again."""
         return 90.0
 
     @property
     def timeout_fails_device(self) -> bool:
-        """Whether one request without a response makes all tags of the device bad, as a lost device does."""
+        """Whether a single request timeout makes all of the device's tags bad, as losing the device does."""
         return False
 
     @abc.abstractmethod
@@ -131,7 +134,9 @@ class Adapter(abc.ABC):
         raise NotImplementedError
 
     def write_faults(self) -> Sequence[WriteFault]:
-        """Return refusals, lost confirmations and ambiguous responses (`command-outcomes`)."""
+        """Return the write faults to test: rejections, lost acknowledgements and ambiguous responses
+        (`command-outcomes`).
+        """
         raise NotImplementedError
 
     def shift_clock(self, offset_s: int) -> None:
@@ -143,5 +148,7 @@ class Adapter(abc.ABC):
         raise NotImplementedError
 
     def grant_less(self) -> str:
-        """Grant less than the driver requests; return a text that status must contain (`reduced-grant`)."""
+        """Grant less than the driver requests, and return text that the link's status must contain
+        (`reduced-grant`).
+        """
         raise NotImplementedError

@@ -12,7 +12,10 @@ _CONNECT, _PUBLISH, _SUBSCRIBE, _PINGREQ = 1, 3, 8, 12  # §2.2.1
 
 
 class RecordingBroker:
-    """Pass `handle` to `listen`. `messages` has the payloads by topic, in order of arrival."""
+    """A broker that records published messages.
+
+    Pass `handle` to `listen`. `messages` holds the payloads by topic, in order.
+    """
 
     def __init__(self) -> None:
         self.messages: Final[defaultdict[str, list[dict[str, Any]]]] = defaultdict(list)
@@ -27,7 +30,7 @@ class RecordingBroker:
         """Send a short message to the client with QoS 0."""
         assert self._subscriber is not None
         body = struct.pack(">H", len(topic)) + topic.encode() + json.dumps(message).encode()
-        assert len(body) < 128  # the length takes one byte
+        assert len(body) < 128  # so that the remaining length fits in one byte
         self._subscriber.write(bytes([_PUBLISH << 4, len(body)]) + body)
 
     async def handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -1,4 +1,4 @@
-"""A TCP proxy between the gateway and a simulator that can fail as a network does."""
+"""A TCP proxy between the gateway and a simulator, for simulating network failures."""
 
 from __future__ import annotations
 
@@ -46,7 +46,9 @@ async def listen(stack: AsyncExitStack, handle: Handler) -> int:
 
 
 class Cable:
-    """Forwards connections from `port` to the simulator's port."""
+    """A TCP proxy that forwards connections from `port` to the simulator's port, and can
+    stall or cut them.
+    """
 
     def __init__(self, target_port: int) -> None:
         self.port = 0
@@ -68,13 +70,13 @@ class Cable:
         self._forwarding.clear()
 
     def cut(self) -> None:
-        """Close all connections, and each new one at once."""
+        """Close all connections, and close new ones immediately."""
         self._is_cut = True
         for writer in self._writers:
             writer.close()
 
     def repair(self) -> None:
-        """Forward again."""
+        """Resume forwarding after `stall` or `cut`."""
         self._is_cut = False
         self._forwarding.set()
 

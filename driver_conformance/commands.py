@@ -1,4 +1,4 @@
-"""Laws about commands: the outcome is true, and a write changes nothing but its tag."""
+"""Laws about commands: the reported outcome is accurate, and a write changes only its own tag."""
 
 from __future__ import annotations
 
@@ -10,11 +10,13 @@ from driver_conformance.expectations import expect_initial_values, expect_not_go
 from driver_conformance.site import Site, running_site
 from gateway.core.command import Outcome
 
-SETTLE_S: Final = 10  # for a repeated write to show
+SETTLE_S: Final = 10  # time allowed for a duplicate write to appear
 
 
 async def command_outcomes(adapter: Adapter) -> None:
-    """`sent` means confirmed, `rejected` means that nothing changed, and any doubt is `unknown`."""
+    """Check that `sent` means confirmed, `rejected` means that nothing changed, and any doubt gives
+    `unknown`.
+    """
     async with running_site(adapter) as site:
         await expect_initial_values(site)
         await _write(site, SETPOINT, 40)
@@ -25,13 +27,15 @@ async def command_outcomes(adapter: Adapter) -> None:
             await asyncio.sleep(SETTLE_S)
             await expect_initial_values(site)
             count = adapter.writes.count((SETPOINT, value))
-            found = f"{fault.name}: found {outcome.value} ({reason}) and {count} writes in the device"
-            require(outcome is fault.outcome, f"{found}, expected {fault.outcome.value}")
-            require(count <= (0 if outcome is Outcome.REJECTED else 1), found)
+            summary = f"{fault.name}: found {outcome.value} ({reason}) and {count} writes in the device"
+            require(outcome is fault.outcome, f"{summary}, expected {fault.outcome.value}")
+            require(count <= (0 if outcome is Outcome.REJECTED else 1), summary)
 
 
 async def isolated_write(adapter: Adapter) -> None:
-    """A write changes only its own tag, and is not repeated by a later write or after an outage."""
+    """Check that a write changes only its own tag, and is not repeated by a later write or
+    after an outage.
+    """
     adapter.set_value(NEIGHBOUR, 7)
     async with running_site(adapter) as site:
         await expect_initial_values(site)
@@ -52,12 +56,14 @@ async def isolated_write(adapter: Adapter) -> None:
         adapter.resume()
         await expect_initial_values(site)
         await asyncio.sleep(SETTLE_S)
-        require(not adapter.writes, f"an outage repeated {adapter.writes}")
+        require(not adapter.writes, f"writes were repeated after an outage: {adapter.writes}")
 
 
 async def _write(site: Site, tag: str, value: int) -> None:
     outcome, reason = await site.write(tag, value)
     require(outcome is Outcome.SENT, f"an ordinary write of {tag} is {outcome.value}: {reason}")
     await site.wait_until(
-        lambda: (tag, value) in site.adapter.writes, 1, f"{tag} is `sent`, but the device has no write"
+        lambda: (tag, value) in site.adapter.writes,
+        1,
+        f"{tag} is `sent`, but the device has received no write",
     )

@@ -11,7 +11,7 @@ INITIAL_VALUES: Final = {LEVEL: 11, FLOW: 22}
 MARGIN_S: Final = 2.0
 """Added to each stated time, for delivery to the broker and for timers that run once a second."""
 
-OBSERVATIONS_MAX: Final = 8  # about 5 s, for the history to follow the broker
+OBSERVATIONS_MAX: Final = 8  # about 5 s, for the history to catch up with the broker
 
 
 def require(condition: object, failure: str) -> None:
@@ -21,17 +21,21 @@ def require(condition: object, failure: str) -> None:
 
 
 async def expect_good(site: Site, tag: str, value: int) -> None:
-    """Check that the tag becomes good with this value, in every place."""
+    """Check that the tag becomes good with this value at the broker, the server, the history
+    and the console.
+    """
     await site.wait_until(
         lambda: site.at_broker(tag) == (True, value),
         site.adapter.recovers_within_s,
         f"{tag} is not good with the value {value} at the broker",
     )
     for _ in range(OBSERVATIONS_MAX):
-        wrong = {place: seen for place, seen in (await site.observe(tag)).items() if seen != (True, value)}
-        if not wrong:
+        mismatches = {
+            output: seen for output, seen in (await site.observe(tag)).items() if seen != (True, value)
+        }
+        if not mismatches:
             break
-    require(not wrong, f"expected {tag} to be good with the value {value}, found {wrong}")
+    require(not mismatches, f"expected {tag} to be good with the value {value}, found {mismatches}")
 
 
 async def expect_initial_values(site: Site) -> None:
@@ -41,9 +45,9 @@ async def expect_initial_values(site: Site) -> None:
 
 
 async def expect_not_good(site: Site, tag: str, *, within_s: float) -> None:
-    """Check that the tag stops being good in time, in every place."""
+    """Check that the tag stops being good in time at the broker, the server, the history and the console."""
     await site.wait_until(
         lambda: not site.at_broker(tag).is_good, within_s + MARGIN_S, f"{tag} is still good at the broker"
     )
-    places = [place for place, seen in (await site.observe(tag)).items() if seen.is_good]
-    require(not places, f"{tag} is not good at the broker, but still good at: {', '.join(places)}")
+    still_good = [output for output, seen in (await site.observe(tag)).items() if seen.is_good]
+    require(not still_good, f"{tag} is not good at the broker, but still good at: {', '.join(still_good)}")

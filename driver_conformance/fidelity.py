@@ -1,4 +1,4 @@
-"""Laws about the content of a value: its number, its time, its order, and the losses that a peer imposes."""
+"""Laws about data fidelity: exact values, timestamps, event order, and limits that a peer imposes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ CLOCK_REPORTED_WITHIN_S: Final = 60
 
 
 async def extreme_values(adapter: Adapter) -> None:
-    """An extreme value affects only its own tag, and is either exact or not good."""
+    """Check that an extreme value affects only its own tag, and is either exact or not good."""
     async with running_site(adapter) as site:
         await expect_initial_values(site)
         first_message = len(site.messages(LEVEL))
@@ -31,8 +31,8 @@ async def extreme_values(adapter: Adapter) -> None:
             points = (await site.get("/v1/points"))["points"]
             (point,) = [point for point in points if point["name"].endswith(f"/{extreme.tag}")]
             served = (await site.observe(extreme.tag))["server"]
-            for place, (is_good, value) in {
-                # A server has types of its own for dates and arrays, so only its numbers are compared.
+            for output, (is_good, value) in {
+                # The server has its own types for dates and arrays, so only its numbers are compared.
                 "server": (served.is_good and not isinstance(extreme.exact, str | list), served.value),
                 "broker": site.at_broker(extreme.tag),
                 "history": (stored["quality"] == "good", stored.get("value")),
@@ -40,14 +40,16 @@ async def extreme_values(adapter: Adapter) -> None:
             }.items():
                 require(
                     not is_good or (extreme.exact is not None and value == extreme.exact),
-                    f"{place}: {extreme.tag} is good with {value!r}, expected {extreme.exact!r} or not good",
+                    f"{output}: {extreme.tag} is good with {value!r}, expected {extreme.exact!r} or not good",
                 )
         disturbed = [message for message in site.messages(LEVEL)[first_message:] if message["q"] != "good"]
         require(not disturbed, f"an extreme value of another tag affected {LEVEL}: {disturbed}")
 
 
 async def device_clock(adapter: Adapter) -> None:
-    """A device clock that is far off is reported, and the report ends when the clock is corrected."""
+    """Check that a large device clock offset is reported, and that the warning ends when the clock is
+    corrected.
+    """
     async with running_site(adapter) as site:
         await expect_initial_values(site)
         for offset_s in (*CLOCK_OFFSETS_S, 0):
@@ -65,7 +67,9 @@ async def device_clock(adapter: Adapter) -> None:
 
 
 async def gateway_time(adapter: Adapter) -> None:
-    """With `timestamps: gateway`, the values of a device with a wrong clock are good and have our time."""
+    """Check that with `timestamps: gateway`, a device with a wrong clock gives good values with the gateway's
+    time.
+    """
     adapter.shift_clock(CLOCK_OFFSETS_S[0])
     async with running_site(adapter, timestamps="gateway") as site:
         await expect_initial_values(site)
@@ -80,7 +84,7 @@ async def gateway_time(adapter: Adapter) -> None:
 
 
 async def event_order(adapter: Adapter) -> None:
-    """An older event is stored, but never replaces a newer current value."""
+    """Check that an older event is stored but never replaces a newer current value."""
     async with running_site(adapter) as site:
         await expect_initial_values(site)
         adapter.set_value(LEVEL, 50)
@@ -94,14 +98,19 @@ async def event_order(adapter: Adapter) -> None:
         await asyncio.sleep(MARGIN_S)
         seen = await site.observe(LEVEL)
         newest = max(site.messages(LEVEL), key=lambda message: message["t"])  # receivers order events by `t`
-        wrong = {place: seen[place] for place in seen.keys() - {"broker"} if seen[place] != (True, 50)}
-        require(not wrong and newest["v"] == 50, f"an older event replaced the value 50: {wrong or newest}")
+        mismatches = {
+            output: seen[output] for output in seen.keys() - {"broker"} if seen[output] != (True, 50)
+        }
+        require(
+            not mismatches and newest["v"] == 50,
+            f"an older event replaced the value 50: {mismatches or newest}",
+        )
         stored = [row.get("value") for row in await site.stored_values(LEVEL, last_s=3600)]
         require(40 in stored, f"the older event is not in the history: {stored}")
 
 
 async def reduced_grant(adapter: Adapter) -> None:
-    """When the peer grants less than the driver requested, the link's status says so."""
+    """Check that the link's status reports it when the peer grants less than the driver requested."""
     expected = adapter.grant_less()
     async with running_site(adapter) as site:
         await expect_initial_values(site)

@@ -1,4 +1,6 @@
-"""Laws about silence and recovery: good means that the device still delivers the value."""
+"""Laws about unresponsive devices and recovery: good quality means that the device still
+delivers the value.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +18,15 @@ from driver_conformance.expectations import (
 )
 from driver_conformance.site import HEARTBEAT_S, Site, running_site
 
-STEADY_S: Final = 10  # of normal operation before a fault, so that a driver can learn a message's period
+STEADY_S: Final = 10  # normal operation before a fault, so that a driver can learn a message's period
 COST_PERIOD_S: Final = 20
 COST_TOLERANCE: Final = 1.15  # a period can contain one scan more or less
 
 
 async def silent_device(adapter: Adapter) -> None:
-    """The tags of a silent device stop being good within the stated time, and get no new timestamp."""
+    """Check that the tags of an unresponsive device stop being good within the stated time and get no new
+    timestamp.
+    """
     async with running_site(adapter) as site:
         await expect_initial_values(site)
         await asyncio.sleep(STEADY_S)
@@ -37,7 +41,9 @@ async def silent_device(adapter: Adapter) -> None:
 
 
 async def silent_part(adapter: Adapter) -> None:
-    """The same holds for one message, node or block while the rest of the device keeps working."""
+    """Check that a tag stops being good when only its message, node or block stops, while the rest of the
+    device works.
+    """
     async with running_site(adapter) as site:
         await expect_initial_values(site)
         await asyncio.sleep(STEADY_S)
@@ -62,7 +68,7 @@ async def silent_part(adapter: Adapter) -> None:
 
 
 async def recovery(adapter: Adapter) -> None:
-    """After an outage a tag is good again everywhere, even if its value has not changed."""
+    """Check that after an outage a tag is good again everywhere, even if its value has not changed."""
     async with running_site(adapter) as site:
         await expect_initial_values(site)
         for begin_outage in (*adapter.outages(), *adapter.freezes()):
@@ -75,7 +81,7 @@ async def recovery(adapter: Adapter) -> None:
 
 
 async def late_point(adapter: Adapter) -> None:
-    """A point that is missing at connect time is read without a restart once it exists."""
+    """Check that a point that is missing at connect time is read once it exists, without a restart."""
     adapter.remove_point()
     async with running_site(adapter) as site:
         await expect_good(site, LEVEL, INITIAL_VALUES[LEVEL])
@@ -86,7 +92,7 @@ async def late_point(adapter: Adapter) -> None:
 
 
 async def returning_point(adapter: Adapter) -> None:
-    """A point that disappears and returns is read again, at its original cost in requests."""
+    """Check that a point that disappears and returns is read again, with no more requests than before."""
     async with running_site(adapter) as site:
         await expect_initial_values(site)
         original_cost = await _count_requests(adapter)
@@ -104,7 +110,7 @@ async def returning_point(adapter: Adapter) -> None:
 
 
 async def link_state(adapter: Adapter) -> None:
-    """A link counts as up only while values can flow, and says why it is not up."""
+    """Check that a link is up only while values can flow, and otherwise reports a reason."""
     adapter.withhold_values()
     async with running_site(adapter) as site:
         await _expect_link_not_up(site, "the device has never delivered a value")

@@ -1,4 +1,4 @@
-"""A gateway that reads an adapter's device, and the places where users see its values."""
+"""A test gateway that reads an adapter's device, and access to the outputs where users see its values."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _VALUE_ATTRIBUTE: Final = 13  # OPC UA Part 6, A.1
 
 
 class Observation(NamedTuple):
-    """A tag as one place shows it."""
+    """A tag's quality and value at one output: broker, server, history or console."""
 
     is_good: bool
     value: Any
@@ -51,20 +51,20 @@ class Site:
         return self.adapter.clock.wall_ns() // 1_000_000
 
     def messages(self, tag: str) -> list[dict[str, Any]]:
-        """Return the messages of a publish rule with default settings."""
+        """Return a tag's messages from the publish rule with default settings."""
         return self._broker.messages[f"changes/{DEVICE}/{tag}"]
 
     def heartbeats(self, tag: str) -> list[dict[str, Any]]:
-        """Return the messages of a publish rule that repeats unchanged values."""
+        """Return a tag's messages from the publish rule that repeats unchanged values."""
         return self._broker.messages[f"heartbeats/{DEVICE}/{tag}"]
 
     def at_broker(self, tag: str) -> Observation:
-        """Return the last message."""
+        """Return the quality and value of the tag's last message at the broker."""
         messages = self.messages(tag) or [{"q": "none", "v": None}]
         return Observation(messages[-1]["q"] == "good", messages[-1]["v"])
 
     async def observe(self, tag: str) -> dict[str, Observation]:
-        """Return the tag as each place shows it. The history is read for the next half second."""
+        """Return the tag's quality and value at each output. The history is read for the next half second."""
         start_ns = self.adapter.clock.wall_ns()
         await asyncio.sleep(0.6)
         spans = await self._history(tag, start_ns, start_ns + 500_000_000, "span", "&every=1s")
@@ -78,7 +78,7 @@ class Site:
         }
 
     async def stored_values(self, tag: str, *, last_s: int) -> list[dict[str, Any]]:
-        """Return the history's values of the last seconds."""
+        """Return the tag's history rows for the last `last_s` seconds."""
         now_ns = self.adapter.clock.wall_ns()
         return await self._history(tag, now_ns - last_s * 10**9, now_ns + 10**9, "value", "")
 
@@ -193,7 +193,8 @@ async def running_site(adapter: Adapter, **link_keys: Any) -> AsyncIterator[Site
         running.add_done_callback(lambda _task: started.set())
         try:
             await started.wait()
-            for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):  # they belong to the test runner
+            # leave these signals to the test runner
+            for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
                 asyncio.get_running_loop().remove_signal_handler(number)
             yield Site(adapter, broker, gateway)
         finally:

@@ -1,4 +1,6 @@
-"""`at` of a tag: `point:temperature`, `task:control.stack_free`, `job:control.missed`."""
+"""The `at` address of a tag, such as `point:temperature`, `task:control.stack_free` or
+`job:control.missed`.
+"""
 
 from __future__ import annotations
 
@@ -33,52 +35,55 @@ FIGURES: Final[Mapping[str, Mapping[str, ValueType]]] = MappingProxyType(
         "lock": {"inversions": _WHOLE, "longest_wait": _REAL, "owner": _TEXT, "waiting": _WHOLE},
     }
 )  # fmt: skip
-"""What things with a name have. Counters of the firmware (`statistic`) have names of their own."""
+"""The figures and their types for each kind of named object.
+
+Counters (`statistic`) are named by the firmware instead.
+"""
 SINGLE: Final[Mapping[str, Mapping[str, ValueType]]] = MappingProxyType(
     {
         "board": {"boot": _WHOLE, "reset": _TEXT, "unfed": _WHOLE, "uptime": _WHOLE},
         "firmware": {"update": _TEXT, "version": _TEXT},
     }
 )
-"""What there is only one of."""
+"""The figures and their types for the objects that exist once per board."""
 LEASED: Final = frozenset({("task", "suspended"), ("task", "priority"), ("interrupt", "masked")})
-"""What can be changed for some time."""
+"""The figures that can be changed temporarily, for the duration of a lease."""
 KINDS: Final = ("point", *FIGURES, "statistic", *SINGLE)
-_EXPECTED: Final = "such as point:NAME, task:NAME.stack_free or board:uptime"
+_EXPECTED: Final = "an address such as point:NAME, task:NAME.stack_free or board:uptime"
 
 
 class Address(NamedTuple):
-    """What a tag shows: a point of the application, or a figure of something with a name."""
+    """A parsed tag address: an application point, or a diagnostic figure of a task, heap or other object."""
 
     kind: str  # one of `KINDS`
-    name: str  # of the point, task or group of statistics; empty for the board
+    name: str  # name of the point, object or statistics group; empty for the board
     figure: str  # empty for a point
 
     @property
     def value_type(self) -> ValueType:
-        """Type of its value; of a point the tag says it."""
+        """The type of the value at this address. For a point, the tag's `type` applies instead."""
         if self.kind in SINGLE:
             return SINGLE[self.kind][self.figure]
         return FIGURES.get(self.kind, {}).get(self.figure, _WHOLE)
 
     @property
     def is_leased(self) -> bool:
-        """The board takes a change back by itself."""
+        """Whether the board automatically reverts a write to this address when its lease ends."""
         return (self.kind, self.figure) in LEASED
 
     @property
     def is_start(self) -> bool:
-        """A button: writing true starts a job."""
+        """Whether writing true to this address starts a job."""
         return (self.kind, self.figure) == ("job", "start")
 
     @property
     def is_image(self) -> bool:
-        """Writing a version updates the firmware."""
+        """Whether writing a version to this address updates the firmware."""
         return (self.kind, self.figure) == ("firmware", "version")
 
     @property
     def is_writable(self) -> bool:
-        """Whether a tag may have `write`; the firmware can still refuse it."""
+        """Whether a tag at this address may have `write`. The firmware can still reject the write."""
         return self.kind == "point" or self.is_leased or self.is_start or self.is_image
 
     def __str__(self) -> str:
@@ -86,7 +91,10 @@ class Address(NamedTuple):
 
 
 def read_address(value: object) -> Address:
-    """Raises a fault. Names may have dots, figures have none."""
+    """Parse a tag address, raising a validation error if it is invalid.
+
+    Names may contain dots; figures may not.
+    """
     if isinstance(value, Address):
         return value
     kind, _, rest = value.partition(":") if isinstance(value, str) else ("", "", "")
@@ -95,9 +103,9 @@ def read_address(value: object) -> Address:
     if kind == "point":
         return Address(kind, rest, "")
     name, _, figure = ("", "", rest) if kind in SINGLE else rest.rpartition(".")
-    known = SINGLE.get(kind) or FIGURES.get(kind)
-    if known is not None and figure not in known:
-        raise fault(f"{figure!r} in {shown(value)}", one_of(known))
+    figures = SINGLE.get(kind) or FIGURES.get(kind)
+    if figures is not None and figure not in figures:
+        raise fault(f"{figure!r} in {shown(value)}", one_of(figures))
     if kind not in SINGLE and not name:
         raise fault(shown(value), _EXPECTED)
     return Address(kind, name, figure)

@@ -1,4 +1,4 @@
-"""From the configuration of one link and its board to a driver that reads it."""
+"""Compiles the configuration of a link and its board into a plan from which the driver is created."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ if TYPE_CHECKING:
 
 
 class LinkParts(LinkPlan, frozen=True):
-    """Implements `CompiledLink`."""
+    """A compiled link to one board. Implements `CompiledLink`."""
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> RtosDriver:
-        """As `CompiledLink.make_driver`."""
+        """Create the driver for this link."""
         from drivers.rtos.driver import RtosDriver
 
         return RtosDriver(self, sink=sink, clock=clock)
 
 
 def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[str, ScanClass]) -> LinkParts:
-    """A layout for each scan class of the board."""
+    """Compile a link, with one layout for each scan class of its board."""
     addresses: dict[Layout, tuple[Address, ...]] = {}
     periods_ns: dict[Layout, int] = {}
     for device in devices:
@@ -41,11 +41,11 @@ def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[s
             addresses[layout] = tuple(tag.model.at for tag in tags if isinstance(tag.model, RtosTag))
             periods_ns[layout] = scans[layout.scan].every_ns
     problems = [
-        Problem((*device.path, "link"), f"a second board on {link.name}", "a link for each board")
+        Problem((*device.path, "link"), f"a second board on {link.name}", "a separate link for each board")
         for device in devices[1:]
     ]
     problems += [
-        Problem((*device.path, "firmware"), "firmware", f"image_key at the link {link.name}")
+        Problem((*device.path, "firmware"), "firmware", f"image_key on the link {link.name}")
         for device in devices[:1]
         if isinstance(device.model, RtosDevice) and device.model.firmware is not None
         if isinstance(link.model, RtosLink) and link.model.image_key is None
@@ -67,7 +67,7 @@ def _target(tag: RtosTag) -> Target:
 
 
 def _read_key(link: LinkSpec, problems: list[Problem]) -> bytes | None:
-    """What the firmware has too; a fault in its file is among the problems."""
+    """Return the key shared with the firmware, or None. An invalid key file is appended to `problems`."""
     assert isinstance(link.model, RtosLink)
     if link.model.key_file is None:
         return None

@@ -1,4 +1,4 @@
-"""What happens on a board between two scans: once in the log, and as alarms of the device for some time."""
+"""Board events that occur between scans. Each is logged once and raises a temporary device alarm."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from firmware_bridge.agent_client import AgentClient, BoardEvent, EventKind
 from gateway.core.alarms import AlarmPriority, Fault, ReportedAlarms
 from gateway.core.clock import Clock
 
-HOLD_NS: Final = 60_000_000_000  # how long after an event its alarm stays active
+HOLD_NS: Final = 60_000_000_000  # how long an event's alarm stays active
 _log = logging.getLogger("gateway.link")
 
 
 class EventWatch:
-    """Of one board with the agent."""
+    """Polls the events of one board whose firmware includes the agent."""
 
     def __init__(self, device: str, agent: AgentClient, firmware: Firmware, clock: Clock) -> None:
         self.alarms: ReportedAlarms | None = None
@@ -27,29 +27,29 @@ class EventWatch:
         self._start: int | None = None
         self._cursor = 0
         self._names: Mapping[tuple[EventKind, int], str] = {}
-        self._faults: Final[dict[str, Fault]] = {}  # the last of each code
+        self._faults: Final[dict[str, Fault]] = {}  # the latest fault for each code
 
     async def look(self) -> None:
-        """Ask for what happened since the last time. Raises what the agent's client raises."""
+        """Fetch and report the events since the last poll. Errors from the agent client propagate."""
         await self._firmware.look()
         if not self._firmware.has_agent:
             return
-        found = await self._agent.events(self._cursor)
-        if found.start != self._start:  # another start of the board: its events are counted anew
+        page = await self._agent.events(self._cursor)
+        if page.start != self._start:  # the board has restarted, so its event cursor starts over
             self._names = await self._read_names()
-            self._start = found.start
+            self._start = page.start
             if self._cursor:
-                found = await self._agent.events(0)
-        self._cursor = found.cursor
-        if found.lost:
-            extra = {"device": self._device, "events": found.lost}
-            _log.warning("events of a board were lost, as it keeps only the last ones", extra=extra)
-        for event in found.events:
+                page = await self._agent.events(0)
+        self._cursor = page.cursor
+        if page.lost:
+            extra = {"device": self._device, "events": page.lost}
+            _log.warning("board events lost: the board keeps only the most recent ones", extra=extra)
+        for event in page.events:
             self._take(event)
         self._report()
 
     def lose(self) -> None:
-        """The board does not answer."""
+        """Mark the board's alarms as lost because it does not respond."""
         if self.alarms is not None:
             self.alarms.lost(self._device)
 
@@ -64,17 +64,18 @@ class EventWatch:
         name = self._names.get((event.kind, event.which), f"#{event.which}")
         at_ns = self._clock.wall_ns() - event.age_ms * 1_000_000
         if event.kind == "deadline missed":
-            text = f"{name} missed its deadline: {event.value / 1000:g} ms had passed since it was due"
+            text = f"{name} missed its deadline: {event.value / 1000:g} ms elapsed since it was due"
         elif event.kind == "priority inversion":
-            text = f"a more urgent task waits for task #{event.value}, which holds {name}"
+            text = f"a higher-priority task is waiting for task #{event.value}, which holds {name}"
         else:
-            text = f"the board took back a change of #{event.value}"
+            text = f"the board reverted a change to #{event.value}"
         extra = {"device": self._device, "reason": text, "age_s": event.age_ms / 1000}
         if event.kind == "lease ended":
             _log.info("lease ended", extra=extra)
             return
         code = f"{event.kind} {name}"
-        if code not in self._faults and self.alarms is None:  # alarms are logged when they come
+        # with alarms enabled, the alarm is logged instead
+        if code not in self._faults and self.alarms is None:
             _log.warning("%s", event.kind, extra=extra)
         self._faults[code] = Fault(code=code, text=text, priority=AlarmPriority.HIGH, source_time_ns=at_ns)
 

@@ -1,4 +1,4 @@
-"""`when`: a tag that has to be true, or false with `not`, before a board is started anew."""
+"""The `when` condition: a tag that must be true (or false, with `not`) before a board may be restarted."""
 
 from __future__ import annotations
 
@@ -15,21 +15,24 @@ _NOT: Final = "not "
 
 
 class Condition(NamedTuple):
-    """Of a site."""
+    """A restart condition on one tag of the site."""
 
-    device: str  # empty: the board's own
+    device: str  # empty for a tag of the board itself
     tag: str
     is_not: bool
 
     def objection(self, board: str, find: FindValue | None) -> str:
-        """Why it does not hold now; empty while it does. What is not known for sure does not hold."""
+        """Return why the condition is not met, or an empty string if it is.
+
+        A value that is not good never meets it.
+        """
         device = self.device or board
-        found = None if find is None else find(device, self.tag)
-        if found is None:
-            return f"there is no tag {device}/{self.tag}"
-        value, quality = found
+        reading = None if find is None else find(device, self.tag)
+        if reading is None:
+            return f"tag {device}/{self.tag} does not exist"
+        value, quality = reading
         if not is_good(quality) or not isinstance(value, bool | int | float):
-            return f"{device}/{self.tag} is not known for sure"
+            return f"{device}/{self.tag} has no good value"
         return "" if bool(value) is not self.is_not else f"{device}/{self.tag} is {value}"
 
     def __str__(self) -> str:
@@ -43,7 +46,7 @@ def _read(value: object) -> Condition:
     is_not = text.startswith(_NOT)
     device, slash, tag = text.removeprefix(_NOT).strip().rpartition("/")
     if not is_name(tag) or (slash and not is_name(device)):
-        raise fault(shown(value), "a tag such as press/stopped, or `not running` for one of this board")
+        raise fault(shown(value), "a tag such as press/stopped, or `not running` for a tag of this board")
     return Condition(device, tag, is_not)
 
 

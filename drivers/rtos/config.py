@@ -1,4 +1,4 @@
-"""What users write for boards with a real-time operating system: where the board is, and its tags."""
+"""Configuration models for boards with a real-time operating system: the link, the device and its tags."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from gateway.config.values import Duration, FileRef, HostPort, Text, fault, host
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 
-PORT: Final = 1337  # of Zephyr's UDP transport
+PORT: Final = 1337  # default port of Zephyr's UDP transport
 LINE: Final = "115200-8N1"
 
 
@@ -29,12 +29,12 @@ def _host(value: object) -> HostPort | None:
         return None
     address = value if isinstance(value, HostPort) else host_port(value, PORT)
     if not address.port:
-        raise fault("the port 0", "a port from 1 to 65535")
+        raise fault("port 0", "a port from 1 to 65535")
     return address
 
 
 class RtosLink(Link):
-    """A connection to one board that answers SMP, the protocol of MCUmgr."""
+    """A connection to one board that supports SMP, the protocol of MCUmgr."""
 
     driver: Literal["rtos"] = Field(description="The protocol of the link.")
     transport: Literal["udp", "serial", "serial_over_tcp"] = Field(
@@ -43,7 +43,7 @@ class RtosLink(Link):
         "serial port of an emulated board.",
     )
     host: Annotated[HostPort | None, PlainValidator(_host), WithJsonSchema({"type": "string"})] = Field(
-        None, description=f"Address of the board; without a port {PORT}. Not with serial."
+        None, description=f"Address of the board. The default port is {PORT}. Not used with serial."
     )
     port: Port | None = Field(
         None, description="Serial port, preferably as /dev/serial/by-id/…. Only with serial."
@@ -52,27 +52,27 @@ class RtosLink(Link):
         LINE,
         validate_default=True,
         description="Baud rate, data bits, parity, stop bits: `115200-8N1`. The gateway never sends faster "
-        "than this, because boards with small buffers would lose data. Not with udp.",
+        "than this, because boards with small buffers would lose data. Not used with udp.",
     )
     timeout_ns: Annotated[int, Duration("50ms", "60s")] = Field(
         "2s",
         validate_default=True,
         alias="timeout",
-        description="Longest wait for an answer. Requests are repeated three times.",
+        description="Response timeout. Requests are retried three times.",
     )
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None,
-        description="File with the key that the board's firmware has, 64 hexadecimal digits. Changes over a "
-        "network are signed with it.",
+        description="File with the key shared with the board's firmware, as 64 hexadecimal digits. Changes "
+        "sent over a network are signed with it.",
     )
     image_key: Annotated[str, FileRef()] | None = Field(
         None,
-        description="For updates of its firmware: images have to be signed with this key, as `imgtool "
-        "getpub --encoding pem` writes it.",
+        description="Public key against which firmware images are verified, as written by `imgtool getpub "
+        "--encoding pem`.",
     )
     agent_group: int = Field(GROUP, ge=64, le=65535, description="SMP group ID of the agent in the firmware.")
     reconnect: Reconnect = Field(
-        default_factory=defaults(Reconnect), description="Waits between attempts to connect."
+        default_factory=defaults(Reconnect), description="Delays between connection attempts."
     )
 
     def wire(self) -> str | None:
@@ -92,7 +92,9 @@ class RtosLink(Link):
     def problems(self) -> Iterable[Problem]:
         needed, other = ("port", "host") if self.transport == "serial" else ("host", "port")
         if getattr(self, needed) is None:
-            yield Problem((), f"transport: {self.transport} without {needed}", f"{needed} with where it is")
+            yield Problem(
+                (), f"transport: {self.transport} without {needed}", f"{needed} with the board's address"
+            )
         if getattr(self, other) is not None:
             yield Problem((other,), f"{other} with transport: {self.transport}", f"{needed}, or no {other}")
         if self.transport == "udp" and "serial" in self.model_fields_set:
@@ -107,50 +109,52 @@ def _absolute(value: object) -> str:
 
 
 class FirmwareKeys(Model):
-    """Lets commands put new firmware on the board."""
+    """Settings that allow commands to update the board's firmware."""
 
     folder: Annotated[str, PlainValidator(_absolute), WithJsonSchema({"type": "string"})] = Field(
-        description="Folder of the gateway with the images, `*.bin`, signed with imgtool."
+        description="Folder on the gateway that contains the images (`*.bin`), signed with imgtool."
     )
     vendor: Text | None = Field(
-        None, description="Images have to be for boards of this vendor, as with imgtool's `--vid`."
+        None, description="Accept only images for this vendor, as set with imgtool's `--vid`."
     )
     model: Text | None = Field(
-        None, description="Images have to be for this kind of board, as with imgtool's `--cid`."
+        None, description="Accept only images for this board model, as set with imgtool's `--cid`."
     )
     when: ConditionField | None = Field(
         None,
-        description="The board is restarted only while this tag is true: `press/stopped`. `not running` is "
-        "the opposite, here of a tag of the board itself. Default: at any time.",
+        description="Restart the board only while this tag is true: `press/stopped`. `not` inverts the "
+        "condition, and a name without a device is a tag of the board itself: `not running`. Default: "
+        "restart at any time.",
     )
     trial_ns: Annotated[int, Duration("1s", "1d")] = Field(
         "1m",
         validate_default=True,
         alias="trial",
-        description="How long the new firmware must stay healthy. Otherwise the previous firmware returns.",
+        description="How long the new firmware must stay healthy. Otherwise the board rolls back to the "
+        "previous firmware.",
     )
 
 
 class RtosDevice(Device):
-    """The board of a link."""
+    """A board with a real-time operating system. Each link has one."""
 
     watch: Literal["health"] | None = Field(
         None,
-        description="health: the gateway finds tags for the board's health by itself: free stack and load of "
-        "each task, memory, missed deadlines, restarts. What happens on the board becomes alarms.",
+        description="health: the gateway automatically discovers health tags: free stack and load of each "
+        "task, memory, missed deadlines, restarts. Board events raise alarms.",
     )
     fallback: Literal["simulated"] | None = Field(
         None,
-        description="simulated: while the board does not answer, its tags show a simulated one, as "
-        "`uncertain/substituted`, and commands are rejected. Default: they are bad.",
+        description="simulated: while the board does not respond, its tags show simulated values with the "
+        "quality `uncertain/substituted`, and commands are rejected. Default: the tags are bad.",
     )
     firmware: FirmwareKeys | None = Field(
-        None, description="Lets commands put new firmware on the board, through a tag at `firmware:version`."
+        None, description="Allows firmware updates by writing to a tag at `firmware:version`."
     )
 
 
 class RtosTag(Tag):
-    """A value of the board's application, a figure of its system, or a counter of its firmware."""
+    """An application value, operating system figure or firmware counter of the board."""
 
     at: AddressField = Field(
         description="`point:NAME`, a value of the application; `task:NAME.FIGURE`, `heap:…`, `pool:…`, "
@@ -164,8 +168,8 @@ class RtosTag(Tag):
         "1m",
         validate_default=True,
         alias="lease",
-        description="After this time the board undoes a suspended task, a changed priority or a masked "
-        "interrupt.",
+        description="Time after which the board automatically reverts a task suspension, priority change or "
+        "interrupt mask.",
     )
 
     def value_type(self) -> ValueType:
@@ -177,11 +181,17 @@ class RtosTag(Tag):
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.at.kind != "point" and "type" in self.model_fields_set:
-            yield Problem(("type",), f"type of {self.at}", "no type: only a point: has one")
+            yield Problem(("type",), f"type for {self.at}", "no type: it applies only to point: addresses")
         if self.write is not None and not self.at.is_writable:
-            expected = "no write: only values of the application and what can be controlled have one"
-            yield Problem(("write",), f"write of {self.at}", expected)
+            expected = "no write: only application points and controls are writable"
+            yield Problem(("write",), f"write for {self.at}", expected)
         if self.write is not None and self.at.is_start and self.write.verify == "readback":
-            yield Problem(("write", "verify"), f"verify of {self.at}", "none: a start shows no value")
+            yield Problem(
+                ("write", "verify"), f"verify for {self.at}", "none: starting a job has no value to read back"
+            )
         if "lease_ns" in self.model_fields_set and not (self.at.is_leased and self.write):
-            yield Problem(("lease",), f"lease of {self.at}", "no lease: nothing that a lease ends is written")
+            yield Problem(
+                ("lease",),
+                f"lease for {self.at}",
+                "no lease: it applies only to writable suspended, priority and masked tags",
+            )

@@ -1,4 +1,4 @@
-"""Reads one board at the periods of its tags."""
+"""The driver that polls one board at the scan periods of its tags."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ if TYPE_CHECKING:
     from drivers.rtos.substitute import Substitute
     from drivers.rtos.updating import FirmwareUpdater
 
-EVENTS_S: Final = 2.0  # from one question for events to the next
+EVENTS_S: Final = 2.0  # interval between event polls
 
 
 class RtosDriver:
-    """A `LinkDriver`."""
+    """The `LinkDriver` for one board."""
 
     frames: Final = None
 
@@ -72,7 +72,7 @@ class RtosDriver:
         self._finder: Final = HealthTagFinder(device, board, agent, firmware)
         self._events: Final = EventWatch(device, agent, firmware, clock)
         self.execute: Final = self._writer.execute
-        healths = {one.name: DeviceHealth(one.name, demote=one.model.demote) for one in parts.devices}
+        healths = {spec.name: DeviceHealth(spec.name, demote=spec.model.demote) for spec in parts.devices}
         self._polling: Final = Polling(
             parts.periods_ns,
             self._read,
@@ -83,31 +83,31 @@ class RtosDriver:
         )
 
     def report_tags_to(self, take_tags: TakeTags) -> None:
-        """As `TagFindingDriver.report_tags_to`."""
+        """Set the callback that receives discovered health tags."""
         self._finder.take_tags = take_tags
 
     def find_tags(self) -> None:
-        """As `TagFindingDriver.find_tags`."""
+        """Trigger discovery of the health tags."""
         self._finder.ask()
 
     def report_faults_to(self, alarms: ReportedAlarms) -> None:
-        """As `FaultReportingDriver.report_faults_to`."""
+        """Set the alarm sink to which board events are reported."""
         self._events.alarms = alarms
 
     def find_values_with(self, find_value: FindValue) -> None:
-        """As `ConditionalDriver.find_values_with`."""
+        """Set the tag lookup used to evaluate the restart condition of firmware updates."""
         if self._updater is not None:
             self._updater.find_value = find_value
 
     def firmware_state(self) -> FirmwareState:
-        """As `FirmwareDriver.firmware_state`."""
+        """Return the progress and last error of the firmware update."""
         updater = self._updater
         if updater is None:
             return FirmwareState()
         return FirmwareState(is_busy=updater.is_busy, progress=updater.state, fault=updater.fault)
 
     async def run(self) -> None:
-        """As `LinkDriver.run`."""
+        """Keep the board connected and poll it until cancelled."""
         try:
             await self._run()
         finally:
@@ -126,24 +126,24 @@ class RtosDriver:
                 tasks.create_task(self._finder.run())
                 tasks.create_task(self._watch_events())
 
-    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - as the interface has it
-        """As `LinkDriver.report`."""
+    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - required by the interface
+        """Return the link's current status."""
         report = self._polling.report(self._board.endpoint, self._board.counts())
         if report.is_up and self._read_error:  # a serial port or a UDP socket stays open without a board
             return msgspec.structs.replace(report, state=LinkState.DOWN, reason=self._read_error)
         return msgspec.structs.replace(report, warning=self._finder.warning or report.warning)
 
     def levels(self) -> tuple[Level, ...]:
-        """As `LinkDriver.levels`."""
+        """Return the depth and limit of the link's queues."""
         return (*self._board.endpoint.levels(), *self._writer.levels())
 
     def read_now(self, device: str) -> None:
-        """As `AskableDriver.read_now`."""
+        """Scan a device immediately, without waiting for the reconnect delay."""
         self._board.endpoint.hurry()
         self._polling.read_now(device)
 
     def offline_reason(self, device: str) -> str:
-        """As `LinkDriver.offline_reason`."""
+        """Return why a device cannot accept commands, or an empty string if it can."""
         health, endpoint = self._polling.devices[device], self._board.endpoint
         if endpoint.state is not LinkState.UP:
             return endpoint.reason_down
@@ -155,19 +155,19 @@ class RtosDriver:
         self._polling.read_now()
 
     async def _read(self, layout: Layout) -> Reading:
-        fault = ""
+        fallback_reason = ""
         try:
             figures = await self._reader.read(self._addresses[layout])
             self._read_error = ""
         except GatewayError as error:
             self._read_error = str(error)
-            self._firmware.forget()  # who comes back may be another one
+            self._firmware.forget()  # the board may come back with different firmware
             if self._substitute is None:
                 raise
             figures = await self._substitute.read(self._addresses[layout])
-            fault = f"values are simulated, as the board does not answer: {error}"
+            fallback_reason = f"values are simulated because the board does not respond: {error}"
         values, quality, reasons, times = zip(*figures, strict=True)
-        reason = fault or next(filter(None, reasons), "")
+        reason = fallback_reason or next(filter(None, reasons), "")
         return Reading(values=values, quality=quality, source_time_ns=times, reason=reason)
 
     async def _read_one(self, address: Address) -> Value:
@@ -178,7 +178,7 @@ class RtosDriver:
         while True:
             try:
                 await self._events.look()
-            except GatewayError:  # the scans tell that it does not answer
+            except GatewayError:  # the scans already report that the board does not respond
                 self._events.lose()
             await asyncio.sleep(EVENTS_S)
 
@@ -186,14 +186,17 @@ class RtosDriver:
 def _updater(
     device: str, board: Board, agent: AgentClient, firmware: Firmware, keys: FirmwareKeys, image_key: str
 ) -> FirmwareUpdater:
-    """Loaded only where it is configured, as what checks signatures takes 7 MB."""
+    """Create the firmware updater.
+
+    It is imported only if configured, because signature verification needs 7 MB of memory.
+    """
     from drivers.rtos.updating import FirmwareUpdater
 
     return FirmwareUpdater(device, board, agent, firmware, keys, image_key)
 
 
 def _substitute(parts: LinkPlan, clock: Clock) -> Substitute:
-    """Loaded only where it is configured."""
+    """Create the simulated fallback board. It is imported only if configured."""
     from drivers.rtos.substitute import Substitute
 
     return Substitute(parts, clock)

@@ -1,4 +1,4 @@
-"""What a board tells in one answer, and where each tag finds its value in it."""
+"""Reads tag values from a board: groups addresses by request and extracts each value from the response."""
 
 from __future__ import annotations
 
@@ -37,22 +37,25 @@ _PASSING: Final = frozenset(
         ("job", "can_be_late"), ("firmware", "version"),
     }
 )  # fmt: skip
-"""What has no value at times. Without a value of any other figure the system does not have it."""
+"""Figures that may temporarily have no value.
+
+For any other figure, a missing value means that the system does not support it.
+"""
 _EXACT_MAX: Final = 2**53  # up to here, a float holds every integer
 _OF_STANDARD: Final = frozenset({"task", "pool", "statistic", "firmware"})
 
 
 class Figure(NamedTuple):
-    """What a tag gets."""
+    """The value, quality and timestamp read for one tag."""
 
     value: Value
     quality: Quality = q.GOOD
-    reason: str = ""  # why it is bad
+    reason: str = ""  # why the quality is bad
     source_time_ns: int | None = None
 
 
 class FigureReader:
-    """Of one board. What one answer has is asked for once."""
+    """Reads the figures of one board. Addresses that one response covers share a single request."""
 
     def __init__(
         self,
@@ -63,31 +66,37 @@ class FigureReader:
         update_state: Callable[[], str],
         float_points: Collection[str] = (),
     ) -> None:
-        """`update_state()`: how far an update of its firmware is. `float_points`: those with a float tag."""
+        """Initialise the reader.
+
+        `update_state()` returns the progress of a firmware update. `float_points` names the points that a
+        float tag reads.
+        """
         self._float_points: Final = float_points
         self._update_state: Final = update_state
         self._board: Final = board
         self._agent: Final = agent
         self._firmware: Final = firmware
         self._points: Final = points
-        self._tasks: list[Task] = []  # of the last look, for loads
+        self._tasks: list[Task] = []  # previous task snapshot, for computing CPU load
 
     async def read(self, addresses: Sequence[Address]) -> list[Figure]:
-        """One for each address. Raises `LinkError` where the board does not answer."""
+        """Return a figure for each address. Raises `LinkError` if the board does not respond."""
         await self._firmware.look()
-        questions: defaultdict[tuple[str, str], list[Address]] = defaultdict(list)
+        by_request: defaultdict[tuple[str, str], list[Address]] = defaultdict(list)
         for address in addresses:
-            questions[address.kind, address.name if address.kind == "statistic" else ""].append(address)
-        found: dict[Address, Figure] = {}
-        for (kind, group), wanted in questions.items():
+            by_request[address.kind, address.name if address.kind == "statistic" else ""].append(address)
+        results: dict[Address, Figure] = {}
+        for (kind, group), requested in by_request.items():
             if not self._firmware.has_agent and kind not in _OF_STANDARD:
-                found |= {one: self._not_supported(one) for one in wanted}
+                results |= {address: self._not_supported(address) for address in requested}
                 continue
             try:
-                found |= await self._ask(kind, group, wanted)
+                results |= await self._ask(kind, group, requested)
             except (BoardRefusal, NoAgent, TooManyTasksError) as error:
-                found |= {one: self._refused(one, f"{kind} {group}".strip(), error) for one in wanted}
-        return [found[address] for address in addresses]
+                results |= {
+                    address: self._refused(address, f"{kind} {group}".strip(), error) for address in requested
+                }
+        return [results[address] for address in addresses]
 
     def _refused(
         self, address: Address, request: str, error: BoardRefusal | NoAgent | TooManyTasksError
@@ -101,22 +110,27 @@ class FigureReader:
         cause = q.DEVICE_FAILURE if error.is_temporary else q.NO_SUCH_ADDRESS
         return Figure(None, q.BAD | cause, f"{request}: {error}")
 
-    async def _ask(self, kind: str, group: str, wanted: Sequence[Address]) -> Mapping[Address, Figure]:
+    async def _ask(self, kind: str, group: str, requested: Sequence[Address]) -> Mapping[Address, Figure]:
         if kind == "point":
             await self._points.refresh()
             self._firmware.offers.add(kind)
-            return {one: self._point(one) for one in wanted}
+            return {address: self._point(address) for address in requested}
         if kind == "statistic":
             counters = await read_statistics(self._board, group)
             self._firmware.offers.add(kind)
-            return {one: self._figure(one, counters) for one in wanted}
+            return {address: self._figure(address, counters) for address in requested}
         if kind == "firmware":
             slots = (
-                await look_at_slots(self._board, self._agent) if any(one.is_image for one in wanted) else []
+                await look_at_slots(self._board, self._agent)
+                if any(address.is_image for address in requested)
+                else []
             )
-            texts = {"version": next((one.version for one in slots if one.is_active), None)}
+            texts = {"version": next((slot.version for slot in slots if slot.is_active), None)}
             self._firmware.offers.add(kind)
-            return {one: self._figure(one, {**texts, "update": self._update_state()}) for one in wanted}
+            return {
+                address: self._figure(address, {**texts, "update": self._update_state()})
+                for address in requested
+            }
         if kind == "board":
             about = await self._agent.about()
             figures: dict[str, Value] = {
@@ -126,25 +140,29 @@ class FigureReader:
                 "uptime": about.uptime,
             }
             self._firmware.offers.add(kind)
-            shown = {one: self._figure(one, figures) for one in wanted}
+            results = {address: self._figure(address, figures) for address in requested}
             if "\N{REPLACEMENT CHARACTER}" in about.reset:
-                invalid = Figure(None, q.BAD | q.INVALID, "board:reset: found other bytes, expected UTF-8")
-                shown |= {one: invalid for one in wanted if one.figure == "reset"}
-            return shown
-        things = await self._things(
+                invalid = Figure(None, q.BAD | q.INVALID, "board:reset: found invalid bytes, expected UTF-8")
+                results |= {address: invalid for address in requested if address.figure == "reset"}
+            return results
+        objects = await self._things(
             kind,
-            with_loads=any(one.figure == "load" for one in wanted),
-            with_worst=any(one.figure in _WORST for one in wanted),
+            with_loads=any(address.figure == "load" for address in requested),
+            with_worst=any(address.figure in _WORST for address in requested),
         )
-        if not things:  # the system has none of them, or its port does not show them
-            return {one: self._not_supported(one) for one in wanted}
+        if not objects:  # the system has no such objects, or the agent's port does not expose them
+            return {address: self._not_supported(address) for address in requested}
         self._firmware.offers.add(kind)
-        return {one: self._figure(one, things.get(one.name)) for one in wanted}
+        return {address: self._figure(address, objects.get(address.name)) for address in requested}
 
     async def _things(
         self, kind: str, *, with_loads: bool, with_worst: bool
     ) -> Mapping[str, Mapping[str, Value]]:
-        """Figures by name. `with_loads`: since the last time. `with_worst`: which job can be late."""
+        """Return the figures of all objects of one kind, by object name.
+
+        `with_loads` adds each task's load since the previous call. `with_worst` adds the worst-case timing of
+        each job.
+        """
         agent = self._agent
         if kind == "task":
             tasks = await self._firmware.tasks()
@@ -158,7 +176,7 @@ class FigureReader:
         if kind == "heap":
             return {heap.name: _of_heap(heap) for heap in await agent.heaps()}
         if kind == "interrupt":
-            return {one.name: _of_interrupt(one) for one in await agent.interrupts()}
+            return {interrupt.name: _of_interrupt(interrupt) for interrupt in await agent.interrupts()}
         if kind == "job":
             jobs = await agent.jobs()
             if not with_worst:
@@ -172,13 +190,13 @@ class FigureReader:
     def _point(self, address: Address) -> Figure:
         if address.name not in self._points.declared:
             return Figure(None, q.BAD | q.NO_SUCH_ADDRESS, f"the firmware declares no point {address.name!r}")
-        shown = self._points.shown.get(address.name)
-        if shown is None or (value := shown.value) is None or not math.isfinite(value):
-            return Figure(None, q.BAD | q.INVALID, f"{address}: the firmware has no value now")
+        reading = self._points.shown.get(address.name)
+        if reading is None or (value := reading.value) is None or not math.isfinite(value):
+            return Figure(None, q.BAD | q.INVALID, f"{address}: the firmware currently has no value")
         if abs(value) > _EXACT_MAX and float(value) != value and address.name in self._float_points:
             reason = f"{address}: found {value}, which a float would round: set `type: int`"
             return Figure(None, q.BAD | q.OVERFLOW, reason)
-        return Figure(value, source_time_ns=shown.at_ns)
+        return Figure(value, source_time_ns=reading.at_ns)
 
     def _not_supported(self, address: Address) -> Figure:
         error = self._firmware.cannot_show(address.kind, of=str(address))
@@ -191,13 +209,13 @@ class FigureReader:
             reason = f"no {address.kind} {address.name!r} on the board"
             return Figure(None, q.BAD | q.NO_SUCH_ADDRESS, reason)
         if address.kind == "statistic" and address.figure not in figures:
-            return Figure(None, q.BAD | q.NO_SUCH_ADDRESS, f"{address}: no such figure")
+            return Figure(None, q.BAD | q.NO_SUCH_ADDRESS, f"{address}: no such counter")
         value = figures.get(address.figure)
         if value is not None:
             return Figure(value)
         if address.figure in figures and (address.kind, address.figure) in _PASSING:
-            return Figure(None, q.BAD | q.INVALID, f"{address}: there is no value now")
-        offers = [name for name, told in figures.items() if told is not None]
+            return Figure(None, q.BAD | q.INVALID, f"{address}: no value at present")
+        offers = [name for name, figure_value in figures.items() if figure_value is not None]
         error = self._firmware.cannot_tell(address, offers=offers)
         return Figure(None, q.BAD | q.CONFIG_FAULT, str(error))
 
@@ -250,7 +268,7 @@ def _of_job(job: Job) -> dict[str, Value]:
         "missed": job.missed,
         "period": job.period_us / 1000 or None,
         "runs": job.runs,
-        "start": False,  # a button
+        "start": False,  # write-only trigger: always reads as false
     }
 
 

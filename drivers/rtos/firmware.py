@@ -1,4 +1,6 @@
-"""Which firmware a board has: whether our agent is in it, what its system is called, and what it lacks."""
+"""Detection of a board's firmware: whether it includes the agent, its operating system, and unsupported
+features.
+"""
 
 from __future__ import annotations
 
@@ -13,28 +15,28 @@ from firmware_bridge.standard import read_system, read_tasks
 from gateway.core.clock import Clock
 
 _AGENT: Final = "Add the gateway's agent to the firmware: firmware_bridge/agent"
-_MISSING: Final = {  # (what it cannot do, what to do), of firmware without the agent
+_MISSING: Final = {  # (unsupported operation, remedy) for firmware without the agent
     "task": (
         "list its tasks",
         f"Build it with CONFIG_THREAD_MONITOR and CONFIG_MCUMGR_GRP_OS_TASKSTAT. {_AGENT}",
     ),
     "pool": ("list its memory pools", _AGENT),
-    "statistic": ("show its counters", "Build it with CONFIG_MCUMGR_GRP_STAT"),
-    "point": ("show values of the application", _AGENT),
+    "statistic": ("report its counters", "Build it with CONFIG_MCUMGR_GRP_STAT"),
+    "point": ("report application values", _AGENT),
     "firmware": (
-        "tell the version of its image",
+        "report its image version",
         "It needs MCUboot and CONFIG_MCUMGR_GRP_IMG",
     ),
-    "board": ("say when and why it started", _AGENT),
+    "board": ("report its uptime and reset reason", _AGENT),
 }
 _STACK: Final = "CONFIG_INIT_STACKS, CONFIG_THREAD_STACK_INFO and CONFIG_MCUMGR_GRP_OS_TASKSTAT_STACK_INFO"
-_ZEPHYR_OPTIONS: Final = {  # for figures of tasks, without the agent
+_ZEPHYR_OPTIONS: Final = {  # build options for task figures when there is no agent
     "load": "CONFIG_THREAD_RUNTIME_STATS",
     "stack_free": _STACK,
     "stack_size": _STACK,
     "stack_used": _STACK,
 }
-_AGENT_OPTIONS: Final = {  # by system, and figure or kind
+_AGENT_OPTIONS: Final = {  # build options by operating system and by figure or kind
     ("FreeRTOS", "heap"): "EDGE_FREERTOS_HEAP_STATS, and heap_4.c or heap_5.c",
     ("FreeRTOS", "load"): "configGENERATE_RUN_TIME_STATS",
     ("Zephyr", "heap"): "CONFIG_SYS_HEAP_RUNTIME_STATS",
@@ -43,21 +45,21 @@ _AGENT_OPTIONS: Final = {  # by system, and figure or kind
 LARGER_BUFFER: Final = "With Zephyr, raise CONFIG_MCUMGR_TRANSPORT_NETBUF_SIZE"
 _CONTROLS: Final = {
     ("task", "suspended"): "suspend tasks",
-    ("task", "priority"): "change priorities of tasks",
+    ("task", "priority"): "change task priorities",
     ("interrupt", "masked"): "mask interrupts",
     ("job", "start"): "start jobs",
-    ("point", ""): "write values of the application",
+    ("point", ""): "write application values",
 }
-LOOK_NS: Final = 60_000_000_000  # how often firmware without an agent is asked whether it has one now
+LOOK_NS: Final = 60_000_000_000  # how often to check whether firmware without the agent has gained one
 
 
 class Firmware:
-    """Of one board. `look` before the rest."""
+    """The detected capabilities of one board's firmware. Call `look` before any other method."""
 
     def __init__(self, device: str, board: Board, agent: AgentClient, clock: Clock) -> None:
         self.has_agent = False
         self.system = "its firmware"
-        self.offers: Final[set[str]] = set()  # kinds of figures that it has shown
+        self.offers: Final[set[str]] = set()  # kinds of figures that the board has reported
         self._device: Final = device
         self._board: Final = board
         self._agent: Final = agent
@@ -65,11 +67,11 @@ class Firmware:
         self._looked_ns: int | None = None
 
     def forget(self) -> None:
-        """It may be another firmware now."""
+        """Discard the detection result, because the board may now run different firmware."""
         self._looked_ns = None
 
     async def look(self) -> None:
-        """Ask, where it is not known. Raises what `Board.ask` raises."""
+        """Detect the firmware unless the last result is still valid. Errors from `Board.ask` propagate."""
         now_ns = self._clock.monotonic_ns()
         if self._looked_ns is not None and (self.has_agent or now_ns < self._looked_ns + LOOK_NS):
             return
@@ -85,12 +87,15 @@ class Firmware:
         self._looked_ns = now_ns
 
     async def tasks(self) -> list[Task]:
-        """The most urgent one first. Raises what `Board.ask` raises."""
+        """Return the board's tasks, highest priority first. Errors from `Board.ask` propagate."""
         return await (self._agent.tasks() if self.has_agent else read_tasks(self._board))
 
     def cannot_show(self, kind: str, *, of: str) -> NotSupportedOnPlatformError:
-        """Figures of this kind. `of`: the address of a tag."""
-        operation, remedy = _MISSING.get(kind, (f"show its {kind}s", _AGENT))
+        """Return the error for a kind of figure that the firmware does not support.
+
+        `of` is the tag's address.
+        """
+        operation, remedy = _MISSING.get(kind, (f"report its {kind}s", _AGENT))
         if self.has_agent and kind not in {"statistic", "firmware"}:
             remedy = f'Remove the tag "{of}", or declare it in the firmware'
             if options := self._options(kind):
@@ -98,14 +103,17 @@ class Firmware:
         return self._error(operation, remedy)
 
     def cannot_tell(self, address: Address, *, offers: Iterable[str]) -> NotSupportedOnPlatformError:
-        """One figure. `offers`: the others of the same thing."""
+        """Return the error for a single unsupported figure.
+
+        `offers` names the figures that the same object does support.
+        """
         remedy = "Remove the tag"
         if address.kind == "task":
             if self.has_agent and self._agent.task_overflow and address.figure in {"load", "rank"}:
-                remedy = f"It needs all tasks, but {self._agent.task_overflow}"
+                remedy = f"This needs the complete task list, but {self._agent.task_overflow}"
             elif options := self._options(address.figure):
                 remedy = f"Build it with {options}, or remove the tag"
-        return self._error(f"tell {address}", remedy, offers)
+        return self._error(f"report {address}", remedy, offers)
 
     def _options(self, subject: str) -> str:
         """Return the build options that add a figure or a kind of figures, if they are known."""
@@ -114,9 +122,9 @@ class Firmware:
         return _AGENT_OPTIONS.get((self.system.partition(" ")[0], subject), "")
 
     def cannot_control(self, kind: str, figure: str, *, of: str) -> NotSupportedOnPlatformError:
-        """What a tag would change. `of`: its address."""
+        """Return the error for a write that the firmware does not support. `of` is the tag's address."""
         if self.has_agent:
-            remedy = f'Remove `write` from the tag "{of}", or add it to the port of the agent'
+            remedy = f'Remove `write` from the tag "{of}", or implement it in the agent\'s port'
         else:
             remedy = _AGENT
         return self._error(_CONTROLS[kind, figure], remedy)
@@ -124,14 +132,14 @@ class Firmware:
     def _error(
         self, operation: str, remedy: str, offers: Iterable[str] | None = None
     ) -> NotSupportedOnPlatformError:
-        found = [f"{kind}:" for kind in sorted(self.offers)] if offers is None else sorted(offers)
+        supported = [f"{kind}:" for kind in sorted(self.offers)] if offers is None else sorted(offers)
         return NotSupportedOnPlatformError(
-            device=self._device, system=self.system, operation=operation, offers=found, remedy=remedy
+            device=self._device, system=self.system, operation=operation, offers=supported, remedy=remedy
         )
 
     async def _system(self) -> str:
         try:
-            found = await read_system(self._board)
+            info = await read_system(self._board)
         except BoardRefusal:
-            found = {}
-        return " ".join(filter(None, (found.get("system"), found.get("version")))) or "its firmware"
+            info = {}
+        return " ".join(filter(None, (info.get("system"), info.get("version")))) or "its firmware"

@@ -1,4 +1,6 @@
-"""Whether a new image works: the board goes on running, with room on its stacks and within its deadlines."""
+"""The health check for new firmware: the board must keep running, have free stack space and meet its
+deadlines.
+"""
 
 from __future__ import annotations
 
@@ -11,31 +13,34 @@ from firmware_bridge.interface import TooManyTasksError
 
 
 class HealthCheck:
-    """Of one start of a board."""
+    """Checks the health of a board during a single boot."""
 
     def __init__(self, agent: AgentClient, firmware: Firmware) -> None:
         self._agent: Final = agent
         self._firmware: Final = firmware
         self._start = ""
-        self._missed: dict[str, int] = {}  # deadlines, at the first look
+        self._missed: dict[str, int] = {}  # missed deadlines per job at the first check
 
     async def look(self) -> str:
-        """What is wrong; empty where nothing is. Raises `LinkError` where the board does not answer."""
+        """Return the health problem, or an empty string if there is none.
+
+        Raises `LinkError` if the board does not respond.
+        """
         if not self._start:
             self._firmware.forget()
         await self._firmware.look()
         if self._firmware.has_agent:
             start = (await self._agent.about()).nonce
             if self._start and start != self._start:
-                return "it started anew by itself"
+                return "it restarted unexpectedly"
             self._start = start
             for job in await self._agent.jobs():
                 if job.missed > self._missed.setdefault(job.name, job.missed):
-                    return f"{job.name} misses its deadline"
+                    return f"{job.name} missed its deadline"
         self._start = self._start or "seen"
         try:
             tasks = await self._firmware.tasks()
-        except (BoardRefusal, TooManyTasksError):  # it does not list them
+        except (BoardRefusal, TooManyTasksError):  # the firmware cannot list its tasks
             return ""
         full = [task.name for task in tasks if task.stack_free_bytes == 0]
-        return f"no room on the stack of {full[0]}" if full else ""
+        return f"the stack of {full[0]} is full" if full else ""

@@ -1,4 +1,4 @@
-"""The tags that a device with `watch: health` gets by itself."""
+"""Automatic discovery of health tags for a device with `watch: health`."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ from gateway.core.errors import GatewayError
 
 _log = logging.getLogger("gateway.link")
 Tag: TypeAlias = tuple[str, dict[str, Any]]
-RETRY_S: Final = 10.0  # while the board does not answer, or does not list all tasks
+RETRY_S: Final = 10.0  # retry interval while the board does not respond or does not list all tasks
 _BYTES: Final = {"unit": "B"}
 
 
 class HealthTagFinder:
-    """Of one board. `take_tags` gets what was found."""
+    """Discovers the health tags of one board and passes them to the `take_tags` callback."""
 
     def __init__(self, device: str, board: Board, agent: AgentClient, firmware: Firmware) -> None:
         self.take_tags: TakeTags | None = None
-        self.warning = ""  # why the tags are not known
+        self.warning = ""  # why discovery failed or is incomplete
         self._device: Final = device
         self._board: Final = board
         self._agent: Final = agent
@@ -36,11 +36,11 @@ class HealthTagFinder:
         self._is_asked: Final = asyncio.Event()
 
     def ask(self) -> None:
-        """Look now."""
+        """Request a discovery run now."""
         self._is_asked.set()
 
     async def run(self) -> None:
-        """Look whenever it is asked for, until cancelled."""
+        """Run discovery whenever it is requested, until cancelled."""
         retry_s: float | None = None
         while self.take_tags is not None:
             await wait_at_most(retry_s, self._is_asked)
@@ -52,9 +52,9 @@ class HealthTagFinder:
                 if self.warning != str(error):
                     self.warning = str(error)
                     extra = {"device": self._device, "reason": self.warning}
-                    _log.warning("tags for the health of a board are not found", extra=extra)
+                    _log.warning("cannot discover the board's health tags", extra=extra)
             else:
-                self.warning = "" if tags else "the firmware tells nothing of its health"
+                self.warning = "" if tags else "the firmware reports no health data"
                 if self._firmware.has_agent and self._agent.task_overflow:
                     self.warning = self._agent.task_overflow
                 else:
@@ -77,8 +77,8 @@ class HealthTagFinder:
             *[
                 _tag("heap", heap.name, figure, _BYTES)
                 for heap in await agent.heaps()
-                for figure, found in (("free", heap.free_bytes), ("lowest_free", heap.lowest_free_bytes))
-                if found is not None
+                for figure, free_bytes in (("free", heap.free_bytes), ("lowest_free", heap.lowest_free_bytes))
+                if free_bytes is not None
             ],
             *_of_pools(await agent.pools()),
             *[_tag("job", job.name, "missed") for job in await agent.jobs() if job.deadline_us],
@@ -87,17 +87,17 @@ class HealthTagFinder:
 
 
 async def _of_standard(read: Callable[[Board], Any], board: Board) -> Any:
-    """Nothing where the firmware is built without it."""
+    """Return the result of a standard SMP request, or an empty list if the firmware was built without it."""
     try:
         return await read(board)
-    except BoardRefusal as refusal:
-        if refusal.is_not_supported:
+    except BoardRefusal as error:
+        if error.is_not_supported:
             return []
         raise
 
 
 def _of_tasks(tasks: Iterable[Task]) -> Iterator[Tag]:
-    """Only what the system tells."""
+    """Yield stack and load tags for each task, as far as the system reports these figures."""
     for task in tasks:
         if task.stack_free_bytes is not None:
             yield _tag("task", task.name, "stack_free", _BYTES)
@@ -111,5 +111,5 @@ def _of_pools(pools: Iterable[Pool]) -> Iterator[Tag]:
 
 
 def _tag(kind: str, name: str, figure: str, keys: dict[str, Any] | None = None) -> Tag:
-    plain = re.sub(r"[^\w.\-]+", "_", name).strip("_.-") or "unnamed"
-    return f"{kind}.{plain}.{figure}", {"at": f"{kind}:{name}.{figure}", **(keys or {})}
+    sanitised = re.sub(r"[^\w.\-]+", "_", name).strip("_.-") or "unnamed"
+    return f"{kind}.{sanitised}.{figure}", {"at": f"{kind}:{name}.{figure}", **(keys or {})}

@@ -1,4 +1,4 @@
-"""The key that the board's firmware has too."""
+"""Loading of the signing key that the gateway shares with the board's firmware."""
 
 from __future__ import annotations
 
@@ -9,13 +9,16 @@ from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 
 
 def read_key(path: str) -> bytes:
-    """Raises `ValueError` with what was found in the file instead, or why it cannot be read."""
+    """Read a hexadecimal key from a file.
+
+    Raises `ValueError` that describes the invalid content or the read error.
+    """
     try:
         key = bytes.fromhex(read_whole(Path(path), SECRET_BYTES_MAX).decode("ascii"))
     except OSError as error:
         raise ValueError(error.strerror or str(error)) from error
     except ValueError:
-        raise ValueError("other text") from None
+        raise ValueError("non-hexadecimal text") from None
     if len(key) != KEY_BYTES:
         raise ValueError(f"{2 * len(key)} digits")
     return key

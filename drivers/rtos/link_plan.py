@@ -1,4 +1,4 @@
-"""What the driver of one board needs to know, worked out without I/O."""
+"""The compiled configuration that the driver of one board needs, computed without I/O."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from gateway.core.point import Layout, ValueType
 
 
 class LinkPlan(msgspec.Struct, frozen=True):
-    """Everything of one link that needs no I/O."""
+    """The devices, addresses, scan periods and write targets of one link."""
 
     link: LinkSpec
     devices: tuple[DeviceSpec, ...]
-    addresses: dict[Layout, tuple[Address, ...]]  # in the order of the points
+    addresses: dict[Layout, tuple[Address, ...]]  # in the order of the layout's points
     periods_ns: dict[Layout, int]
     targets: dict[tuple[str, str], Target]
     key: bytes | None
@@ -27,12 +27,12 @@ class LinkPlan(msgspec.Struct, frozen=True):
 
     @property
     def board_name(self) -> str:
-        """Of the device, of which a link has one."""
+        """The name of the link's only device, or of the link if it has none."""
         return self.devices[0].name if self.devices else self.link.name
 
     @property
     def layouts(self) -> tuple[Layout, ...]:
-        """One for each scan class."""
+        """The link's layouts, one for each scan class."""
         return tuple(self.addresses)
 
     @property
@@ -47,33 +47,37 @@ class LinkPlan(msgspec.Struct, frozen=True):
 
     @property
     def is_watched(self) -> bool:
-        """Whether the board has `watch`."""
-        return any(isinstance(one.model, RtosDevice) and one.model.watch for one in self.devices[:1])
+        """Whether `watch` is configured for the board."""
+        return any(isinstance(device.model, RtosDevice) and device.model.watch for device in self.devices[:1])
 
     @property
     def has_substitute(self) -> bool:
-        """Whether a simulated board stands in for one that does not answer."""
-        return any(isinstance(one.model, RtosDevice) and one.model.fallback for one in self.devices[:1])
+        """Whether a simulated board supplies values while the real one does not respond."""
+        return any(
+            isinstance(device.model, RtosDevice) and device.model.fallback for device in self.devices[:1]
+        )
 
     @property
     def firmware_keys(self) -> FirmwareKeys | None:
-        """How its firmware is updated."""
-        models = [one.model for one in self.devices[:1]]
-        return next((one.firmware for one in models if isinstance(one, RtosDevice)), None)
+        """The board's firmware update settings, or None."""
+        models = [device.model for device in self.devices[:1]]
+        return next((model.firmware for model in models if isinstance(model, RtosDevice)), None)
 
     @property
     def firmware_folder(self) -> str:
-        """As `FirmwareLink.firmware_folder`."""
+        """The folder of firmware images, or an empty string if updates are not configured."""
         keys = self.firmware_keys
         return "" if keys is None else keys.folder
 
     @property
     def firmware_tag(self) -> str:
-        """As `FirmwareLink.firmware_tag`."""
+        """The name of the writable `firmware:version` tag, or an empty string."""
         return next((tag for (_, tag), target in self.targets.items() if target.address.is_image), "")
 
     def firmware_version_in(self, folder: str) -> str:
-        """As `FirmwareLink.firmware_version_in`."""
+        """Return the version of the images for this board in `folder` (see
+        `FirmwareLink.firmware_version_in`).
+        """
         from drivers.rtos.updating import ImageFolder
 
         keys, model = self.firmware_keys, self.link.model
@@ -81,14 +85,14 @@ class LinkPlan(msgspec.Struct, frozen=True):
         assert isinstance(model, RtosLink)
         assert model.image_key is not None
         if not self.firmware_tag:
-            raise ValueError('found no tag for its version, expected {at: "firmware:version", write: {}}')
+            raise ValueError('found no firmware version tag, expected {at: "firmware:version", write: {}}')
         return ImageFolder(keys.model_copy(update={"folder": folder}), model.image_key).only_version()
 
     @property
     def fault_devices(self) -> Collection[str]:
-        """As `FaultReportingLink.fault_devices`."""
+        """The devices that report faults as alarms: the board, if it has `watch`."""
         return (self.board_name,) if self.is_watched else ()
 
     def reports(self) -> str:
-        """For `gateway plan`."""
-        return f"{sum(map(len, self.addresses))} figures of a board, read by SMP"
+        """Return a summary of the link for `gateway plan`."""
+        return f"{sum(map(len, self.addresses))} board values, read over SMP"

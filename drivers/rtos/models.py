@@ -1,4 +1,4 @@
-"""What users write for boards, as `gateway.config` wants it."""
+"""The RTOS driver's configuration models, bundled for `gateway.config`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a link of the configuration runs on."""
+"""Creates the board client and its transport from a link's configuration."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from gateway.core.clock import Clock
 
 
 def make_board(name: str, link: RtosLink, clock: Clock) -> Board:
-    """The board behind a link. Nothing is opened yet."""
+    """Return the `Board` client for a link, without connecting."""
     is_datagram = link.transport == "udp"
     return Board(
         name,
@@ -28,7 +28,7 @@ def make_board(name: str, link: RtosLink, clock: Clock) -> Board:
 def _opener(link: RtosLink, clock: Clock) -> Opener:
     if link.port is not None:
         return SerialOpener(link.port, link.serial, clock=clock)
-    assert link.host is not None  # the model has one of them
+    assert link.host is not None  # the model guarantees either a port or a host
     if link.transport == "udp":
         return UdpOpener(link.host.host, link.host.port)
     return TcpOpener(link.host.host, link.host.port)

@@ -1,4 +1,4 @@
-"""The parts of the driver for boards with a real-time operating system, each imported when it is needed."""
+"""The plug-in entry point of the RTOS driver. Each part is imported on demand."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class RtosPlugin(DriverPlugin):
-    """See `gateway.core.plugin`."""
+    """The RTOS driver plug-in. See `gateway.core.plugin`."""
 
     contract = 1
 

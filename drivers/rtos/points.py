@@ -1,4 +1,4 @@
-"""The last values of a board's application, of which each question brings only what changed."""
+"""A cache of a board's application values, updated incrementally: each request returns only the changes."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from gateway.core.errors import RemoteProtocolError
 
 
 class PointReading(NamedTuple):
-    """What a point has, and when the firmware set it."""
+    """The value of a point and the time at which the firmware set it."""
 
     value: Number | None
     at_ns: int
 
 
 class BoardPoints:
-    """Of one board, as its agent tells them."""
+    """The latest application values of one board, as reported by its agent."""
 
     def __init__(self, agent: AgentClient, clock: Clock) -> None:
         self.declared: dict[str, DeclaredPoint] = {}
@@ -29,19 +29,20 @@ class BoardPoints:
         self._names: list[str] = []
         self._cursor = 0
         self._start: int | None = None
-        self._silence: NoAnswer | None = None  # the last refresh that timed out
-        self._turn: Final = asyncio.Lock()  # answers to two questions at once would mix their cursors
+        self._silence: NoAnswer | None = None  # the error of the last refresh that timed out
+        self._turn: Final = asyncio.Lock()  # concurrent refreshes would corrupt the cursor
 
     def value_of(self, name: str) -> Number | None:
-        """None where it has none."""
-        shown = self.shown.get(name)
-        return None if shown is None else shown.value
+        """Return the latest value of a point, or None if it has none."""
+        reading = self.shown.get(name)
+        return None if reading is None else reading.value
 
     async def refresh(self) -> None:
-        """Ask for what changed. Raises what the agent raises."""
-        known = self._silence
+        """Fetch the values that have changed. Errors from the agent client propagate."""
+        previous_timeout = self._silence
         async with self._turn:
-            if self._silence is not known:  # the refresh ahead of this one timed out: do not wait again
+            # the refresh ahead of this one timed out: do not wait again
+            if self._silence is not previous_timeout:
                 raise NoAnswer(str(self._silence))
             try:
                 await self._refresh()
@@ -50,27 +51,28 @@ class BoardPoints:
                 raise
 
     async def _refresh(self) -> None:
-        told = 0
+        received = 0
         for _ in range(PAGES_MAX):
-            found = await self._agent.values(self._cursor)
-            if found.start != self._start:
+            page = await self._agent.values(self._cursor)
+            if page.start != self._start:
                 points = await self._agent.points()
                 self.declared = {point.name: point for point in points}
                 self._names = [point.name for point in points]
                 self.shown.clear()
-                self._start, self._cursor = found.start, 0
+                self._start, self._cursor = page.start, 0
                 continue
             now_ns = self._clock.wall_ns()
-            for point in found.values:
+            for point in page.values:
                 if point.number < len(self._names):
                     at_ns = now_ns - point.age_ms * 1_000_000
                     self.shown[self._names[point.number]] = PointReading(point.value, at_ns)
-            told += len(found.values)
-            # Points that change faster than they are told would keep it here for ever: the next scan goes on.
-            if not found.has_more or told > 2 * len(self._names):
-                self._cursor = found.cursor
+            received += len(page.values)
+            # Points that change faster than they can be fetched would make this loop forever; the next scan
+            # continues.
+            if not page.has_more or received > 2 * len(self._names):
+                self._cursor = page.cursor
                 return
-            if found.cursor <= self._cursor:
+            if page.cursor <= self._cursor:
                 break
-            self._cursor = found.cursor
-        raise RemoteProtocolError("the board tells its points again and again, and comes to no end")
+            self._cursor = page.cursor
+        raise RemoteProtocolError("the board keeps sending point values without reaching the end of the list")

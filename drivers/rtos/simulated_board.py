@@ -1,4 +1,4 @@
-"""The board that a configuration describes, simulated: it has everything that the tags name."""
+"""A simulated board built from a configuration, with every object that the tags refer to."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _ROOMS: Final = {ValueType.BOOL: ValueLimits(shape=ValueShape.SWITCH), ValueType
 
 
 class MovingPoints:
-    """An `Application` whose values move as the unit and the range of their tags let expect."""
+    """An `Application` whose values change plausibly for the unit and range of their tags."""
 
     def __init__(self, motions: Mapping[str, Motion], shows: Callable[[str, Value], None]) -> None:
         self._names: Final = list(motions)
@@ -30,26 +30,29 @@ class MovingPoints:
         self._shows: Final = shows
 
     def values(self, now_us: int) -> Sequence[Number | None]:
-        """As `Application.values`."""
-        found = [motion(now_us / 1e6) for motion in self._motions]
-        for name, value in zip(self._names, found, strict=True):
+        """Return the value of every point at `now_us`, and report each to the `shows` callback."""
+        values = [motion(now_us / 1e6) for motion in self._motions]
+        for name, value in zip(self._names, values, strict=True):
             self._shows(name, value)
-        return [value if isinstance(value, bool | int | float) else None for value in found]
+        return [value if isinstance(value, bool | int | float) else None for value in values]
 
     def write(self, point: int, value: Number) -> bool:
-        """It stays from now on."""
+        """Set a point to `value` and hold it there."""
         self._motions[point] = lambda _second: value
         return True
 
-    def load(self, recipe: bytes) -> bool:  # noqa: ARG002 - as the interface has it
-        """Nobody knows what it would mean."""
+    def load(self, recipe: bytes) -> bool:  # noqa: ARG002 - required by the interface
+        """Reject the recipe, which a generic simulation cannot interpret."""
         return False
 
 
 def board_of(
     parts: LinkPlan, *, seed: int = 0, shows: Callable[[str, Value], None] = lambda _name, _value: None
 ) -> SimulatedBoard:
-    """For the tags of one link. `shows` is told `device/tag` and its value whenever a point is set."""
+    """Build a simulated board for the tags of one link.
+
+    `shows` is called with `device/tag` and the value whenever a point is set.
+    """
     names: defaultdict[str, dict[str, None]] = defaultdict(dict)
     points: dict[str, Point] = {}
     for layout, addresses in parts.addresses.items():
@@ -98,10 +101,10 @@ def board_of(
 
 def _jobs(names: Iterable[str], locks: Sequence[str]) -> Iterable[TaskPlan]:
     for number, name in enumerate(names):
-        taken = [(Take(lock), Run(200), Give(lock)) for lock in range(len(locks))] if not number else []
+        lock_steps = [(Take(lock), Run(200), Give(lock)) for lock in range(len(locks))] if not number else []
         yield TaskPlan(
             name=name, priority=max(2, 20 - number), period_us=10_000 * (number + 1),
-            deadline_us=8_000 * (number + 1), steps=(Run(500), *(step for steps in taken for step in steps)),
+            deadline_us=8_000 * (number + 1), steps=(Run(500), *(step for steps in lock_steps for step in steps)),
             is_job=True,
         )  # fmt: skip
 

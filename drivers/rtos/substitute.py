@@ -1,4 +1,4 @@
-"""`fallback: simulated`: what a board shows while it does not answer. Its values are never good."""
+"""`fallback: simulated`: substitute values for a board that does not respond. Their quality is never good."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class Substitute:
-    """In the place of one board. `keep` while it may be needed."""
+    """A simulated stand-in for one board. `keep` must be running for as long as it may be read."""
 
     def __init__(self, parts: LinkPlan, clock: Clock) -> None:
         self._board: Final = Board("simulated", SimulatedOpener(board_of(parts), clock), clock=clock)
@@ -34,11 +34,13 @@ class Substitute:
         self._is_open: Final = asyncio.Event()
 
     async def keep(self) -> None:
-        """Until cancelled."""
+        """Keep the simulated board connected until cancelled."""
         await self._board.keep(up=self._is_open.set)
 
     async def read(self, addresses: Sequence[Address]) -> list[Figure]:
-        """As `FigureReader.read`."""
+        """Return a simulated figure for each address, with good quality replaced by
+        `uncertain/substituted`.
+        """
         await self._is_open.wait()
         return [
             figure._replace(quality=q.UNCERTAIN | q.SUBSTITUTED) if is_good(figure.quality) else figure

@@ -1,4 +1,4 @@
-"""Updates of a board's firmware that a command asks for, with images from a folder of the gateway."""
+"""Firmware updates that are triggered by a command and use images from a folder on the gateway."""
 
 from __future__ import annotations
 
@@ -37,47 +37,55 @@ _log = logging.getLogger("gateway.link")
 
 
 class ImageFolder:
-    """Images that the gateway may send to one board."""
+    """The folder of firmware images that the gateway may install on one board."""
 
     def __init__(self, keys: FirmwareKeys, image_key: str) -> None:
         self._keys: Final = keys
         self._image_key: Final = image_key
 
     def with_version(self, version: str) -> Image:
-        """Raises `ImageFault` with why each one of this version is not taken."""
+        """Return a valid image with this version.
+
+        Raises `ImageFault` with the reason why each candidate was rejected.
+        """
         return self._find(lambda image: image.version == version.replace("+", "."), f"version {version}")
 
-    def with_hash(self, wanted: bytes) -> Image:
-        """As `with_version`."""
-        return self._find(lambda image: image.hash == wanted, "this hash")
+    def with_hash(self, image_hash: bytes) -> Image:
+        """Return a valid image with this hash. Raises `ImageFault` if there is none."""
+        return self._find(lambda image: image.hash == image_hash, "this hash")
 
     def only_version(self) -> str:
-        """Of the images that are for this board. Raises `ImageFault` where there is none, or several."""
-        versions, faults = set(), []
+        """Return the single version of the images that are valid for this board.
+
+        Raises `ImageFault` if there is none or several.
+        """
+        versions, errors = set(), []
         for path, image in self._images():
             try:
                 self._check(image)
-            except ImageFault as fault:
-                faults.append(f"{path.name}: {fault}")
+            except ImageFault as error:
+                errors.append(f"{path.name}: {error}")
             else:
                 versions.add(image.version)
         if len(versions) > 1:
-            raise ImageFault(f"found images of the versions {', '.join(sorted(versions))}, expected one")
+            raise ImageFault(
+                f"found images with versions {', '.join(sorted(versions))}, expected a single version"
+            )
         if not versions:
-            raise ImageFault("; ".join(faults) or "found no image, expected NAME.bin, signed with imgtool")
+            raise ImageFault("; ".join(errors) or "found no image, expected NAME.bin, signed with imgtool")
         return versions.pop()
 
-    def _find(self, fits: Callable[[Image], bool], what: str) -> Image:
-        faults = []
+    def _find(self, fits: Callable[[Image], bool], description: str) -> Image:
+        errors = []
         for path, image in self._images():
             if fits(image):
                 try:
                     self._check(image)
-                except ImageFault as fault:
-                    faults.append(f"{path.name}: {fault}")
+                except ImageFault as error:
+                    errors.append(f"{path.name}: {error}")
                 else:
                     return image
-        raise ImageFault("; ".join(faults) or f"no image with {what} in {self._keys.folder}")
+        raise ImageFault("; ".join(errors) or f"no image with {description} in {self._keys.folder}")
 
     def _images(self) -> Iterator[tuple[Path, Image]]:
         try:
@@ -88,7 +96,7 @@ class ImageFolder:
             try:
                 yield path, read_image(read_whole(path, IMAGE_BYTES_MAX))
             except (ImageFault, OSError):
-                continue  # half copied, or something else
+                continue  # partly copied, or not an image
 
     def _check(self, image: Image) -> None:
         keys = self._keys
@@ -101,14 +109,14 @@ class ImageFolder:
 
 
 class RunningUpdate:
-    """One that a command waits for."""
+    """A handle on a firmware update in progress, for the command that waits for it."""
 
     def __init__(self, task: asyncio.Task[None], is_sent: asyncio.Event) -> None:
         self.task: Final = task
         self._is_sent: Final = is_sent
 
     async def is_on_board(self) -> bool:
-        """Returns once the board has the image; false where that failed."""
+        """Wait until the image has been uploaded. Return False if the update failed before that."""
         sent = asyncio.create_task(self._is_sent.wait())
         try:
             await asyncio.wait([self.task, sent], return_when=asyncio.FIRST_COMPLETED)
@@ -118,7 +126,7 @@ class RunningUpdate:
 
 
 class FirmwareUpdater:
-    """Of one board. One update at a time."""
+    """Runs the firmware updates of one board, one at a time."""
 
     def __init__(
         self,
@@ -129,8 +137,8 @@ class FirmwareUpdater:
         keys: FirmwareKeys,
         image_key: str,
     ) -> None:
-        self.state = "no update"  # for people
-        self.fault = ""  # of the last update that failed
+        self.state = "no update"  # human-readable progress
+        self.fault = ""  # error of the last failed update
         self.find_value: FindValue | None = None
         self._device: Final = device
         self._board: Final = board
@@ -143,23 +151,26 @@ class FirmwareUpdater:
 
     @property
     def is_busy(self) -> bool:
-        """An update is under way."""
+        """Whether an update is in progress."""
         return self._task is not None and not self._task.done()
 
     async def begin(self, version: str) -> RunningUpdate:
-        """`state` and `fault` tell how it goes. Raises `ImageFault`, and what the board says."""
+        """Start an update; `state` and `fault` report its progress.
+
+        Raises `ImageFault` or an error from the board.
+        """
         image = await asyncio.to_thread(self._folder.with_version, version)
         if not await can_return(self._board):
             raise ImageFault(
-                "the board's bootloader cannot bring the image before back if this one fails: update it by "
-                "hand, with `gateway probe rtos`"
+                "the board's bootloader cannot roll back to the previous image if this one fails: update it "
+                "manually with `gateway probe rtos`"
             )
         if self.is_busy:
-            raise ImageFault(f"another update is under way: {self.state}")
+            raise ImageFault(f"another update is in progress: {self.state}")
         return self._start(image)
 
     async def watch(self) -> None:
-        """Go on with what a stop of the gateway interrupted, once the board answers."""
+        """Resume an update that a gateway shutdown interrupted, as soon as the board responds."""
         while True:
             with contextlib.suppress(LinkError, RemoteProtocolError):
                 await self._go_on()
@@ -167,10 +178,10 @@ class FirmwareUpdater:
             await asyncio.sleep(_AGAIN_S)
 
     async def _go_on(self) -> None:
-        """The board itself tells which update was interrupted."""
+        """Resume an interrupted update, which is detected from the state of the board's image slots."""
         try:
             slots = await look_at_slots(self._board, self._agent)
-        except BoardRefusal:  # there is no bootloader
+        except BoardRefusal:  # the board has no bootloader
             return
         for slot in slots:
             if self.is_busy:
@@ -179,19 +190,19 @@ class FirmwareUpdater:
                 try:
                     image = await asyncio.to_thread(self._folder.with_hash, slot.hash)
                 except ImageFault:
-                    self.state = f"version {slot.version} is on trial, by somebody else"
+                    self.state = f"version {slot.version} is on probation, installed by another tool"
                 else:
                     self._start(image)
                 return
 
     async def stop(self) -> None:
-        """The gateway stops, or takes over a new configuration: `watch` of the next one goes on."""
+        """Cancel the running update on shutdown or reload. The next updater's `watch` resumes it."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
 
     def _start(self, image: Image) -> RunningUpdate:
-        self.state, self.fault = f"version {image.version} begins", ""
+        self.state, self.fault = f"starting update to version {image.version}", ""
         self._is_sent.clear()
         self._task = asyncio.create_task(self._run(image))
         return RunningUpdate(self._task, self._is_sent)
@@ -208,32 +219,32 @@ class FirmwareUpdater:
             tell=self._tell,
         )
         extra = {"device": self._device, "version": image.version}
-        _log.info("firmware update begins", extra=extra)
+        _log.info("firmware update started", extra=extra)
         try:
             if warning := await read_trial_warning(self._agent):
-                _log.warning("firmware on trial", extra={**extra, "reason": warning})
+                _log.warning("firmware on probation", extra={**extra, "reason": warning})
             await update.run()
             await shut_changes(self._agent)
         except GatewayError as error:
             self.state = self.fault = str(error)
             _log.warning("firmware update failed", extra={**extra, "reason": self.fault})
         else:
-            self.state = f"version {image.version} stays"
+            self.state = f"version {image.version} confirmed"
             self._is_sent.set()
-            _log.info("firmware update is done", extra=extra)
+            _log.info("firmware update completed", extra=extra)
 
     def _tell(self, text: str) -> None:
         self.state = text
 
     async def _restart(self) -> None:
-        """Once the condition of the site holds."""
+        """Restart the board as soon as the configured `when` condition is met."""
         self._is_sent.set()
         condition = self._keys.when
-        while condition is not None and (why := condition.objection(self._device, self.find_value)):
-            self.state = f"a restart waits, as {why}"
+        while condition is not None and (reason := condition.objection(self._device, self.find_value)):
+            self.state = f"waiting to restart: {reason}"
             await asyncio.sleep(_LOOK_S)
         await allow_changes(self._agent)
         try:
             await standard.reset(self._board)
         except OutcomeUnknown:
-            pass  # what runs next tells it
+            pass  # the image that runs next shows whether the reset happened

@@ -1,4 +1,4 @@
-"""Commands to a board through its agent, which carries out a change once, also where its answer was lost."""
+"""Commands to a board through its agent, which executes each change only once, even if a response is lost."""
 
 from __future__ import annotations
 
@@ -27,23 +27,23 @@ if TYPE_CHECKING:
 AT_ONCE: Final = 4
 COMMANDS: Final = command_bounds("rtos", "boards")[0]
 _LOOK_S: Final = 0.1
-_SINGLE: Final = 1e-6  # what a number loses on its way through 32 bits, and some
+_SINGLE: Final = 1e-6  # relative tolerance for float32 rounding, with a margin
 _CONTROLS: Final[Mapping[str, Control]] = {"suspended": "suspend", "priority": "priority", "masked": "mask"}
 
 
 class Target(NamedTuple):
-    """A tag that can be written."""
+    """The address and write settings of a writable tag."""
 
     address: Address
     lease_ns: int
-    within_ns: int | None  # in which the value must show; None: the board's confirmation is enough
+    within_ns: int | None  # read-back timeout; None if the board's acknowledgement is enough
 
 
 Read: TypeAlias = Callable[[Address], Awaitable[Value]]
 
 
 class _Refused(Exception):
-    """Nothing was sent."""
+    """A command was rejected without changing anything on the board."""
 
     def __init__(self, reason: str, cause: RefusalCause) -> None:
         super().__init__(reason)
@@ -51,7 +51,7 @@ class _Refused(Exception):
 
 
 class BoardWriter:
-    """Of one board."""
+    """Executes the commands for one board."""
 
     def __init__(
         self,
@@ -65,7 +65,7 @@ class BoardWriter:
         updater: FirmwareUpdater | None,
         clock: Clock,
     ) -> None:
-        """`read(address)`: the value that the board shows now."""
+        """Initialise the writer. `read(address)` returns the board's current value."""
         self._agent: Final = agent
         self._firmware: Final = firmware
         self._points: Final = points
@@ -76,18 +76,18 @@ class BoardWriter:
         self._places: Final = CommandSlots(device, AT_ONCE, clock=clock)
 
     def levels(self) -> tuple[Level, ...]:
-        """How many commands are under way."""
+        """Return the number of commands in progress, with its limit."""
         return (COMMANDS.at(self._places.under_way, AT_ONCE, self._places.refused),)
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
-        """As `CommandTarget.execute`."""
+        """Execute a command and return its result (see `CommandTarget.execute`)."""
         target = self._targets.get((command.device, command.tag))
         if target is None:
-            reason = f"{command.target} is only read"
+            reason = f"{command.target} is read-only"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.NOT_WRITABLE)
-        refusal = await self._places.enter(command, waits=not isinstance(command.value, bool))
-        if refusal is not None:
-            return refusal
+        rejection = await self._places.enter(command, waits=not isinstance(command.value, bool))
+        if rejection is not None:
+            return rejection
         try:
             if target.address.is_image:
                 return await self._update(command, target, on_sent)
@@ -102,16 +102,16 @@ class BoardWriter:
             self._places.leave()
 
     async def _sent(self, command: Command, target: Target) -> CommandResult | None:
-        """None: the board confirmed it."""
+        """Send a command. Return the failure result, or None if the board acknowledged it."""
         try:
             try:
                 await self._change(command, target)
-            except BoardRestarted:  # what was looked up before may have other numbers now
+            except BoardRestarted:  # object numbers may have changed with the restart, so look them up again
                 await self._change(command, target)
-        except _Refused as refused:
-            return command.result(Outcome.REJECTED, str(refused), cause=refused.cause)
+        except _Refused as rejection:
+            return command.result(Outcome.REJECTED, str(rejection), cause=rejection.cause)
         except BoardRefusal as refusal:
-            reason = f"the board refuses: {refusal}"
+            reason = f"rejected by the board: {refusal}"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.DEVICE)
         except OutcomeUnknown as error:
             return command.result(Outcome.UNKNOWN, str(error))
@@ -124,10 +124,14 @@ class BoardWriter:
         return None
 
     async def _update(self, command: Command, target: Target, on_sent: Callable[[], None]) -> CommandResult:
-        """Put another version on the board."""
+        """Update the board's firmware to the version in the command."""
         updater, version = self._updater, command.value
         if updater is None or not isinstance(version, str):
-            reason = "the device has no `firmware`" if updater is None else "expected a version, such as 1.4"
+            reason = (
+                "the device has no `firmware` section"
+                if updater is None
+                else "expected a version, such as 1.4"
+            )
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
         try:
             update = await updater.begin(version)
@@ -143,18 +147,18 @@ class BoardWriter:
             on_sent()
         done, _ = await asyncio.wait([update.task], timeout=(target.within_ns or 0) / 1e9)
         if not done:
-            return command.result(Outcome.UNKNOWN, f"it goes on: {updater.state}")
-        if updater.fault and is_on_board:  # it may have restarted, and may run either image
+            return command.result(Outcome.UNKNOWN, f"update still in progress: {updater.state}")
+        if updater.fault and is_on_board:  # the board may have restarted and may be running either image
             return command.result(Outcome.UNKNOWN, updater.fault)
         if updater.fault:
             return command.result(Outcome.REJECTED, updater.fault, cause=RefusalCause.DEVICE)
         return command.result(Outcome.VERIFIED, "", version)
 
     async def _change(self, command: Command, target: Target) -> None:
-        """Raises `_Refused`, and what the agent's client raises."""
+        """Apply a command's value to the board. Raises `_Refused` or an error from the agent client."""
         address, value = target.address, command.value
         if not isinstance(value, bool | int | float):
-            raise _Refused("found a text, expected a number", RefusalCause.VALUE)
+            raise _Refused("found a string, expected a number", RefusalCause.VALUE)
         await self._firmware.look()
         if not self._firmware.has_agent:
             raise self._not_supported(address)
@@ -175,31 +179,31 @@ class BoardWriter:
             for_ms, value = (for_ms if value else 0), 0
         try:
             await self._agent.control(control, number, for_ms=for_ms, value=int(value), within_s=within_s)
-        except BoardRefusal as refusal:
-            if refusal.is_not_supported:
-                raise self._not_supported(target.address) from refusal
-            if refusal.code == ACCESS_DENIED:
+        except BoardRefusal as error:
+            if error.is_not_supported:
+                raise self._not_supported(target.address) from error
+            if error.code == ACCESS_DENIED:
                 reason = (
-                    f"{target.address}: the firmware lets nobody do this, unless its `controls` declare it"
+                    f"{target.address}: the firmware permits this only if it is declared in its `controls`"
                 )
-                raise _Refused(reason, RefusalCause.NOT_WRITABLE) from refusal
+                raise _Refused(reason, RefusalCause.NOT_WRITABLE) from error
             raise
 
     async def _point(self, address: Address) -> int:
-        """Its number, with this start of the board."""
+        """Return the number of a writable point, valid until the board restarts."""
         await self._points.refresh()
         point = self._points.declared.get(address.name)
         if point is None or not point.is_writable:
-            why = "declares no such point" if point is None else "lets nobody write it"
-            raise _Refused(f"{address}: the firmware {why}", RefusalCause.NOT_WRITABLE)
+            problem = "declares no such point" if point is None else "declares it read-only"
+            raise _Refused(f"{address}: the firmware {problem}", RefusalCause.NOT_WRITABLE)
         return point.number
 
     async def _number(self, address: Address) -> int:
-        """Of a task, an interrupt or a job."""
+        """Return the number of the task, interrupt or job at `address`."""
         if address.kind == "task":
             numbers = {task.name: task.number for task in await self._agent.tasks()}
         elif address.kind == "interrupt":
-            numbers = {one.name: one.number for one in await self._agent.interrupts()}
+            numbers = {interrupt.name: interrupt.number for interrupt in await self._agent.interrupts()}
         else:
             numbers = {job.name: number for number, job in enumerate(await self._agent.jobs())}
         if not numbers:
@@ -215,20 +219,20 @@ class BoardWriter:
         return _Refused(str(error), RefusalCause.NOT_WRITABLE)
 
     async def _verified(self, command: Command, target: Target, within_ns: int) -> CommandResult:
-        expected, shown = command.value, None
+        expected, actual = command.value, None
         try:
             async with asyncio.timeout(within_ns / 1e9):
                 while True:
-                    shown = await self._read(target.address)
-                    if _is_same(shown, expected):
-                        return command.result(Outcome.VERIFIED, "", shown)
+                    actual = await self._read(target.address)
+                    if _is_same(actual, expected):
+                        return command.result(Outcome.VERIFIED, "", actual)
                     await asyncio.sleep(_LOOK_S)
         except (TimeoutError, GatewayError):
-            reason = f"confirmed by the board, but it did not show {expected!r} in time"
-            return command.result(Outcome.UNKNOWN, reason, shown)
+            reason = f"acknowledged by the board, but {expected!r} was not read back in time"
+            return command.result(Outcome.UNKNOWN, reason, actual)
 
 
-def _is_same(shown: Value, expected: Value) -> bool:
-    if isinstance(shown, float) and isinstance(expected, int | float):
-        return abs(shown - expected) <= _SINGLE * abs(expected)
-    return isinstance(shown, int) and shown == expected
+def _is_same(actual: Value, expected: Value) -> bool:
+    if isinstance(actual, float) and isinstance(expected, int | float):
+        return abs(actual - expected) <= _SINGLE * abs(expected)
+    return isinstance(actual, int) and actual == expected

@@ -1,4 +1,4 @@
-"""From the configuration of one link and its devices to its driver."""
+"""Compiles the configuration of an S7 link and its devices into a plan from which the driver is created."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from gateway.core.ports import Sink
 
 
 class LinkParts(LinkPlan):
-    """Implements `CompiledLink`."""
+    """A compiled S7 link. Implements `CompiledLink`."""
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> LinkDriver:
-        """As `CompiledLink.make_driver`."""
+        """Create the driver for this link."""
         from drivers.s7.driver import S7Driver
 
         return S7Driver(self, sink=sink, clock=clock)

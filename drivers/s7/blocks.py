@@ -1,4 +1,4 @@
-"""Variables that lie near each other are read with one request, and decoded together."""
+"""Grouping of nearby variables into blocks, each of which is read with one request and decoded together."""
 
 from __future__ import annotations
 
@@ -11,71 +11,84 @@ from drivers.s7.variable import Variable
 from gateway.core.point import Value
 from gateway.core.single import shortest_singles
 
-GAP_BYTES_MAX: Final = 64  # to read so many unused bytes is quicker than another request
+GAP_BYTES_MAX: Final = 64  # reading this many unused bytes is faster than a second request
 
 
 class Block:
-    """Variables of one area, in order, each with its column in the layout."""
+    """Variables of one memory area that are read together, in address order, each with its column in the
+    layout.
+    """
 
     def __init__(self, members: Sequence[tuple[Variable, int]]) -> None:
         self.members: Final = members
         self.columns: Final = [column for _, column in members]
         self.first: Final = members[0][0]
         self.size: Final = max(variable.byte + variable.size for variable, _ in members) - self.first.byte
-        self.refusal = ""  # why the controller refused the last request
+        self.refusal = ""  # why the controller rejected the last request
         self.refused_quality = 0
         self.asked_again_ns = 0
         self._layers, self._sources = _layers(self.first.byte, [variable for variable, _ in members])
-        places = list(enumerate(variable for variable, _ in members))
-        self._bits: Final = [(place, 1 << one.bit) for place, one in places if one.type == "bool"]
-        self._singles: Final = [place for place, one in places if one.type == "real"]
-        self._floats: Final = [place for place, one in places if one.type in {"real", "lreal"}]
-        self._texts: Final = [(place, one) for place, one in places if one.type == "string"]
-        self.invalid_text = ""  # why a string in the last response has no value
+        indexed = list(enumerate(variable for variable, _ in members))
+        self._bits: Final = [
+            (index, 1 << variable.bit) for index, variable in indexed if variable.type == "bool"
+        ]
+        self._singles: Final = [index for index, variable in indexed if variable.type == "real"]
+        self._floats: Final = [index for index, variable in indexed if variable.type in {"real", "lreal"}]
+        self._texts: Final = [(index, variable) for index, variable in indexed if variable.type == "string"]
+        self.invalid_text = ""  # why a string in the last response was invalid
         self._last: tuple[bytes, list[Value]] = (b"", [])
 
     def halves(self) -> list[Block]:
-        """To find out which variable the controller refuses."""
+        """Split the block in two, to find out which variable the controller rejects."""
         middle = len(self.members) // 2
         return [Block(self.members[:middle]), Block(self.members[middle:])]
 
     def decode(self, data: bytes) -> list[Value]:
-        """In the order of the members. None for what is no value: NaN, or a string that is none."""
+        """Decode a response into values, in member order.
+
+        A non-finite float or an invalid string becomes None.
+        """
         if data == self._last[0]:
             return self._last[1]
         cells = [cell for layer in self._layers for cell in layer.unpack_from(data)]
         values = [cells[source] for source in self._sources]
-        for place, mask in self._bits:
-            values[place] = bool(values[place] & mask)
-        for place in self._floats:
-            if not math.isfinite(values[place]):
-                values[place] = None
-        singles = [place for place in self._singles if values[place] is not None]
-        for place, short in zip(singles, shortest_singles([values[one] for one in singles]), strict=True):
-            values[place] = short
+        for index, mask in self._bits:
+            values[index] = bool(values[index] & mask)
+        for index in self._floats:
+            if not math.isfinite(values[index]):
+                values[index] = None
+        singles = [index for index in self._singles if values[index] is not None]
+        for index, short in zip(singles, shortest_singles([values[index] for index in singles]), strict=True):
+            values[index] = short
         self.invalid_text = ""
-        for place, variable in self._texts:
+        for index, variable in self._texts:
             try:
-                values[place] = variable.decode_text(values[place])
+                values[index] = variable.decode_text(values[index])
             except ValueError as error:
-                values[place], self.invalid_text = None, f"{variable}: {error}"
+                values[index], self.invalid_text = None, f"{variable}: {error}"
         self._last = data, values
         return values
 
 
 def _layers(start: int, variables: Sequence[Variable]) -> tuple[list[struct.Struct], list[int]]:
-    """Formats without overlaps, usually one; and for each variable its place among their fields."""
+    """Return `struct` formats without overlapping fields (usually just one), and each variable's index among
+    their fields.
+    """
     layers: list[list[tuple[int, str]]] = []
     ends: list[int] = []
-    for byte, code, size in dict.fromkeys((one.byte, one.code, one.size) for one in variables):
+    for byte, code, size in dict.fromkeys(
+        (variable.byte, variable.code, variable.size) for variable in variables
+    ):
         number = next((number for number, end in enumerate(ends) if end <= byte), len(ends))
         if number == len(ends):
             layers.append([])
             ends.append(start)
         layers[number].append((byte, code))
         ends[number] = byte + size
-    places = {cell: place for place, cell in enumerate(cell for layer in layers for cell in layer)}
-    return [_format(start, layer) for layer in layers], [places[one.byte, one.code] for one in variables]
+    indices = {cell: index for index, cell in enumerate(cell for layer in layers for cell in layer)}
+    return [_format(start, layer) for layer in layers], [
+        indices[variable.byte, variable.code] for variable in variables
+    ]
 
 
 def _format(start: int, cells: Iterable[tuple[int, str]]) -> struct.Struct:
@@ -91,9 +104,9 @@ def plan_blocks(variables: Sequence[Variable], bytes_max: int) -> list[Block]:
 
 
 def group_blocks(members: Iterable[tuple[Variable, int]], bytes_max: int) -> list[Block]:
-    """Group variables, each with its column. A string larger than `bytes_max` gets a block of its own.
+    """Group (variable, column) pairs into blocks. A string larger than `bytes_max` gets a block of its own.
 
-    No variable is cut in two: its halves could be of two cycles.
+    A variable is never split across blocks, because its parts could come from different PLC cycles.
     """
     groups: list[list[tuple[Variable, int]]] = []
     end = 0

@@ -1,7 +1,8 @@
-"""python-snap7's client, with what the gateway needs besides.
+"""python-snap7's client, extended for the gateway.
 
-The library's own methods put return codes into texts, write a bit by reading and writing its whole byte,
-and say of every CPU that it runs. So requests are made here, with its encoder and on its connection.
+The library's own methods report return codes only as text, write a bit by reading and rewriting its whole
+byte, and report every CPU as running. This module therefore makes its own requests, using the library's
+encoder and connection.
 """
 
 from __future__ import annotations
@@ -26,29 +27,30 @@ from drivers.s7.variable import Variable
 from gateway.aio.pump import explain
 from gateway.core.errors import LinkError
 
-logging.getLogger("snap7").setLevel(logging.ERROR)  # the link's own lines say what happens
+logging.getLogger("snap7").setLevel(logging.ERROR)  # the link logs connection events itself
 
 _ANSWER_HEAD_BYTES: Final = 18
 _WRITE_HEAD_BYTES: Final = 28
-_STRING_READS: Final = 4  # of a string that needs several requests, until two in a row are equal
+_STRING_READS: Final = 4  # maximum reads of a multi-request string to get two equal results in a row
 _CONNECT_S: Final = 5.0
 _SUCCESS: Final = 0xFF
-_MODE_LIST: Final = 0x0424  # SZL: the present mode, in the low half of its record's fourth byte
+# SZL id of the current mode, which is in the low nibble of the record's fourth byte
+_MODE_LIST: Final = 0x0424
 _MODE_OFFSET: Final = 11
 _HALTED: Final = {1: "STOP", 2: "STOP", 3: "STOP", 4: "STOP", 0xA: "HOLD", 0xD: "DEFECT"}
 
 
 class NoModeResponse(Exception):
-    """The request for the mode cost the connection. A LOGO! hangs up when it gets that request."""
+    """The mode request broke the connection. A LOGO! disconnects when it receives this request."""
 
     def __init__(self, reconnect_error: LinkError | None) -> None:
-        """`reconnect_error`: None if the client has a new connection."""
-        super().__init__("no response to the request for the mode")
+        """Initialise the error. `reconnect_error` is None if the client has reconnected."""
+        super().__init__("no response to the mode request")
         self.reconnect_error: Final = reconnect_error
 
 
 class _Protocol(S7Protocol):
-    """Leaves refusals to their return code. The library would take them for broken answers."""
+    """Passes error return codes on to the caller. The library would treat them as malformed responses."""
 
     def _parse_data_section(self, data_section: bytes, *, validate_length: bool = True) -> dict[str, Any]:
         if data_section[0] != _SUCCESS:  # Snap7's server gives a length of 4, and no data
@@ -56,14 +58,17 @@ class _Protocol(S7Protocol):
         return super()._parse_data_section(data_section, validate_length=validate_length)
 
     def check_userdata_response(self, *_: Any, **__: Any) -> None:
-        """A CPU need not have the list that tells its mode."""
+        """Accept any response, because a CPU need not have the SZL list that holds its mode."""
 
 
 class S7Client(AsyncClient):
-    """One request at a time, in the order of their coming. Each raises `Refusal` or `LinkError`."""
+    """An S7 client that sends one request at a time, in FIFO order.
+
+    Requests raise `Refusal` or `LinkError` on failure.
+    """
 
     def __init__(self, timeout_s: float, counts: Counter[str]) -> None:
-        """`counts`: of requests, errors and timeouts, over all connections."""
+        """Initialise the client. `counts` accumulates requests, errors and timeouts across connections."""
         super().__init__()
         self.protocol = _Protocol()
         self._timeout_s: Final = timeout_s
@@ -73,7 +78,7 @@ class S7Client(AsyncClient):
 
     @property
     def read_bytes_max(self) -> int:
-        """By the size of PDU that the controller agreed to."""
+        """The maximum number of bytes per read request, given the negotiated PDU size."""
         return self.pdu_length - _ANSWER_HEAD_BYTES
 
     async def connect(self, address: str, rack: int, slot: int, tcp_port: int = PORT) -> S7Client:
@@ -89,8 +94,8 @@ class S7Client(AsyncClient):
         except (S7Error, struct.error, LookupError, ValueError) as error:
             if isinstance(error.__context__, OSError):
                 raise error.__context__ from None
-            raise LinkError(f"{error}; are rack {rack} and slot {slot} right?") from error
-        connection.timeout = 2 * self._timeout_s  # ours comes first
+            raise LinkError(f"{error}; check that rack {rack} and slot {slot} are correct") from error
+        connection.timeout = 2 * self._timeout_s  # so that this client's timeout expires first
         self.connected = True
         return self
 
@@ -101,14 +106,16 @@ class S7Client(AsyncClient):
         area = S7Area(first.area)
         request = self.protocol.build_read_request(area, first.db, first.byte, S7WordLen.BYTE, size)
         async with self._turn:
-            answer = await self._ask(request)
+            response = await self._ask(request)
         try:
-            return bytes(self.protocol.extract_read_data(answer, S7WordLen.BYTE, size))
+            return bytes(self.protocol.extract_read_data(response, S7WordLen.BYTE, size))
         except S7Error as error:
             raise LinkError(str(error)) from error
 
     async def _read_long_string(self, string: Variable) -> bytes:
-        """Read the used part of a string. The program can change it between two requests."""
+        """Read the used part of a string that needs several requests, retrying if the PLC program changes it
+        in between.
+        """
         step, previous = self.read_bytes_max, b""
         for _ in range(_STRING_READS):
             data = await self.read(string, step)
@@ -119,7 +126,7 @@ class S7Client(AsyncClient):
             if used <= step or data == previous:
                 return data.ljust(string.size, b"\0")
             previous = data
-        raise Refusal("the string needs several requests, and changes between them", Cause.BUSY)
+        raise Refusal("the string needs several requests and keeps changing between them", Cause.BUSY)
 
     async def write(self, variable: Variable, data: bytes, sending: Callable[[], None]) -> None:
         """Write a variable; a bit is written alone. `sending()` is called before the first request.
@@ -142,7 +149,7 @@ class S7Client(AsyncClient):
                     raise LinkError(str(error)) from error
                 except Refusal as refusal:
                     if written:
-                        raise Refusal(f"{refusal}, after a part was written", Cause.FAULT) from refusal
+                        raise Refusal(f"{refusal}, after a partial write", Cause.FAULT) from refusal
                     raise
 
     async def halted_mode(self, *, reconnects: bool) -> str:
@@ -154,12 +161,12 @@ class S7Client(AsyncClient):
         async with self._turn:
             self._check_connection()
             try:
-                answer = await self._ask(self.protocol.build_read_szl_request(_MODE_LIST, 0))
+                response = await self._ask(self.protocol.build_read_szl_request(_MODE_LIST, 0))
             except LinkError as error:
                 if not reconnects:
                     raise
                 raise NoModeResponse(await self._reconnect()) from error
-        record = answer["data"].get("data", b"")
+        record = response["data"].get("data", b"")
         if len(record) <= _MODE_OFFSET:
             raise Refusal("the CPU does not report its mode", Cause.SETTINGS)
         return _HALTED.get(record[_MODE_OFFSET] & 0x0F, "")
@@ -172,7 +179,7 @@ class S7Client(AsyncClient):
                 await self.disconnect()
                 await self.connect(self.host, self.rack, self.slot, self.port)
         except TimeoutError:
-            return LinkError(f"no answer within {self._timeout_s:g} s")
+            return LinkError(f"no response within {self._timeout_s:g} s")
         except (LinkError, OSError) as error:
             return LinkError(explain(error))
         if self.pdu_length != pdu_length:  # the requests were planned for the previous size
@@ -188,32 +195,32 @@ class S7Client(AsyncClient):
         """Send a request and return its response. The caller holds `_turn`."""
         self._check_connection()
         self._counts["requests"] += 1
-        self._is_broken = True  # also where this task is cancelled: half an answer may have been read
+        self._is_broken = True  # stays set if the task is cancelled: a response may be partly read
         try:
             async with asyncio.timeout(self._timeout_s):
-                answer = await self._send_receive(request)
+                response = await self._send_receive(request)
         except TimeoutError:
             self._counts["timeouts"] += 1
-            raise LinkError(f"no answer within {self._timeout_s:g} s") from None
+            raise LinkError(f"no response within {self._timeout_s:g} s") from None
         except (S7Error, struct.error, LookupError, ValueError) as error:
             self._counts["errors"] += 1
             if not isinstance(error, S7ProtocolError) or not error.error_code:
                 raise LinkError(str(error)) from error
             self._is_broken = False
             raise header_refusal(error.error_code, str(error)) from error
-        code = (answer["data"] or {}).get("return_code")
+        code = (response["data"] or {}).get("return_code")
         self._counts["errors"] += code != _SUCCESS
         if code is None:
-            raise LinkError("found an answer without a return code, expected one")
+            raise LinkError("found a response without a return code, expected one")
         self._is_broken = False
         if code != _SUCCESS:
             raise item_refusal(code)
-        return answer
+        return response
 
 
 @contextlib.asynccontextmanager
 async def connected(link: S7Link, counts: Counter[str]) -> AsyncIterator[S7Client]:
-    """Raises `LinkError`."""
+    """Connect to a controller for the duration of the context. Raises `LinkError` on failure."""
     client = S7Client(link.timeout_ns / 1e9, counts)
     try:
         await client.connect(link.host.host, link.rack, link.slot, link.host.port)

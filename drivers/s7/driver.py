@@ -1,4 +1,4 @@
-"""Reads and writes one S7 controller."""
+"""The driver that reads and writes one S7 controller."""
 
 from __future__ import annotations
 
@@ -36,16 +36,16 @@ from gateway.core.wire_counts import WireCounts
 
 COMMANDS, SELECTIONS = command_bounds("s7", "controllers")
 COMMANDS_AT_ONCE: Final = 16
-MODE_NS: Final = 1_000_000_000  # so long the mode of the CPU is believed
-REFUSED_NS: Final = 10_000_000_000  # so long a refused variable is not asked for again
+MODE_NS: Final = 1_000_000_000  # how long the CPU mode is cached
+REFUSED_NS: Final = 10_000_000_000  # delay before a rejected variable is requested again
 
 
 class _Expired(Exception):
-    """A command's time ran out while it waited for the connection."""
+    """A command's deadline passed while it was waiting for the connection."""
 
 
 class S7Driver(DeviceCommands[Target, None]):
-    """A `LinkDriver`."""
+    """The `LinkDriver` for one S7 controller."""
 
     frames: Final = None
 
@@ -62,13 +62,13 @@ class S7Driver(DeviceCommands[Target, None]):
             clock=clock,
             backoff=backoff_of(link.reconnect),
         )
-        devices = {one.name: DeviceHealth(one.name, demote=one.model.demote) for one in parts.devices}
+        devices = {spec.name: DeviceHealth(spec.name, demote=spec.model.demote) for spec in parts.devices}
         self._polling: Final = Polling(parts.periods_ns, self._read, sink=sink, clock=clock, devices=devices)
         self._scans: dict[Layout, Scan] = {}
         self._watches: Final = {layout: Watches() for layout in parts.layouts}
         self._mode: Final = ModeWatch(clock, period_ns=MODE_NS)
         self._pdu_bytes = 0
-        self._is_responding = False  # to reads, on this connection
+        self._is_responding = False  # whether a read has succeeded on this connection
         self._read_error = ""  # why the last read lost the connection
         at_once = dict.fromkeys(devices, COMMANDS_AT_ONCE)
         commands = CommandExecutor(
@@ -83,14 +83,16 @@ class S7Driver(DeviceCommands[Target, None]):
         self.read_now = self._polling.read_now
 
     async def run(self) -> None:
-        """As `LinkDriver.run`."""
+        """Keep the controller connected and poll it until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._connection.keep(self._begin))
             await self._connection.first_attempt()
             tasks.create_task(self._polling.run())
 
     async def _begin(self, client: S7Client) -> None:
-        """Another program may have been loaded meanwhile: nothing of the last connection is believed."""
+        """Reset all per-connection state, because another PLC program may have been loaded, then wait until
+        cancelled.
+        """
         self._scans = {
             layout: Scan(variables, client.read_bytes_max, clock=self._clock, retry_ns=REFUSED_NS)
             for layout, variables in self._parts.variables.items()
@@ -101,15 +103,15 @@ class S7Driver(DeviceCommands[Target, None]):
         self._polling.read_now()
         await asyncio.Event().wait()
 
-    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - as the contract has it
-        """As `LinkDriver.report`."""
+    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - required by the interface
+        """Return the link's current status."""
         counts = self._counts
         wire = WireCounts(requests=counts["requests"], errors=counts["errors"], timeouts=counts["timeouts"])
         report = self._polling.report(self._connection, wire)
         if not report.is_up:
             return report
         if not self._is_responding:
-            reason = self._read_error or "connected, but no read has been answered yet"
+            reason = self._read_error or "connected, but no response to a read yet"
             return msgspec.structs.replace(report, state=LinkState.CONNECTING, reason=reason)
         if reason := self._denial():
             return msgspec.structs.replace(report, state=LinkState.DOWN, reason=reason)
@@ -127,8 +129,8 @@ class S7Driver(DeviceCommands[Target, None]):
             reason = reason or block.refusal
         return reason
 
-    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - all are one controller
-        """As `LinkDriver.offline_reason`."""
+    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - all share one controller
+        """Return why the controller cannot accept commands, or an empty string if it can."""
         return "" if self._connection.state is LinkState.UP else self._connection.reason_down
 
     # Reading
@@ -137,7 +139,7 @@ class S7Driver(DeviceCommands[Target, None]):
         client = self._connection.client
         scan = self._scans.get(layout)
         if scan is None:
-            raise LinkError("its link is not open yet")
+            raise LinkError("the link is not connected yet")
         try:
             await self._mode.update(client)
             values = await self._read_values(client, scan)
@@ -162,7 +164,10 @@ class S7Driver(DeviceCommands[Target, None]):
         return values
 
     def _judged(self, layout: Layout, blocks: list[Block], values: list[Value]) -> Reading:
-        """A CPU in STOP still answers, with what its program wrote last."""
+        """Assign a quality to each value.
+
+        A CPU in STOP still responds with its last values, so these are marked stale.
+        """
         mode = self._mode.halted
         usual = q.UNCERTAIN | q.STALE if mode else q.GOOD
         reason = f"the CPU is in {mode}" if mode else ""
@@ -181,7 +186,7 @@ class S7Driver(DeviceCommands[Target, None]):
     # Writing
 
     def objection(self, target: Target, value: Value) -> str:
-        """As `DeviceCommands.objection`."""
+        """Return why `value` cannot be written to the target, or an empty string if it can."""
         try:
             target.variable.encode(value)
         except ValueError as error:
@@ -189,17 +194,21 @@ class S7Driver(DeviceCommands[Target, None]):
         return ""
 
     def rounded(self, target: Target, value: Value) -> Value:
-        """As `DeviceCommands.rounded`."""
+        """Return `value` as the controller will store it, rounded to single precision for a Real."""
         if isinstance(value, float) and target.variable.code == "f":
             return shortest_singles(as_singles([value]))[0]
         return value
 
     def waits(self, target: Target) -> bool:
-        """As `DeviceCommands.waits`."""
+        """Return whether a command may wait for a free slot. Commands for booleans must not wait."""
         return target.variable.type != "bool"
 
-    async def operate(self, command: Command, target: Target, selection: None) -> CommandResult | None:  # noqa: ARG002 - S7 has none
-        """As `DeviceCommands.operate`."""
+    # S7 has none
+    async def operate(self, command: Command, target: Target, selection: None) -> CommandResult | None:  # noqa: ARG002
+        """Write a command's value.
+
+        Return the failure result, or None if the controller acknowledged the write.
+        """
         variable, data = target.variable, target.variable.encode(command.value)
         is_sent = False
 
@@ -211,17 +220,17 @@ class S7Driver(DeviceCommands[Target, None]):
 
         try:
             client = self._connection.client
-            if variable.type == "string":  # a longer one would overwrite what lies behind it
+            if variable.type == "string":  # a longer string would overwrite the memory after it
                 declared = (await client.read(variable, 1))[0]
                 if declared != variable.characters:
                     reason = f"found String[{declared}], expected String[{variable.characters}]"
                     raise Refusal(reason, Cause.SETTINGS)
             await client.write(variable, data, sending)
         except _Expired:
-            return command.result(Outcome.EXPIRED, "its time ran out while other requests were answered")
-        except Refusal as refusal:
-            reason, is_busy = f"{variable}: {refusal}", refusal.cause is Cause.BUSY
-            if is_sent and refusal.cause is Cause.FAULT:
+            return command.result(Outcome.EXPIRED, "the command expired while waiting for other requests")
+        except Refusal as rejection:
+            reason, is_busy = f"{variable}: {rejection}", rejection.cause is Cause.BUSY
+            if is_sent and rejection.cause is Cause.FAULT:
                 return command.result(Outcome.UNKNOWN, reason)
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.DEVICE, is_passing=is_busy)
         except LinkError as error:
@@ -232,7 +241,7 @@ class S7Driver(DeviceCommands[Target, None]):
         return None
 
     def read_back(self, target: Target, value: Value) -> ReadBack | None:
-        """As `DeviceCommands.read_back`."""
+        """Return how to verify a write by reading it back, or None if verification is not configured."""
         if target.write.verify != "readback":
             return None
         return ReadBack(

@@ -11,12 +11,12 @@ from typing import Final
 from snap7.async_client import AsyncISOTCPConnection
 from snap7.error import S7ConnectionError
 
-# Limit (S7): One response of a PLC.
+# Limit (S7): Size of one PLC response.
 # Beyond: The link reconnects.
-MESSAGE_BYTES_MAX: Final = 4096  # the largest S7 PDU has 960
-# Limit (S7): ISO packets in one response of a PLC.
+MESSAGE_BYTES_MAX: Final = 4096  # the largest S7 PDU is 960 bytes
+# Limit (S7): ISO packets in one PLC response.
 # Beyond: The link reconnects.
-PACKETS_MAX: Final = 1024  # of one message, including empty ones
+PACKETS_MAX: Final = 1024  # per message, including empty packets
 _TPKT: Final = struct.Struct(">BxH")
 _TPKT_VERSION: Final = 3
 _DATA_HEADER: Final = b"\x02\xf0"  # length indicator and code of a class 0 DT TPDU

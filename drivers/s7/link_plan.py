@@ -1,4 +1,4 @@
-"""What the driver of one link reads and writes, worked out without I/O."""
+"""The variables that the driver of one link reads and writes, computed without I/O."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from gateway.core.errors import Problem
 from gateway.core.limit import Limit
 from gateway.core.point import Layout
 
-READ_BYTES_MIN: Final = 222  # what every CPU gives in one answer: a PDU of 240 bytes
+READ_BYTES_MIN: Final = 222  # bytes that every CPU can return in one response (a PDU of 240 bytes)
 
 
 class Target(NamedTuple):
-    """A tag that can be written."""
+    """The variable, write settings and layout column of a writable tag."""
 
     variable: Variable
     write: Write
@@ -29,7 +29,7 @@ class Target(NamedTuple):
 
 
 class LinkPlan:
-    """The variables of one link. All its devices are parts of one controller."""
+    """The variables of one link. All of the link's devices are parts of the same controller."""
 
     problems: Sequence[Problem] = ()
 
@@ -52,6 +52,6 @@ class LinkPlan:
         self.periods_ns: Final = {layout: scans[layout.scan].every_ns for layout in self.layouts}
 
     def reports(self) -> str:
-        """For `gateway plan`."""
+        """Return a summary of the link for `gateway plan`."""
         requests = sum(len(plan_blocks(variables, READ_BYTES_MIN)) for variables in self.variables.values())
         return f"{sum(map(len, self.layouts))} variables, read with at most {requests} requests"

@@ -8,24 +8,27 @@ from drivers.s7.client import NoModeResponse, S7Client
 from drivers.s7.refusal import Refusal
 from gateway.core.clock import NS_PER_S, Clock
 
-FAILURES: Final = 3  # in a row, until the mode counts as unknown
+FAILURES: Final = 3  # consecutive failures after which the mode counts as unknown
 REFUSED_WAIT_NS: Final = 5 * NS_PER_S  # longest wait after an error response
-DROPPED_WAIT_NS: Final = 1000 * NS_PER_S  # longest wait after a request that cost the connection
+DROPPED_WAIT_NS: Final = 1000 * NS_PER_S  # longest wait after a request that broke the connection
 
 
 class ModeWatch:
-    """Polls the mode, and never stops trying. A CPU that drops the connection instead is asked rarely."""
+    """Polls the CPU mode and never stops retrying.
+
+    It backs off if the CPU drops the connection instead of responding.
+    """
 
     def __init__(self, clock: Clock, *, period_ns: int) -> None:
         self.halted = ""  # STOP, HOLD or DEFECT; empty while the CPU runs or the mode is unknown
         self._clock: Final = clock
         self._period_ns: Final = period_ns
         self._due_ns = 0
-        self._failures = 0  # in a row
-        self._drops = 0  # requests in a row that cost the connection
-        self._is_reported = False  # on this connection
-        self._is_lost = False  # this connection
-        self._was_refused = False  # by the last request, which no successful read has followed yet
+        self._failures = 0  # consecutive failures
+        self._drops = 0  # consecutive requests that broke the connection
+        self._is_reported = False  # whether the CPU has reported its mode on this connection
+        self._is_lost = False  # whether this connection has been lost
+        self._was_refused = False  # the last request was rejected, and no read has succeeded since
 
     @property
     def warning(self) -> str:
@@ -33,7 +36,7 @@ class ModeWatch:
         return "the CPU does not report its mode: STOP is not detected" * (self._failures >= FAILURES)
 
     def connected(self) -> None:
-        """Start a new connection, possibly to another CPU."""
+        """Reset the state for a new connection, which may be to a different CPU."""
         self._is_reported = self._is_lost = False
         if not self._drops:
             self._due_ns = 0
@@ -62,7 +65,7 @@ class ModeWatch:
             self._is_reported = True
 
     def read_succeeded(self) -> None:
-        """Record that the connection has survived the last request for the mode."""
+        """Record that the connection has survived the last mode request."""
         self._was_refused = False
 
     def read_failed(self) -> None:
@@ -70,16 +73,16 @@ class ModeWatch:
         if self._is_lost:
             return
         self._is_lost = True
-        if self._was_refused and not self._is_reported:  # the CPU may hang up after its error response
+        if self._was_refused and not self._is_reported:  # the CPU may disconnect after its error response
             self._count_drop()
-        else:  # an outage, which also explains a missing response to the request for the mode
+        else:  # an outage, which also explains a missing response to the mode request
             self._failures = self._drops = self._due_ns = 0
         self._was_refused = False
 
     def _count_failure(self) -> None:
         self._failures += 1
         if self._failures >= FAILURES and not self._is_reported:
-            self.halted = ""  # it came from an earlier connection
+            self.halted = ""  # the cached mode came from an earlier connection
 
     def _count_drop(self) -> None:
         wait_ns = min(NS_PER_S * 10 ** min(self._drops, 9), DROPPED_WAIT_NS)

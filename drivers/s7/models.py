@@ -1,4 +1,4 @@
-"""What users write for Siemens S7 controllers."""
+"""Configuration models for Siemens S7 controllers."""
 
 from __future__ import annotations
 
@@ -46,10 +46,10 @@ _SUBSTITUTES: Final = {
 
 
 def _address(value: object) -> Address:
-    found = parse_address(value) if isinstance(value, str) else None
-    if found is None:
+    address = parse_address(value) if isinstance(value, str) else None
+    if address is None:
         raise fault(shown(value), "an address such as DB10.DBD4, DB10.DBX0.3, DB10.4.0, MW20 or I0.1")
-    return found
+    return address
 
 
 def _type(value: object) -> tuple[str, int]:
@@ -75,7 +75,10 @@ def _expected_type(text: str) -> str:
     if text in _SUBSTITUTES:
         return _SUBSTITUTES[text]
     if _UNSUPPORTED.fullmatch(text):
-        return "a supported type: this one cannot be read here, but the controller's OPC UA server has it"
+        return (
+            "a supported type: this driver cannot read this type, but the controller's OPC UA server "
+            "provides it"
+        )
     swapped = [name for name in CODES if sorted(name) == sorted(text)]
     return one_of(list(CODES)) + (f" — did you mean {swapped[0]!r}?" if swapped else "")
 
@@ -85,15 +88,15 @@ class S7Link(Link):
 
     driver: Literal["s7"] = Field(description="The protocol of the link.")
     host: Annotated[HostPort, Host(default_port=PORT)] = Field(
-        description=f"Address of the controller; without a port {PORT}."
+        description=f"Address of the controller. The default port is {PORT}."
     )
     rack: int = Field(0, ge=0, le=7, description="Rack of the CPU.")
     slot: int = Field(1, ge=0, le=31, description="Slot of the CPU: 1 for S7-1200 and -1500, 2 for S7-300.")
     timeout_ns: Annotated[int, Duration("50ms", "60s")] = Field(
-        "2s", validate_default=True, alias="timeout", description="Longest wait for an answer."
+        "2s", validate_default=True, alias="timeout", description="Response timeout."
     )
     reconnect: Reconnect = Field(
-        default_factory=defaults(Reconnect), description="Waits between attempts to connect."
+        default_factory=defaults(Reconnect), description="Delays between connection attempts."
     )
 
     def wire(self) -> str:
@@ -119,9 +122,9 @@ class S7Tag(Tag):
     type: Annotated[tuple[str, int], PlainValidator(_type), WithJsonSchema({"type": "string"})] | None = (
         Field(
             None,
-            description="As it is declared: `Bool`, `Byte`, `Word`, `DWord`, `SInt`, `USInt`, `Int`, `UInt`, "
-            "`DInt`, `UDInt`, `LInt`, `ULInt`, `Real`, `LReal`, `Time` (in ms), `String`, `String[20]`. "
-            "Default: Bool for a bit, Byte for a byte.",
+            description="Data type as declared in the PLC: `Bool`, `Byte`, `Word`, `DWord`, `SInt`, `USInt`, "
+            "`Int`, `UInt`, `DInt`, `UDInt`, `LInt`, `ULInt`, `Real`, `LReal`, `Time` (in ms), `String`, "
+            "`String[20]`. Default: Bool for a bit, Byte for a byte.",
         )
     )
     encoding: Literal["windows-1252", "windows-1250", "windows-1251", "latin-1", "utf-8"] | None = Field(
@@ -130,7 +133,7 @@ class S7Tag(Tag):
     )
 
     def variable(self) -> Variable:
-        """Where and what it is."""
+        """Return the tag's address, data type and encoding as a `Variable`."""
         at = self.at
         kind, characters = self.type or ("byte" if at.width == "B" else "bool", 0)
         return Variable(at.area, at.db, at.byte, at.bit, kind, characters, self.encoding or "")
@@ -150,7 +153,7 @@ class S7Tag(Tag):
         at, variable = self.at, self.variable()
         is_offset = not at.width and at.area is Area.DATA_BLOCK
         if self.type is None and (at.width in {"W", "D"} or is_offset):
-            yield Problem(("at",), "an address without type", "type: beside it, as the variable is declared")
+            yield Problem(("at",), "an address without a type", "type: with the variable's declared type")
         elif variable.type == "bool" and at.width in _WIDTHS:
             yield Problem(("type",), "bool at an address without a bit", "an address such as DB10.DBX0.3")
         elif variable.type != "bool" and at.bit:
@@ -158,13 +161,15 @@ class S7Tag(Tag):
                 ("type",), f"{variable.type} at bit {at.bit}", "bool, or an address that ends in .0"
             )
         elif at.width in {"W", "D"} and variable.size != _WIDTHS[at.width] and variable.size <= 4:
-            found = f"{variable.type} of {variable.size} bytes"
-            yield Problem(("type",), found, f"a type of {_WIDTHS[at.width]} bytes, as the address says")
+            actual = f"{variable.type} of {variable.size} bytes"
+            yield Problem(("type",), actual, f"a type of {_WIDTHS[at.width]} bytes, to match the address")
         if self.encoding is not None and variable.type != "string":
-            yield Problem(("encoding",), f"encoding: for the type {variable.type}", "it only for a string")
+            yield Problem(
+                ("encoding",), f"encoding: for the type {variable.type}", "encoding: only for a string"
+            )
         if self.write is not None and at.area is Area.INPUTS:
             yield Problem(
-                ("write",), "write: of an input", "no write: the controller overwrites it each cycle"
+                ("write",), "write: for an input", "no write: the controller overwrites inputs every cycle"
             )
 
 

@@ -1,4 +1,4 @@
-"""The parts of the driver for Siemens S7 controllers, each imported when it is needed."""
+"""The plug-in entry point of the Siemens S7 driver. Each part is imported on demand."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class S7Plugin(DriverPlugin):
-    """See `gateway.core.plugin`."""
+    """The S7 driver plug-in. See `gateway.core.plugin`."""
 
     contract = 1
 

@@ -1,4 +1,4 @@
-"""What the error codes in a controller's responses mean for tags and commands."""
+"""Classification of the error codes in a controller's responses, for tag quality and command outcomes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class Cause(enum.Enum):
     ADDRESS = enum.auto()  # beyond the end of the area
     SETTINGS = enum.auto()  # not permitted or not supported: a retry gives the same result
     BUSY = enum.auto()  # no resources, or not in this state: a retry may succeed
-    FAULT = enum.auto()  # a hardware fault, an aborted service, an unknown code: a write may have had effect
+    FAULT = enum.auto()  # hardware fault, aborted service or unknown code: a write may have taken effect
 
 
 _BY_RETURN_CODE: Final = {
@@ -28,7 +28,7 @@ _BY_RETURN_CODE: Final = {
 _NOT_PERMITTED: Final = 0x8104
 _BY_HEADER_ERROR: Final = {
     0x8305: Cause.SETTINGS,  # function not available
-    0x8402: Cause.BUSY,  # not in the present state of the object
+    0x8402: Cause.BUSY,  # not possible in the object's current state
     0x8404: Cause.SETTINGS,  # function cannot be performed
     0x8500: Cause.SETTINGS,  # wrong frame, for example larger than the PDU
 }

@@ -1,4 +1,4 @@
-"""The requests that read one layout, and how they change while the controller refuses some addresses."""
+"""The read requests for one layout, which are split and regrouped when the controller rejects addresses."""
 
 from __future__ import annotations
 
@@ -25,12 +25,15 @@ _QUALITY: Final = {
 class Scan:
     """The blocks of one layout on one connection.
 
-    A block with a refused address is halved until the refused variables are alone. The readable variables are
-    grouped again when a refused one returns, and `retry_ns` after a split.
+    A block with a rejected address is halved until the rejected variables are isolated. The readable
+    variables are regrouped when a rejected one becomes readable again, and `retry_ns` after a split.
     """
 
     def __init__(self, variables: Sequence[Variable], bytes_max: int, *, clock: Clock, retry_ns: int) -> None:
-        """`retry_ns`: the time until a missing or forbidden address is requested again."""
+        """Plan the blocks.
+
+        `retry_ns` is the delay before a missing or forbidden address is requested again.
+        """
         self.blocks = plan_blocks(variables, bytes_max)
         self._count: Final = len(variables)
         self._bytes_max: Final = bytes_max
@@ -39,7 +42,7 @@ class Scan:
         self._regroup_ns: int | None = None
 
     async def read(self, client: S7Client) -> list[Value]:
-        """Return the values by column, with None for refused or invalid ones. Raises `LinkError`."""
+        """Return the values by column, with None for rejected or invalid ones. Raises `LinkError`."""
         if self._regroup_ns is not None and self._clock.monotonic_ns() >= self._regroup_ns:
             self._regroup()
         values: list[Value] = [None] * self._count
@@ -53,34 +56,37 @@ class Scan:
                         block.refusal, self._regroup_ns = "", now_ns
                     for column, value in zip(block.columns, decoded, strict=True):
                         values[column] = value
-            except Refusal as refusal:
-                if await _is_partly_readable(client, block, refusal):
+            except Refusal as error:
+                if await _is_partly_readable(client, block, error):
                     blocks[index : index + 1] = block.halves()
                     self._regroup_ns = now_ns + self._retry_ns
                     continue
-                self._mark_refused(block, refusal, now_ns)
+                self._mark_refused(block, error, now_ns)
             index += 1
         return values
 
-    def _mark_refused(self, block: Block, refusal: Refusal, now_ns: int) -> None:
-        has_advice = refusal.is_address and block.first.db
-        advice = "; is its data block that long, and not optimized?" if has_advice else ""
-        block.refusal = f"{block.first}: {refusal}{advice}"
-        block.refused_quality = _QUALITY[refusal.cause]
-        if refusal.cause not in {Cause.BUSY, Cause.FAULT}:
+    def _mark_refused(self, block: Block, error: Refusal, now_ns: int) -> None:
+        has_advice = error.is_address and block.first.db
+        advice = "; check that the data block is long enough and not optimized" if has_advice else ""
+        block.refusal = f"{block.first}: {error}{advice}"
+        block.refused_quality = _QUALITY[error.cause]
+        if error.cause not in {Cause.BUSY, Cause.FAULT}:
             block.asked_again_ns = now_ns + self._retry_ns
 
     def _regroup(self) -> None:
         readable = [member for block in self.blocks if not block.refusal for member in block.members]
-        blocks = [*group_blocks(readable, self._bytes_max), *[one for one in self.blocks if one.refusal]]
+        blocks = [
+            *group_blocks(readable, self._bytes_max),
+            *[block for block in self.blocks if block.refusal],
+        ]
         self.blocks, self._regroup_ns = sorted(blocks, key=lambda block: block.first), None
 
 
-async def _is_partly_readable(client: S7Client, block: Block, refusal: Refusal) -> bool:
-    """Return whether halving a refused block can help. It cannot if the whole data block is missing."""
-    if not refusal.is_address or len(block.members) == 1:
+async def _is_partly_readable(client: S7Client, block: Block, error: Refusal) -> bool:
+    """Return whether halving a rejected block can help. It cannot if the whole data block is missing."""
+    if not error.is_address or len(block.members) == 1:
         return False
-    if refusal.cause is Cause.NO_AREA and block.first.db:
+    if error.cause is Cause.NO_AREA and block.first.db:
         try:
             await client.read(block.first, 1)
         except Refusal as first:

@@ -1,4 +1,4 @@
-"""Addresses and data types as STEP 7 writes them, and values as a controller holds them: big-endian."""
+"""STEP 7 addresses and data types, and the big-endian encoding of values in a controller."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from gateway.core.point import Value, ValueType
 
-CODES: Final = {  # of `struct`
+CODES: Final = {  # `struct` format code of each type
     "bool": "B",
     "byte": "B",
     "usint": "B",
@@ -38,7 +38,7 @@ _ADDRESS: Final = re.compile(
 
 
 class Area(enum.IntEnum):
-    """With their numbers on the wire."""
+    """The memory areas, with their codes on the wire."""
 
     INPUTS = 0x81
     OUTPUTS = 0x82
@@ -51,7 +51,7 @@ _LETTERS: Final = {Area.INPUTS: "I", Area.OUTPUTS: "Q", Area.FLAGS: "M"}
 
 
 class Address(NamedTuple):
-    """`width`: X, B, W or D; empty for an offset as TIA Portal lists it, `DB10.4.0`."""
+    """A parsed S7 address. `width` is X, B, W or D, or empty for a TIA Portal offset such as `DB10.4.0`."""
 
     area: Area
     db: int  # 0 outside data blocks
@@ -61,13 +61,16 @@ class Address(NamedTuple):
 
 
 def parse_address(text: str) -> Address | None:
-    """English or German letters, with or without `%` and blanks. `V` is the first data block."""
-    found = _ADDRESS.fullmatch("".join(text.upper().split()))
-    if found is None:
+    """Parse an S7 address, or return None if it is invalid.
+
+    English and German area letters are accepted, with or without `%` and spaces. `V` means data block 1.
+    """
+    match = _ADDRESS.fullmatch("".join(text.upper().split()))
+    if match is None:
         return None
-    byte, bit, width = int(found["byte"]), found["bit"], found["db_width"] or found["width"] or ""
-    db = int(found["db"] or found["area"] == "V")
-    area = _AREAS.get(found["area"], Area.DATA_BLOCK)
+    byte, bit, width = int(match["byte"]), match["bit"], match["db_width"] or match["width"] or ""
+    db = int(match["db"] or match["area"] == "V")
+    area = _AREAS.get(match["area"], Area.DATA_BLOCK)
     is_complete = (bit is None) == (width in {"B", "W", "D"})
     if not is_complete or byte > _BYTE_MAX or db > _BYTE_MAX or (area is Area.DATA_BLOCK and not db):
         return None
@@ -75,15 +78,15 @@ def parse_address(text: str) -> Address | None:
 
 
 class Variable(NamedTuple):
-    """A place with its type. In order, they follow each other in the controller's memory."""
+    """An address with its data type. Variables sort in the order of the controller's memory."""
 
     area: Area
     db: int
     byte: int
     bit: int
     type: str
-    characters: int = 0  # of a string: how many it may have
-    encoding: str = ""  # of a string; empty: `TEXT_ENCODING`, but text that is UTF-8 counts as invalid
+    characters: int = 0  # declared length of a string
+    encoding: str = ""  # encoding of a string; if empty, `TEXT_ENCODING` is used and UTF-8 text is invalid
 
     def __str__(self) -> str:
         block = _LETTERS.get(self.area, f"DB{self.db}.")
@@ -91,30 +94,33 @@ class Variable(NamedTuple):
 
     @property
     def code(self) -> str:
-        """For `struct`. A string begins with its declared and its present length."""
+        """The `struct` format code. A string starts with two bytes: its declared and its current length."""
         return f"{self.characters + 2}s" if self.type == "string" else CODES[self.type]
 
     @property
     def size(self) -> int:
-        """In bytes."""
+        """The variable's size in bytes."""
         return struct.calcsize(f">{self.code}")
 
     @property
     def value_type(self) -> ValueType:
-        """Of the tag."""
+        """The value type of a tag that reads this variable."""
         kinds = {"bool": ValueType.BOOL, "string": ValueType.STRING}
         return kinds.get(self.type, ValueType.FLOAT if self.code in "fd" else ValueType.INT)
 
     def encode(self, value: Value) -> bytes:
-        """A bit is one byte. Raises `ValueError`, for people, where the value does not fit."""
+        """Encode a value; a bit takes one byte.
+
+        Raises `ValueError` with a human-readable message if the value does not fit.
+        """
         if self.type == "string":
             return self._encode_text(value)
-        is_whole = self.value_type is not ValueType.FLOAT
+        is_integer = self.value_type is not ValueType.FLOAT
         is_number = isinstance(value, int) or (isinstance(value, float) and math.isfinite(value))
-        if not isinstance(value, int | float) or not is_number or (is_whole and value % 1):
-            raise ValueError(f"found {value!r:.40}, expected a {'whole ' * is_whole}number")
+        if not isinstance(value, int | float) or not is_number or (is_integer and value % 1):
+            raise ValueError(f"found {value!r:.40}, expected a {'whole ' * is_integer}number")
         try:
-            return struct.pack(f">{self.code}", int(value) if is_whole else value)
+            return struct.pack(f">{self.code}", int(value) if is_integer else value)
         except (struct.error, OverflowError):
             raise ValueError(f"found {value!r:.40}, which the type {self.type} cannot hold") from None
 
@@ -129,8 +135,10 @@ class Variable(NamedTuple):
         try:
             return text.decode(encoding)
         except UnicodeDecodeError as error:
-            found = f"the byte {text[error.start]:#04x}"
-            raise ValueError(f"found {found}, expected {encoding}: set `encoding` for this tag") from None
+            invalid_byte = f"the byte {text[error.start]:#04x}"
+            raise ValueError(
+                f"found {invalid_byte}, expected {encoding}: set `encoding` for this tag"
+            ) from None
 
     def _encode_text(self, value: Value) -> bytes:
         encoding = self.encoding or TEXT_ENCODING

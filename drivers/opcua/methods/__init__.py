@@ -1,4 +1,4 @@
-"""The server's methods (Part 4, 5.12).
+"""Methods that clients can call on the OPC UA server (Part 4, 5.12).
 
 Start with `calling`.
 """

@@ -1,4 +1,4 @@
-"""Call (Part 4, 5.12.2): everything is checked before anything runs."""
+"""The Call service (Part 4, 5.12.2). All calls of a request are validated before any of them runs."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ from gateway.core.tasks import Launch
 # Limit (OPC UA): Methods in one Call request to the server.
 # Beyond: `BadTooManyOperations`.
 METHODS_MAX: Final = 100
-"""Calls in one request."""
+"""Maximum number of method calls in one request."""
 
 UNDER_WAY_MAX: Final = 100
-"""Requests of all clients."""
+"""Maximum number of Call requests in progress, across all clients."""
 
 CALLS: Final = Bound(
     noun="opcua_server_calls",
     unit="calls",
-    what="requests of clients whose methods are running",
-    beyond="further ones are refused",
+    what="client Call requests in progress",
+    beyond="further requests are rejected",
     lost="refused",
     labels=("server",),
 )
@@ -39,7 +39,7 @@ _log = logging.getLogger("gateway.opcua")
 
 
 class CallService(ServiceSet):
-    """The service of one server. What runs goes on when its client's session ends."""
+    """The Call service of one server. A running method continues even if the client's session ends."""
 
     def __init__(
         self,
@@ -50,7 +50,11 @@ class CallService(ServiceSet):
         server: str,
         launch: Launch,
     ) -> None:
-        """`of_standard(object, number)`: a method of the standard. `server`: the link, for the log."""
+        """Initialise the service.
+
+        `of_standard(object, number)` looks up a method that the standard defines. `server` is the link name,
+        used in log messages.
+        """
         self._space: Final = space
         self._methods: Final = methods
         self._of_standard: Final = of_standard
@@ -61,64 +65,75 @@ class CallService(ServiceSet):
 
     @property
     def services(self) -> Mapping[type[Structure], Service]:
-        """As `ServiceSet.services`."""
+        """The request handlers, by request type. See `ServiceSet.services`."""
         return {structures.CallRequest: self.call}
 
     def level(self) -> Level:
-        """How many calls are under way."""
+        """Return the number of Call requests in progress, with its limit and the number rejected."""
         return CALLS.at(self._under_way, UNDER_WAY_MAX, self._refused)
 
     def call(self, session: Session, request: structures.CallRequest, _now_ns: int) -> None:
-        """The answer comes when all have ended. They run one after the other, as the client listed them."""
+        """Handle a Call request.
+
+        The methods run sequentially in the order listed; the response is sent when all have finished.
+        """
         check_count(len(request.methods_to_call), METHODS_MAX)
         if self._under_way >= UNDER_WAY_MAX:
             self._refused += 1
             raise ServiceError(StatusCode.BadTooManyOperations, f"{self._under_way} calls are in progress")
-        found = [self._check(session, one) for one in request.methods_to_call]
+        checked = [self._check(session, method_request) for method_request in request.methods_to_call]
         self._under_way += 1
-        self._launch("opcua call", self._run(session, request, found))
+        self._launch("opcua call", self._run(session, request, checked))
 
-    def _check(self, session: Session, asked: structures.CallMethodRequest) -> Method | Result:
-        if self._space.find(asked.object_id) is None:
+    def _check(self, session: Session, method_request: structures.CallMethodRequest) -> Method | Result:
+        if self._space.find(method_request.object_id) is None:
             return Result(StatusCode.BadNodeIdUnknown)
-        namespace, identifier = asked.method_id
+        namespace, identifier = method_request.method_id
         if namespace or not isinstance(identifier, int):
-            method = self._methods.method(asked.method_id)
-            if method is not None and asked.object_id != own(method.owner):
+            method = self._methods.method(method_request.method_id)
+            if method is not None and method_request.object_id != own(method.owner):
                 method = None
         else:
-            method = self._of_standard(asked.object_id, identifier)
+            method = self._of_standard(method_request.object_id, identifier)
         if method is None:
             return Result(StatusCode.BadMethodInvalid)
         if session.role < method.role:
             return Result(StatusCode.BadUserAccessDenied)
-        return method.objection(asked.input_arguments) or method
+        return method.objection(method_request.input_arguments) or method
 
     async def _run(
-        self, session: Session, request: structures.CallRequest, found: list[Method | Result]
+        self, session: Session, request: structures.CallRequest, checked: list[Method | Result]
     ) -> None:
-        results = [Result(StatusCode.BadInternalError)] * len(found)
+        results = [Result(StatusCode.BadInternalError)] * len(checked)
         try:
-            for place, (asked, one) in enumerate(zip(request.methods_to_call, found, strict=True)):
-                results[place] = one if isinstance(one, Result) else await self._call(session, asked, one)
+            for index, (method_request, method_or_error) in enumerate(
+                zip(request.methods_to_call, checked, strict=True)
+            ):
+                results[index] = (
+                    method_or_error
+                    if isinstance(method_or_error, Result)
+                    else await self._call(session, method_request, method_or_error)
+                )
         finally:
             self._under_way -= 1
-            session.answer(request, structures.CallResponse(results=[_result(one) for one in results]))
+            session.answer(request, structures.CallResponse(results=[_result(result) for result in results]))
 
-    async def _call(self, session: Session, asked: structures.CallMethodRequest, method: Method) -> Result:
+    async def _call(
+        self, session: Session, method_request: structures.CallMethodRequest, method: Method
+    ) -> Result:
         facts = {"link": self._server, "method": method.name, "client": session.client}
         try:
-            result = await method.call(session, method.values(asked.input_arguments))
-        except Exception:  # noqa: BLE001 - of one method: the client is told, others run
-            _log.exception("a method failed", extra=facts)
+            result = await method.call(session, method.values(method_request.input_arguments))
+        except Exception:  # noqa: BLE001 - the client gets an error, and the other methods still run
+            _log.exception("method call failed", extra=facts)
             return Result(StatusCode.BadInternalError)
         if not method.is_sound(result):
-            _log.error("a method returned something else than it promises", extra=facts)
+            _log.error("method result does not match its declared outputs", extra=facts)
             return Result(StatusCode.BadInternalError)
         return result
 
 
-def _result(one: Result) -> structures.CallMethodResult:
+def _result(result: Result) -> structures.CallMethodResult:
     return structures.CallMethodResult(
-        status_code=one.status, input_argument_results=one.arguments, output_arguments=one.outputs
+        status_code=result.status, input_argument_results=result.arguments, output_arguments=result.outputs
     )

@@ -1,4 +1,4 @@
-"""Methods that users declare: each writes some tags with what it is given, and returns what it works out."""
+"""Methods declared in the configuration: each writes tags and returns values computed from its arguments."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ _ROLES: Final = {role.name.lower(): role for role in Role}
 
 
 class Step(msgspec.Struct, frozen=True):
-    """One tag that is written."""
+    """One tag write of a method: the target point and the expression for its value."""
 
     point: Point
     value: Expression
 
 
 class DeclaredMethod(msgspec.Struct, frozen=True, kw_only=True):
-    """A method, worked out as far as possible before anything runs."""
+    """A method from the configuration, with its tags resolved and its expressions compiled."""
 
     name: str
     description: str
@@ -57,14 +57,17 @@ class DeclaredMethod(msgspec.Struct, frozen=True, kw_only=True):
     role: Role
 
     def bound(self, command_service: CommandService, server: str) -> Method:
-        """The method, with what carries it out."""
+        """Return a callable `Method` that writes its tags through `command_service`."""
 
-        async def call(session: Session, given: Sequence[Any]) -> Result:
-            names = dict(zip([one.name for one in self.inputs], given, strict=True))
+        async def call(session: Session, arguments: Sequence[Any]) -> Result:
+            names = dict(zip([argument.name for argument in self.inputs], arguments, strict=True))
             try:
                 values = [_converted(_value(step.value, names), step.point.type) for step in self.steps]
-                outputs = [Variant(_RETURNED[one.kind], _value(one, names)) for one in self.returns]
-            except (ArithmeticError, ValueError):  # such as a division by an argument that is 0
+                outputs = [
+                    Variant(_RETURNED[expression.kind], _value(expression, names))
+                    for expression in self.returns
+                ]
+            except (ArithmeticError, ValueError):  # for example, division by an argument that is 0
                 return Result(StatusCode.BadOutOfRange)
             for step, value in zip(self.steps, values, strict=True):
                 result = await command_service.command(
@@ -93,40 +96,52 @@ class DeclaredMethod(msgspec.Struct, frozen=True, kw_only=True):
 def compile_method(
     name: str, model: MethodModel, index: LayoutIndex, devices: Iterable[str]
 ) -> DeclaredMethod | Problem:
-    """The method, or what is wrong with it; its path begins in the method's section."""
+    """Compile a declared method, or return the problem with it.
+
+    The problem's path is relative to the method's section.
+    """
     device, slash, label = name.partition("/")
     if not slash or not label or device not in devices:
-        return Problem((), name, "device/method, with a device that the server shows")
+        return Problem((), name, "device/method, where the server exposes the device")
     if index.find(device, label) is not None:
-        return Problem((), name, "another name than that of a tag")
-    known = {one: _KINDS.get(kind, Kind.INT) for one, kind in model.arguments.items()}
+        return Problem((), name, "a name that no tag of the device has")
+    argument_kinds = {
+        argument_name: _KINDS.get(kind, Kind.INT) for argument_name, kind in model.arguments.items()
+    }
     steps, returns = [], []
     for target, source in model.writes.items():
-        place = index.find(*target.partition("/")[::2])
-        point = None if place is None else place[0].points[place[1]]
+        location = index.find(*target.partition("/")[::2])
+        point = None if location is None else location[0].points[location[1]]
         if point is None or not point.writable:
-            return Problem(("writes", target), target, "device/tag of a tag with write")
-        found = _compiled(source, known, ("writes", target))
-        if isinstance(found, Problem):
-            return found
-        wanted = KIND_OF.get(point.type)
-        if found.kind is not wanted and not (wanted is Kind.FLOAT and found.kind is Kind.INT):
-            expected = f"{wanted.value if wanted else 'another tag'}, as {target} is"
-            return Problem(("writes", target), f"{found.kind.value} from {source}", expected)
-        steps.append(Step(point, found))
-    for one, source in model.returns.items():
-        found = _compiled(source, known, ("returns", one))
-        if isinstance(found, Problem):
-            return found
-        returns.append(found)
+            return Problem(("writes", target), target, "device/tag of a writable tag")
+        expression = _compiled(source, argument_kinds, ("writes", target))
+        if isinstance(expression, Problem):
+            return expression
+        target_kind = KIND_OF.get(point.type)
+        if expression.kind is not target_kind and not (
+            target_kind is Kind.FLOAT and expression.kind is Kind.INT
+        ):
+            expected = f"{target_kind.value if target_kind else 'another tag'}, to match the type of {target}"
+            return Problem(("writes", target), f"{expression.kind.value} from {source}", expected)
+        steps.append(Step(point, expression))
+    for output_name, source in model.returns.items():
+        expression = _compiled(source, argument_kinds, ("returns", output_name))
+        if isinstance(expression, Problem):
+            return expression
+        returns.append(expression)
     return DeclaredMethod(
         name=name,
         description=model.description,
-        inputs=tuple([Argument(name=one, type=_TYPES[kind]) for one, kind in model.arguments.items()]),
+        inputs=tuple(
+            [
+                Argument(name=argument_name, type=_TYPES[kind])
+                for argument_name, kind in model.arguments.items()
+            ]
+        ),
         outputs=tuple(
             [
-                Argument(name=one, type=_RETURNED[found.kind])
-                for one, found in zip(model.returns, returns, strict=True)
+                Argument(name=output_name, type=_RETURNED[expression.kind])
+                for output_name, expression in zip(model.returns, returns, strict=True)
             ]
         ),
         steps=tuple(steps),
@@ -135,12 +150,16 @@ def compile_method(
     )
 
 
-def _compiled(source: str | float, known: Mapping[str, Kind], path: tuple[str, ...]) -> Expression | Problem:
+def _compiled(
+    source: str | float, argument_kinds: Mapping[str, Kind], path: tuple[str, ...]
+) -> Expression | Problem:
     try:
-        return compile_text(str(source), known)
+        return compile_text(str(source), argument_kinds)
     except ExpressionError as error:
         return Problem(
-            path, error.found, error.expected if known else "a constant, as there are no arguments"
+            path,
+            error.found,
+            error.expected if argument_kinds else "a constant, because the method has no arguments",
         )
 
 

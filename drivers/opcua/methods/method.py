@@ -1,4 +1,4 @@
-"""A method: what it takes and returns, and the check of both."""
+"""The definition of a method, and validation of its input and output arguments."""
 
 from __future__ import annotations
 
@@ -19,25 +19,25 @@ ARRAY: Final = 1
 
 
 class Argument(msgspec.Struct, frozen=True, kw_only=True):
-    """Of a method, in or out. `type` VARIANT is a value of any type."""
+    """An input or output argument of a method. A `type` of VARIANT accepts a value of any type."""
 
     name: str
     type: BuiltInType
     rank: int = SCALAR
     description: str = ""
 
-    def accepts(self, given: Variant | None) -> bool:
-        """Whether a value has its type and rank."""
-        if given is None or given.type is BuiltInType.NULL or is_garbled(given.value):
+    def accepts(self, variant: Variant | None) -> bool:
+        """Return whether a value has this argument's type and rank."""
+        if variant is None or variant.type is BuiltInType.NULL or is_garbled(variant.value):
             return False
-        is_array = isinstance(given.value, list) and given.dimensions is None
-        if is_array != (self.rank == ARRAY) or given.dimensions is not None:
+        is_array = isinstance(variant.value, list) and variant.dimensions is None
+        if is_array != (self.rank == ARRAY) or variant.dimensions is not None:
             return False
-        return self.type in {given.type, BuiltInType.VARIANT}
+        return self.type in {variant.type, BuiltInType.VARIANT}
 
     @property
     def definition(self) -> structures.Argument:
-        """As clients read it."""
+        """The standard Argument structure that describes this argument to clients."""
         return structures.Argument(
             name=self.name,
             data_type=NodeId(0, int(self.type)),
@@ -48,55 +48,57 @@ class Argument(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Result(NamedTuple):
-    """What a call gave. Without a good status there are no outputs."""
+    """The result of a method call. There are outputs only if the status is Good."""
 
     status: int = StatusCode.Good
     outputs: Sequence[Variant] = ()
-    arguments: Sequence[int] = ()  # of BadInvalidArgument: the status of each
+    arguments: Sequence[int] = ()  # for BadInvalidArgument: the status of each input argument
 
 
 Call: TypeAlias = Callable[[Session, Sequence[Any]], Awaitable[Result]]
-"""`(session, values of the arguments)`, which were checked."""
+"""A method's implementation, called with the session and the validated argument values."""
 
 
 class Method(msgspec.Struct, frozen=True, kw_only=True):
-    """One method of one object."""
+    """A callable method of an object node."""
 
-    name: str  # its NodeId, `device/method`
-    owner: str  # the NodeId of its object
+    name: str  # identifier of its NodeId: `device/method`
+    owner: str  # NodeId identifier of the object that owns it
     call: Call
     inputs: tuple[Argument, ...] = ()
     outputs: tuple[Argument, ...] = ()
     description: str = ""
-    role: Role = Role.OPERATOR  # who may call it
+    role: Role = Role.OPERATOR  # minimum role required to call it
 
     @property
     def label(self) -> str:
-        """Its browse name."""
+        """The method's browse name."""
         return self.name.rpartition("/")[2]
 
-    def objection(self, given: Sequence[Variant | None]) -> Result | None:
-        """Why these arguments cannot be taken; None if they can (Part 4, 5.12.2.4)."""
-        if len(given) != len(self.inputs):
-            is_short = len(given) < len(self.inputs)
+    def objection(self, arguments: Sequence[Variant | None]) -> Result | None:
+        """Return the error result for invalid input arguments, or None if they are valid (Part
+        4, 5.12.2.4).
+        """
+        if len(arguments) != len(self.inputs):
+            is_short = len(arguments) < len(self.inputs)
             return Result(StatusCode.BadArgumentsMissing if is_short else StatusCode.BadTooManyArguments)
-        each = [
-            StatusCode.Good if expected.accepts(one) else StatusCode.BadTypeMismatch
-            for expected, one in zip(self.inputs, given, strict=True)
+        statuses = [
+            StatusCode.Good if expected.accepts(variant) else StatusCode.BadTypeMismatch
+            for expected, variant in zip(self.inputs, arguments, strict=True)
         ]
-        return Result(StatusCode.BadInvalidArgument, arguments=each) if any(each) else None
+        return Result(StatusCode.BadInvalidArgument, arguments=statuses) if any(statuses) else None
 
-    def values(self, given: Sequence[Variant]) -> list[Any]:
-        """What `call` gets: an argument of any type keeps its type."""
+    def values(self, arguments: Sequence[Variant]) -> list[Any]:
+        """Unwrap the arguments for `call`. An argument that accepts any type stays a Variant."""
         return [
-            one if expected.type is BuiltInType.VARIANT else one.value
-            for expected, one in zip(self.inputs, given, strict=True)
+            variant if expected.type is BuiltInType.VARIANT else variant.value
+            for expected, variant in zip(self.inputs, arguments, strict=True)
         ]
 
     def is_sound(self, result: Result) -> bool:
-        """Whether what it returned is what it promised."""
+        """Return whether `result` matches the method's declared outputs."""
         if result.status:
             return not result.outputs
         return len(result.outputs) == len(self.outputs) and all(
-            expected.accepts(one) for expected, one in zip(self.outputs, result.outputs, strict=True)
+            expected.accepts(variant) for expected, variant in zip(self.outputs, result.outputs, strict=True)
         )

@@ -1,4 +1,4 @@
-"""What users write to declare a method."""
+"""The configuration model for declaring a method."""
 
 from __future__ import annotations
 
@@ -14,23 +14,25 @@ TypeName: TypeAlias = Literal[
 
 
 class MethodModel(Model):
-    """One method."""
+    """A method that OPC UA clients can call."""
 
-    description: str = Field("", max_length=500, description="What clients read about it.")
+    description: str = Field("", max_length=500, description="Description shown to clients.")
     arguments: dict[Name, TypeName] = Field(
-        default_factory=dict, max_length=20, description="What it takes, in order: `{speed: float64}`."
+        default_factory=dict,
+        max_length=20,
+        description="Input arguments and their types, in order: `{speed: float64}`.",
     )
     writes: dict[str, str | int | float | bool] = Field(
         default_factory=dict,
         max_length=100,
-        description="Tags that it writes, one after the other, and an expression of the arguments for each: "
-        "`{press-1/sp: speed * 2, press-1/mode: 1}`. It ends at the first that fails.",
+        description="Tags to write, in order, each with an expression over the arguments: `{press-1/sp: "
+        "speed * 2, press-1/mode: 1}`. The method stops at the first failed write.",
     )
     returns: dict[Name, str | int | float | bool] = Field(
         default_factory=dict,
         max_length=20,
-        description="What it returns, each an expression of the arguments: `{total: a + b}`.",
+        description="Output arguments, each an expression over the input arguments: `{total: a + b}`.",
     )
     role: Literal["viewer", "operator", "engineer", "administrator"] = Field(
-        "operator", description="Lowest role that may call it."
+        "operator", description="Minimum role required to call the method."
     )

@@ -1,4 +1,4 @@
-"""Methods as nodes of their devices: `press-1/start()`, with its arguments as properties."""
+"""Method nodes below each device, such as `press-1/start()`, with the arguments as properties."""
 
 from __future__ import annotations
 
@@ -11,29 +11,31 @@ from drivers.opcua.nodes.point_nodes import NAMESPACE, PROPERTY_TYPE, own
 from drivers.opcua.wire.standard_ids import HAS_COMPONENT, HAS_PROPERTY, HAS_TYPE_DEFINITION
 from drivers.opcua.wire.values import BuiltInType, NodeId, QualifiedName, Variant
 
-END: Final = "()"  # no tag is called so
+END: Final = "()"  # suffix of method NodeIds; no tag name contains it
 ARGUMENT: Final = 296
 INPUTS: Final = "InputArguments"
 OUTPUTS: Final = "OutputArguments"
 
 
 class MethodNodes:
-    """Finds methods of devices. They are made when somebody asks."""
+    """Looks up the method nodes of devices. Nodes are created on demand."""
 
     def __init__(self, of_device: Callable[[str], Iterable[Method]]) -> None:
-        """`of_device`: the methods of a device; none where there is no such device."""
+        """Initialise the lookup. `of_device` returns a device's methods, or nothing for an unknown device."""
         self._of_device: Final = of_device
 
     def method(self, node_id: NodeId) -> Method | None:
-        """None where there is no such method."""
+        """Return the method with this NodeId, or None if there is none."""
         namespace, identifier = node_id
         if namespace != NAMESPACE or not isinstance(identifier, str) or not identifier.endswith(END):
             return None
         name = identifier.removesuffix(END)
-        return next((one for one in self._of_device(name.partition("/")[0]) if one.name == name), None)
+        return next(
+            (method for method in self._of_device(name.partition("/")[0]) if method.name == name), None
+        )
 
     def find(self, identifier: object) -> Node | None:
-        """A method, or the description of its arguments."""
+        """Return the node of a method or of its InputArguments or OutputArguments property, or None."""
         if not isinstance(identifier, str):
             return None
         name, _, arguments = identifier.partition(f"{END}/")
@@ -41,8 +43,8 @@ class MethodNodes:
         if method is None:
             return None
         if arguments:
-            found = _arguments(method).get(arguments)
-            return None if found is None else _property(identifier, arguments, found)
+            argument_list = _arguments(method).get(arguments)
+            return None if argument_list is None else _property(identifier, arguments, argument_list)
         return Node(
             node_id=own(identifier),
             node_class=NodeClass.METHOD,
@@ -53,7 +55,7 @@ class MethodNodes:
         )
 
     def references(self, identifier: object) -> Iterator[Reference]:
-        """Of a node that `find` finds."""
+        """Yield the references of a method node or of one of its argument properties."""
         if not isinstance(identifier, str):
             return
         name, _, arguments = identifier.partition(f"{END}/")
@@ -68,15 +70,15 @@ class MethodNodes:
                 yield Reference(HAS_PROPERTY, True, own(f"{identifier}/{label}"))
 
     def references_of_device(self, device: str) -> Iterator[Reference]:
-        """From a device to its methods."""
+        """Yield the references from a device to its methods."""
         for method in self._of_device(device):
             yield Reference(HAS_COMPONENT, True, own(method.name + END))
 
 
 def _arguments(method: Method) -> dict[str, tuple[Argument, ...]]:
-    """Those that it has."""
-    both = {INPUTS: method.inputs, OUTPUTS: method.outputs}
-    return {label: found for label, found in both.items() if found}
+    """Return the method's non-empty argument lists, by property name."""
+    by_label = {INPUTS: method.inputs, OUTPUTS: method.outputs}
+    return {label: argument_list for label, argument_list in by_label.items() if argument_list}
 
 
 def _property(identifier: str, label: str, arguments: tuple[Argument, ...]) -> Node:
@@ -88,5 +90,5 @@ def _property(identifier: str, label: str, arguments: tuple[Argument, ...]) -> N
         type_definition=PROPERTY_TYPE,
         data_type=NodeId(0, ARGUMENT),
         value_rank=ARRAY,
-        value=Variant(BuiltInType.EXTENSION_OBJECT, [one.definition for one in arguments]),
+        value=Variant(BuiltInType.EXTENSION_OBJECT, [argument.definition for argument in arguments]),
     )

@@ -1,4 +1,6 @@
-"""Methods that every device has: to write a tag and learn what became of it, and to ask how the device is."""
+"""Built-in device methods: `Write` writes a tag and returns the outcome; `ReadDiagnostics` returns the
+device's status.
+"""
 
 from __future__ import annotations
 
@@ -19,14 +21,14 @@ from gateway.core.role import Role
 
 _TEXT: Final = BuiltInType.STRING
 _COUNT: Final = BuiltInType.UINT32
-VERIFY_S: Final = 3.0  # in which a scan has to find what was written
+VERIFY_S: Final = 3.0  # time allowed for a scan to read back the written value
 
 
 class ReadyMethods:
-    """Of one server."""
+    """The built-in device methods of one server."""
 
     def __init__(self, reading: Reading, *, server: str, command_service: CommandService) -> None:
-        """`server`: name of the link, for the audit file."""
+        """Initialise the methods. `server` is the link name, recorded in the audit file."""
         self._reading: Final = reading
         self._server: Final = server
         self._command_service: Final = command_service
@@ -36,21 +38,24 @@ class ReadyMethods:
         return self._reading.space.points.points
 
     def of_device(self, device: str) -> Iterator[Method]:
-        """`Write` only where there is something to write."""
+        """Yield a device's built-in methods. `Write` is included only if the device has a writable tag."""
         if self._points.has_writable(device):
             yield Method(
                 name=f"{device}/Write",
                 owner=device,
-                description="Writes a tag, and says whether the device has the value.",
+                description="Writes a tag and reports whether the device has the new value.",
                 inputs=(
                     Argument(name="Tag", type=_TEXT),
-                    Argument(name="Value", type=BuiltInType.VARIANT, description="Of the tag's type"),
+                    Argument(
+                        name="Value", type=BuiltInType.VARIANT, description="Must have the tag's data type"
+                    ),
                 ),
                 outputs=(
                     Argument(
                         name="Outcome",
                         type=_TEXT,
-                        description="verified: read back and equal; sent: the device confirmed it",
+                        description="verified: the value was read back and matches; sent: the device "
+                        "acknowledged the write",
                     ),
                 ),
                 call=lambda session, values: self._write(device, session, values),
@@ -59,10 +64,12 @@ class ReadyMethods:
             yield Method(
                 name=f"{device}/ReadDiagnostics",
                 owner=device,
-                description="Whether the device takes commands, and how good its values are.",
+                description="Reports whether the device accepts commands, and counts its values by quality.",
                 outputs=(
                     Argument(
-                        name="Reason", type=_TEXT, description="Why it takes no commands; empty if it does"
+                        name="Reason",
+                        type=_TEXT,
+                        description="Why the device rejects commands; empty if it accepts them",
                     ),
                     Argument(name="Good", type=_COUNT),
                     Argument(name="Uncertain", type=_COUNT),
@@ -73,22 +80,22 @@ class ReadyMethods:
             )
 
     async def _write(self, device: str, session: Session, values: Sequence[Any]) -> Result:
-        tag, given = values
+        tag, variant = values
         point = self._points.find(f"{device}/{tag}")
         if point is None or not point.is_writable:
             return _wrong(
                 StatusCode.BadNotFound if point is None else StatusCode.BadNotWritable, StatusCode.Good
             )
-        if not Argument(name=tag, type=point.type).accepts(given):
+        if not Argument(name=tag, type=point.type).accepts(variant):
             return _wrong(StatusCode.Good, StatusCode.BadTypeMismatch)
         issuer = issuer_of(self._server, session)
         result = await self._command_service.command(
-            point.point.device, point.point.tag, given.value, issuer=issuer, role=session.role
+            point.point.device, point.point.tag, variant.value, issuer=issuer, role=session.role
         )
         if status := status_of_result(result):
             return Result(status)
         outcome = result.outcome
-        if outcome is Outcome.SENT and await self._reading.shows(point, given.value, within_s=VERIFY_S):
+        if outcome is Outcome.SENT and await self._reading.shows(point, variant.value, within_s=VERIFY_S):
             outcome = Outcome.VERIFIED
         return Result(outputs=[Variant(_TEXT, outcome.value)])
 

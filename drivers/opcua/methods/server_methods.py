@@ -1,4 +1,4 @@
-"""Methods of the Server object: what a client monitors, and its values once more (Part 5, 9)."""
+"""The Server object's methods GetMonitoredItems and ResendData (Part 5, 9)."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ _SUBSCRIPTION: Final = (Argument(name="SubscriptionId", type=_NUMBER),)
 
 
 def server_methods(subscribing: Subscribing) -> Mapping[int, Method]:
-    """By the numbers of their nodes."""
+    """Return the Server object's methods, by numeric node identifier."""
 
     async def get_monitored_items(session: Session, values: Sequence[Any]) -> Result:
         try:
             handles = subscribing.handles(session, values[0])
-        except Refused as refused:
-            return Result(refused.status)
+        except Refused as error:
+            return Result(error.status)
         return Result(outputs=[Variant(_NUMBER, [pair[side] for pair in handles]) for side in (0, 1)])
 
     async def resend_data(session: Session, values: Sequence[Any]) -> Result:
         try:
             subscribing.resend(session, values[0])
-        except Refused as refused:
-            return Result(refused.status)
+        except Refused as error:
+            return Result(error.status)
         return Result()
 
     handles = tuple(

@@ -1,4 +1,4 @@
-"""All nodes of a server: those of the standard, and the gateway's own."""
+"""The complete address space of a server: the standard nodes and the gateway's nodes."""
 
 from __future__ import annotations
 
@@ -19,72 +19,86 @@ SERVER: Final = 2253
 
 
 class MethodNodes(Protocol):
-    """Methods of devices. Their NodeIds have `()`, which no tag has."""
+    """The method nodes of devices. Their NodeIds contain `()`, which no tag name does."""
 
     def find(self, identifier: object) -> Node | None:
-        """One of them, or a property of one."""
+        """Return a method node or one of its properties, or None."""
 
     def references(self, identifier: object) -> Iterator[Reference]:
-        """Of a node that `find` finds."""
+        """Yield the references of a method node or of one of its properties."""
 
     def references_of_device(self, device: str) -> Iterator[Reference]:
-        """From a device to its methods."""
+        """Yield the references from a device to its methods."""
 
 
 class ConditionNodes(Protocol):
-    """Alarms of devices and tags. Their NodeIds have a `:`, which no tag has."""
+    """The alarm (condition) nodes of devices and tags. Their NodeIds contain `:`, which no tag name does."""
 
     def find(self, identifier: object) -> Node | None:
-        """One of them, or a part of one."""
+        """Return an alarm node or one of its child nodes, or None."""
 
     def references(self, identifier: object) -> Iterator[Reference]:
-        """Of a node that `find` finds."""
+        """Yield the references of an alarm node or of one of its child nodes."""
 
     def references_of(self, source: str) -> Iterator[Reference]:
-        """From a tag or a device to its alarms; from the server for an empty name."""
+        """Yield the references from a tag or device to its alarms.
+
+        An empty `source` means the Server object.
+        """
 
     def components_of(self, device: str) -> Iterator[Reference]:
-        """From a device to the alarms of it and its tags."""
+        """Yield the references from a device to its own alarms and those of its tags."""
 
     def child(self, device: str, name: QualifiedName) -> Reference | None:
-        """From a device to one of these, by its browse name."""
+        """Return the reference from a device to the alarm with this browse name, or None."""
 
 
 class MachineNodes(Protocol):
-    """Nodes of a simulated machine. They are where a gateway looks for them, in any namespace."""
+    """The nodes of a simulated machine.
+
+    They have the NodeIds that a gateway is configured to read, in any namespace.
+    """
 
     def name_of(self, node_id: NodeId) -> str | None:
-        """The tag `device/tag` whose value a node has."""
+        """Return the `device/tag` that supplies a node's value, or None."""
 
     def find(self, node_id: NodeId) -> Node | None:
-        """One of them."""
+        """Return the machine node with this NodeId, or None."""
 
     def references(self, node_id: NodeId) -> Iterator[Reference]:
-        """Of one of them, and from a node of the standard to them."""
+        """Yield the references of a machine node, or those from a standard node to machine nodes."""
 
 
 class AddressSpace:
-    """Finds nodes and follows references. A reload gives it other points; whoever has a NodeId keeps it."""
+    """Looks up nodes and their references.
 
-    def __init__(self, standard: StandardNodes, own: PointNodes, machine: MachineNodes | None = None) -> None:
-        """`machine`: clients see these instead of the gateway's own."""
+    A reload replaces the points, but NodeIds that clients hold do not change.
+    """
+
+    def __init__(
+        self, standard: StandardNodes, point_nodes: PointNodes, machine: MachineNodes | None = None
+    ) -> None:
+        """Initialise the address space.
+
+        If `machine` is given, clients see its nodes instead of the gateway's.
+        """
         self._standard: Final = standard
         self._machine: Final = machine
-        self._own = own
+        self._own = point_nodes
         self.methods: MethodNodes | None = None
         self.conditions: ConditionNodes | None = None
 
-    def show(self, own: PointNodes) -> None:
-        """These points from now on."""
-        self._own = own
+    def show(self, point_nodes: PointNodes) -> None:
+        """Replace the exposed point nodes."""
+        self._own = point_nodes
 
     @property
     def points(self) -> PointNodes:
-        """The gateway's own nodes."""
+        """The nodes of the gateway's site, devices and tags."""
         return self._own
 
     def point(self, node_id: NodeId) -> ServedPoint | None:
-        """The tag that a NodeId names; None where it names anything else."""
+        """Return the tag that a NodeId identifies, or None if it is not a tag."""
         if self._machine is not None:
             name: object = self._machine.name_of(node_id)
         else:
@@ -92,27 +106,29 @@ class AddressSpace:
         return self._own.points.find(name) if isinstance(name, str) else None
 
     def place(self, node_id: NodeId) -> tuple[Layout, int] | None:
-        """Layout and column of the tag that a NodeId names."""
+        """Return the layout and column of the tag that a NodeId identifies, or None."""
         if self._machine is not None:
             return self._own.points.place(self._machine.name_of(node_id))
         return self._own.points.place(node_id.identifier) if node_id.namespace == NAMESPACE else None
 
     def find(self, node_id: NodeId) -> Node | None:
-        """A node as it is now."""
+        """Return the current state of a node, or None if it does not exist."""
         if node_id.namespace == STANDARD:
-            found = self._standard.find(node_id.identifier)
-            if found is not None and found.event_notifier and self._own.event_log is not None:
-                return msgspec.structs.replace(found, event_notifier=found.event_notifier | READ_HISTORY)
-            return found
+            node = self._standard.find(node_id.identifier)
+            if node is not None and node.event_notifier and self._own.event_log is not None:
+                return msgspec.structs.replace(node, event_notifier=node.event_notifier | READ_HISTORY)
+            return node
         if self._machine is not None:
             return self._machine.find(node_id)
         if node_id.namespace != NAMESPACE:
             return None
-        more = self._more_at(node_id.identifier)
-        return self._own.find(node_id.identifier) if more is None else more.find(node_id.identifier)
+        provider = self._more_at(node_id.identifier)
+        return self._own.find(node_id.identifier) if provider is None else provider.find(node_id.identifier)
 
     def _more_at(self, identifier: object) -> MethodNodes | ConditionNodes | None:
-        """Methods or alarms, where this is one of them."""
+        """Return the provider of method or alarm nodes that handles `identifier`, or None for
+        any other node.
+        """
         if not isinstance(identifier, str):
             return None
         if "()" in identifier:
@@ -121,7 +137,10 @@ class AddressSpace:
         return self.conditions if ":" in identifier and not is_type else None
 
     def named(self, node_id: NodeId, name: QualifiedName) -> Iterator[Reference]:
-        """References of a node, of which those forwards are enough that may lead to a browse name."""
+        """Yield a node's references for resolving a browse name.
+
+        Children with other browse names may be omitted.
+        """
         is_own = node_id.namespace == NAMESPACE and self._machine is None
         if not is_own or self._more_at(node_id.identifier) is not None:
             yield from self.references(node_id)
@@ -134,7 +153,10 @@ class AddressSpace:
         yield from self.references(node_id, with_children=False)
 
     def references(self, node_id: NodeId, *, with_children: bool = True) -> Iterator[Reference]:
-        """Of a node that there is, in both directions. `with_children`: as `PointNodes.references` has it."""
+        """Yield the forward and inverse references of an existing node.
+
+        For `with_children`, see `PointNodes.references`.
+        """
         namespace, identifier = node_id
         if self._machine is not None:
             if namespace == STANDARD:
@@ -142,9 +164,9 @@ class AddressSpace:
             yield from self._machine.references(node_id)
             return
         if namespace != STANDARD:
-            more = self._more_at(identifier)
-            if more is not None:
-                yield from more.references(identifier)
+            provider = self._more_at(identifier)
+            if provider is not None:
+                yield from provider.references(identifier)
                 return
             yield from self._own.references(identifier, with_children=with_children)
             if isinstance(identifier, str):
@@ -157,7 +179,7 @@ class AddressSpace:
                 yield from self.conditions.references_of("")
 
     def _more_references(self, identifier: str, *, with_children: bool) -> Iterator[Reference]:
-        """From a device or a tag to its methods and alarms."""
+        """Yield the references from a device or tag to its methods and alarms."""
         is_device = "/" not in identifier
         if self.methods is not None and is_device:
             yield from self.methods.references_of_device(identifier)
@@ -167,8 +189,8 @@ class AddressSpace:
                 yield from self.conditions.components_of(identifier)
 
     def is_subtype(self, kind: NodeId, of: NodeId) -> bool:
-        """Whether a standard type is another one, or derives from it."""
+        """Return whether `kind` is the standard type `of` or one of its subtypes."""
         if kind.namespace or of.namespace:
             return kind == of
         numbers = (kind.identifier, of.identifier)
-        return all(isinstance(one, int) for one in numbers) and self._standard.is_subtype(*numbers)
+        return all(isinstance(number, int) for number in numbers) and self._standard.is_subtype(*numbers)

@@ -1,4 +1,6 @@
-"""`HA Configuration` of a tag with a history (Part 11, 5.2.2): how its past values are to be read."""
+"""The `HA Configuration` nodes of a historised tag (Part 11, 5.2.2), which describe how to interpret its
+history.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +18,9 @@ _PROPERTY_TYPE: Final = 68
 
 
 class _Part(NamedTuple):
-    reference: int  # from its parent
+    reference: int  # type of the reference from its parent
     type_definition: int
-    value: Variant | None = None  # None for an object
+    value: Variant | None = None  # None for an object node
 
 
 def _property(kind: BuiltInType, value: int) -> _Part:
@@ -34,7 +36,7 @@ _PARTS: Final = {
     f"{_AGGREGATES}/PercentDataGood": _property(BuiltInType.BYTE, 100),
     f"{_AGGREGATES}/UseSlopedExtrapolation": _property(BuiltInType.BOOLEAN, value=False),
 }
-"""By their path below the tag."""
+"""The `HA Configuration` nodes, by path relative to the tag."""
 
 
 def history_node(tag: NodeId, path: str) -> Node | None:
@@ -55,7 +57,10 @@ def history_node(tag: NodeId, path: str) -> Node | None:
 
 
 def history_references(tag: NodeId, path: str) -> Iterator[Reference]:
-    """Yield the references of the node at a path; for the empty path, that from the tag itself."""
+    """Yield the references of the node at `path`.
+
+    For an empty path, yield the reference from the tag to `HA Configuration`.
+    """
     if path:
         part, parent = _PARTS[path], path.rpartition("/")[0]
         yield Reference(part.reference, False, _below(tag, parent) if parent else tag)
@@ -66,7 +71,7 @@ def history_references(tag: NodeId, path: str) -> Iterator[Reference]:
 
 
 def is_history_path(path: str) -> bool:
-    """Return whether a path below a tag names one of these nodes."""
+    """Return whether a path below a tag identifies an `HA Configuration` node."""
     return path in _PARTS
 
 

@@ -1,4 +1,4 @@
-"""A node of the address space with its attributes (Part 3, 5), made when somebody asks for it."""
+"""Address space nodes and their attributes (Part 3, 5). Nodes are created on demand."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ARRAY: Final = 1
 
 
 class AttributeId(IntEnum):
-    """Part 6, A.1."""
+    """The identifiers of node attributes (Part 6, A.1)."""
 
     NODE_ID = 1
     NODE_CLASS = 2
@@ -57,7 +57,7 @@ class AttributeId(IntEnum):
 
 
 class Reference(NamedTuple):
-    """From one node to another. `type` is the number of a standard reference type."""
+    """A reference from one node to another. `type` is the numeric identifier of a standard reference type."""
 
     type: int
     is_forward: bool
@@ -65,7 +65,7 @@ class Reference(NamedTuple):
 
 
 class Node(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """What is known of a node besides its references."""
+    """The attributes of a node, without its references."""
 
     node_id: NodeId
     node_class: int
@@ -79,15 +79,16 @@ class Node(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     event_notifier: int = 0
     data_type: NodeId = NULL_NODE_ID
     value_rank: int = SCALAR
-    value: Variant | None = None  # of a variable without a point; None: it has none
-    point: ServedPoint | None = None  # where the value of a variable comes from
-    shows_text: bool = False  # not the point's value, but the text that it stands for
+    value: Variant | None = None  # value of a variable that is not backed by a point; None if it has no value
+    point: ServedPoint | None = None  # the point that supplies a variable's value
+    # True if the variable holds the label of the point's value, not the value itself
+    shows_text: bool = False
     is_readable: bool = True
-    is_writable: bool = False  # by those who may
+    is_writable: bool = False  # writable by users who have write permission
     has_history: bool = False
-    is_executable: bool = False  # of a method: by those who may
-    sampling_interval_ms: float = 0.0  # how often its value can change at most; 0: at any time
-    definition: Any = None  # of a data type
+    is_executable: bool = False  # for a method: callable by users who have permission
+    sampling_interval_ms: float = 0.0  # minimum sampling interval; 0 if the value can change at any time
+    definition: Any = None  # DataTypeDefinition of a data type node
 
 
 def _text(text: str) -> Variant:
@@ -170,9 +171,9 @@ _OF_CLASS: Final[dict[int, dict[int, Callable[[Node, bool], Variant | None]]]] =
 
 
 def attribute(node: Node, attribute_id: int, *, may_write: bool) -> Variant | None:
-    """Any attribute but the value; None where the node does not have it.
+    """Return any attribute except Value, or None if the node does not have it.
 
-    `may_write`: whether who asks may write variables at all.
+    `may_write` is whether the requesting user is permitted to write variables at all.
     """
-    found = _OF_CLASS[node.node_class].get(attribute_id)
-    return None if found is None else found(node, may_write)
+    getter = _OF_CLASS[node.node_class].get(attribute_id)
+    return None if getter is None else getter(node, may_write)

@@ -1,15 +1,15 @@
-"""The gateway's own nodes: a folder for the site, an object for each device, a variable for each tag.
+"""The gateway's nodes: a folder for the site, an object for each device, a variable for each tag.
 
-| NodeId | what |
+| NodeId | Node |
 |---|---|
 | `s=/` | the site, with all devices |
 | `s=press-1` | a device |
 | `s=press-1/temp` | a tag |
 | `s=press-1/temp/EURange` | a property of a tag |
-| `s=press-1/temp/HA Configuration` | how the history of a tag is to be read |
-| `s=map:NAME`, `s=map:NAME/temp` | a device map as the type of its devices, and what they have |
+| `s=press-1/temp/HA Configuration` | the history settings of a tag |
+| `s=map:NAME`, `s=map:NAME/temp` | the object type of a device map, and one of its tags |
 
-They are made when somebody asks, from configuration and last values.
+Nodes are created on demand from the configuration and the last values.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from drivers.opcua.wire.standard_ids import (
 from drivers.opcua.wire.values import BuiltInType, LocalizedText, NodeId, QualifiedName, Variant
 from gateway.core.point import NUMBER_TYPES, ValueType
 
-if TYPE_CHECKING:  # it makes nodes itself
+if TYPE_CHECKING:  # avoids a circular import
     from drivers.opcua.methods.declared import DeclaredMethod
     from gateway.core.point import Layout
 
@@ -42,7 +42,7 @@ NAMESPACE: Final = 1
 """Index of the gateway's own namespace, whose URI is that of the server."""
 
 SITE: Final = "/"
-TYPE_PREFIX: Final = "map:"  # no device is called so: users' names have no colon
+TYPE_PREFIX: Final = "map:"  # cannot clash with a device: configured names contain no colon
 
 FOLDER_TYPE: Final = NodeId(0, 61)
 BASE_OBJECT_TYPE: Final = NodeId(0, 58)
@@ -64,7 +64,7 @@ ENUM_VALUE: Final = 7594
 
 
 def point_type(point: ServedPoint) -> int:
-    """The type of a tag's variable (Part 8, 5.3)."""
+    """Return the numeric identifier of a tag's VariableType (Part 8, 5.3)."""
     kind = point.point.type
     if point.point.labels and kind is ValueType.BOOL:
         return TWO_STATE
@@ -111,13 +111,13 @@ _PROPERTIES: Final[dict[str, tuple[int, int, Callable[[ServedPoint], Variant] | 
     "EnumValues": (ENUM_VALUE, ARRAY, _enum_values),
     "FalseState": (BuiltInType.LOCALIZED_TEXT, SCALAR, _label(0)),
     "TrueState": (BuiltInType.LOCALIZED_TEXT, SCALAR, _label(1)),
-    "ValueAsText": (BuiltInType.LOCALIZED_TEXT, SCALAR, None),  # changes with the tag's
+    "ValueAsText": (BuiltInType.LOCALIZED_TEXT, SCALAR, None),  # follows the tag's value
 }
-"""By name: data type, rank, and what makes the value."""
+"""The data type, value rank and value factory of each tag property, by name."""
 
 
 def properties(point: ServedPoint) -> Iterator[str]:
-    """The names of those that a tag has."""
+    """Yield the names of a tag's properties."""
     labels = point.point.labels
     if point.eu_range is not None:
         yield "EURange"
@@ -134,7 +134,7 @@ def properties(point: ServedPoint) -> Iterator[str]:
 
 
 class PointNodes:
-    """Namespace 1."""
+    """The nodes of namespace 1: the site, devices, tags and device map types."""
 
     def __init__(
         self,
@@ -146,10 +146,12 @@ class PointNodes:
         recorded: Callable[[str, str], bool] = lambda _device, _tag: False,
         event_log: Layout | None = None,
     ) -> None:
-        """`site`: its name. `maps`: the device map of each device that has one, by device.
+        """Initialise the nodes.
 
-        `methods`: those that users declare, by device. `recorded(device, tag)`: whether it has a history.
-        `event_log`: where the journal has past events; None where they are not kept.
+        `site` is the site name. `maps` gives the device map name of each device that has one. `methods` holds
+        the methods declared in the configuration, by device. `recorded(device, tag)` returns whether a tag
+        has history. `event_log` is the layout under which the journal stores past events, or None if they are
+        not stored.
         """
         self.event_log: Final = event_log
         self._recorded: Final = recorded
@@ -159,16 +161,16 @@ class PointNodes:
         self._maps: Final = maps
         self._examples: Final[
             dict[str, str]
-        ] = {}  # of each map the device with most points: its type has them
+        ] = {}  # for each map, the device with the most points; the map's type lists them
         for device in sorted(points.devices & maps.keys(), key=points.count_of):
             self._examples[maps[device]] = device
 
     def has_history(self, point: ServedPoint) -> bool:
-        """Whether the journal keeps its values. Results of `expr` are not kept."""
+        """Return whether the journal records the point's values. Results of `expr` are not recorded."""
         return point.name == point.point.name and self._recorded(point.point.device, point.point.tag)
 
     def find(self, identifier: object) -> Node | None:
-        """A node by its string."""
+        """Return the node with this string identifier, or None."""
         if not isinstance(identifier, str):
             return None
         if identifier == SITE:
@@ -187,7 +189,10 @@ class PointNodes:
         return self._property(point, name) if slash else self._variable(point)
 
     def child(self, identifier: object, name: QualifiedName) -> Reference | None:
-        """From the site to a device, or from a device to a tag: looked up, as there may be very many."""
+        """Return the reference from the site to a device, or from a device to a tag, by browse name.
+
+        The child is looked up directly because there may be too many to iterate over.
+        """
         if name.namespace != NAMESPACE or not name.name or not isinstance(identifier, str):
             return None
         if identifier == SITE:
@@ -196,7 +201,10 @@ class PointNodes:
         return Reference(HAS_COMPONENT, True, own(tag)) if self.points.place(tag) is not None else None
 
     def references(self, identifier: object, *, with_children: bool = True) -> Iterator[Reference]:
-        """Of a node that `find` finds; perhaps without those that `child` finds."""
+        """Yield the references of an existing node.
+
+        If `with_children` is false, omit those that `child` can look up.
+        """
         if not isinstance(identifier, str):
             return
         if identifier == SITE:
@@ -230,7 +238,7 @@ class PointNodes:
                 yield from history_references(own(point.name), "")
 
     def references_from(self, standard: int) -> Iterator[Reference]:
-        """From a node of the standard to one of these."""
+        """Yield the references from a standard node to the gateway's nodes."""
         if standard == OBJECTS.identifier:
             yield Reference(ORGANIZES, True, own(SITE))
         elif standard == BASE_OBJECT_TYPE.identifier:
@@ -240,7 +248,9 @@ class PointNodes:
     # Devices and tags
 
     def _notifier(self, identifier: str, name: str, kind: NodeId) -> Node:
-        """An object: clients subscribe to what happens to it, and read what happened."""
+        """Build an object node whose events clients can subscribe to and, if they are stored, read from
+        history.
+        """
         return Node(
             node_id=own(identifier),
             node_class=NodeClass.OBJECT,
@@ -300,7 +310,10 @@ class PointNodes:
     # Device maps
 
     def _map_and_tag(self, identifier: str) -> tuple[str, str]:
-        """Maps in folders have a `/` in their names, tags have none."""
+        """Split a type identifier into map name and tag.
+
+        Map names may contain `/` (for folders); tag names may not.
+        """
         text = identifier.removeprefix(TYPE_PREFIX)
         if text in self._examples:
             return text, ""
@@ -341,13 +354,13 @@ class PointNodes:
                 own_tag = point.name.partition("/")[2]
                 yield Reference(HAS_COMPONENT, True, own(f"{identifier}/{own_tag}"))
             return
-        found = self.points.find(f"{device}/{tag}")
-        if found is not None:
+        example_point = self.points.find(f"{device}/{tag}")
+        if example_point is not None:
             yield Reference(HAS_COMPONENT, False, own(f"{TYPE_PREFIX}{name}"))
-            yield Reference(HAS_TYPE_DEFINITION, True, NodeId(0, point_type(found)))
+            yield Reference(HAS_TYPE_DEFINITION, True, NodeId(0, point_type(example_point)))
             yield Reference(HAS_MODELLING_RULE, True, OPTIONAL)
 
 
 def own(identifier: str) -> NodeId:
-    """The NodeId of one of the gateway's nodes."""
+    """Return the NodeId for `identifier` in the gateway's namespace."""
     return NodeId(NAMESPACE, identifier)

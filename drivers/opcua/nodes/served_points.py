@@ -1,4 +1,7 @@
-"""The points that clients see. Two octets are kept for each; the rest is made when somebody asks."""
+"""The points exposed to clients.
+
+Only two bytes are stored per point; everything else is created on demand.
+"""
 
 from __future__ import annotations
 
@@ -19,40 +22,43 @@ from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.image import stale_after_ns
 
 HIDDEN: Final = 0
-OLD: Final = q.UNCERTAIN | q.STALE  # what age adds to a quality
+OLD: Final = q.UNCERTAIN | q.STALE  # quality of a value that is too old
 
 
 class ShownColumns(NamedTuple):
-    """Which points of a layout clients see, by column."""
+    """The type and write access with which each column of a layout is exposed to clients."""
 
-    kinds: bytes  # the `BuiltInType` of each; HIDDEN: clients do not see it
-    writable: bytes  # 1: clients may write it
+    kinds: bytes  # the `BuiltInType` of each column; HIDDEN if it is not exposed
+    writable: bytes  # 1 for each column that clients may write
 
 
 class ServedPoint(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """One point as a variable."""
+    """A point exposed as an OPC UA variable."""
 
-    name: str  # `device/tag`, its NodeId
+    name: str  # identifier of its NodeId: `device/tag`
     point: Point
     layout: Layout
     column: int
-    type: BuiltInType  # of its values
+    type: BuiltInType  # OPC UA type of its values
     is_writable: bool
 
     @property
     def eu_range(self) -> tuple[float, float] | None:
-        """Its EURange: lowest and highest value in normal operation; None if the configuration has none."""
+        """The EURange (lowest and highest value in normal operation), or None if it is not configured."""
         low, high = self.point.low, self.point.high
         return None if low is None or high is None else (low, high)
 
 
 class LastValues:
-    """What is known of one layout now. Made once for a block of points; each is then read by its column."""
+    """The latest values of one layout. Created once for a block of points, which are then read by column."""
 
     __slots__ = ("_monotonic_ns", "_oldest_ns", "_quality", "_received_ns", "_source_ns", "values")
 
     def __init__(self, snapshot: Snapshot, *, now_ns: int, stale_ns: int) -> None:
-        """`now_ns`: monotonic. `stale_ns`: how old what was read may be; 0: any age."""
+        """Wrap `snapshot`.
+
+        `now_ns` is monotonic time. Values older than `stale_ns` are stale; 0 means no age limit.
+        """
         self.values: Final = snapshot.values
         self._quality: Final = snapshot.quality
         self._source_ns: Final = snapshot.source_ns
@@ -61,7 +67,7 @@ class LastValues:
         self._oldest_ns: Final = now_ns - stale_ns if stale_ns else None
 
     def quality(self, column: int) -> Quality:
-        """With what its age adds to it."""
+        """Return a column's quality, downgraded to stale if the value is too old."""
         quality, read_ns = self._quality, self._monotonic_ns
         if not isinstance(quality, int):
             quality = quality[column]
@@ -73,17 +79,17 @@ class LastValues:
         return quality
 
     def source_time_ns(self, column: int) -> int | None:
-        """The device's time; None if it gave none."""
+        """Return the device's timestamp for a column, or None if the device supplied none."""
         source_ns = self._source_ns
         return source_ns if source_ns is None or isinstance(source_ns, int) else source_ns[column]
 
     def received_ns(self, column: int) -> int:
-        """When the gateway read it; 0 if it never did."""
+        """Return the time at which the gateway read a column, or 0 if it has never been read."""
         received_ns = self._received_ns
         return received_ns if isinstance(received_ns, int) else received_ns[column]
 
     def data_value(self, column: int, kind: BuiltInType) -> DataValue:
-        """All of it, as clients get it. `kind` is the `type` of the point."""
+        """Return a column's value, status and timestamps as a DataValue. `kind` is the point's `type`."""
         return data_value(
             kind,
             self.values[column],
@@ -93,12 +99,14 @@ class LastValues:
         )
 
     def encoded(self, kinds: bytes, columns: Sequence[int], *, times: int, now_ns: int) -> list[bytes]:
-        """The same as octets, for many columns at once. `kinds`: as `ShownColumns` has them.
+        """Return the encoded DataValues of several columns.
 
-        `now_ns`: the wall clock, for what was never read.
+        `kinds` is the layout's `ShownColumns.kinds`. `now_ns` is the wall-clock time to use for values that
+        have never been read.
         """
         received_ns, read_ns, oldest_ns = self._received_ns, self._monotonic_ns, self._oldest_ns
-        if isinstance(received_ns, int) and isinstance(read_ns, int) and received_ns:  # of one scan
+        # all values come from one scan
+        if isinstance(received_ns, int) and isinstance(read_ns, int) and received_ns:
             is_old = oldest_ns is not None and read_ns < oldest_ns
             if not is_old:
                 return encoded_readings(
@@ -118,90 +126,102 @@ class LastValues:
 
 
 class ServedPoints:
-    """Finds points by name and by device."""
+    """Looks up exposed points by name and by device."""
 
     def __init__(
         self,
-        shown: Mapping[Layout, ShownColumns],
+        exposed: Mapping[Layout, ShownColumns],
         *,
         calculated: Mapping[str, tuple[Layout, int]],
         periods_ns: Mapping[Layout, int],
     ) -> None:
-        """`calculated`: the result of an `expr` that shows in place of a tag, by the tag's `device/tag`.
-        `periods_ns`: how often a layout is read. Those that report by themselves have none.
+        """Index the exposed points.
+
+        `calculated` maps a `device/tag` to the layout and column of the `expr` result that is exposed in its
+        place. `periods_ns` holds the scan period of each polled layout; layouts with unsolicited updates have
+        no entry.
         """
-        self._shown: Final = shown
+        self._shown: Final = exposed
         self._calculated: Final = calculated
         self._periods_ns: Final = periods_ns
-        self._index: Final = LayoutIndex(layout for layout in shown if not layout.is_inner)
+        self._index: Final = LayoutIndex(layout for layout in exposed if not layout.is_inner)
         self._of_device: Final[dict[str, list[Layout]]] = {}
-        for layout in shown:
+        for layout in exposed:
             if not layout.is_inner:
                 self._of_device.setdefault(layout.device, []).append(layout)
         self._calculated_of: Final[dict[str, list[str]]] = {}
         for name in calculated:
             self._calculated_of.setdefault(name.partition("/")[0], []).append(name)
         self.devices: Final[AbstractSet[str]] = self._of_device.keys() | self._calculated_of.keys()
-        self.count: Final = sum(len(one.kinds) - one.kinds.count(HIDDEN) for one in shown.values())
+        self.count: Final = sum(
+            len(columns.kinds) - columns.kinds.count(HIDDEN) for columns in exposed.values()
+        )
 
     def place(self, name: object) -> tuple[Layout, int] | None:
-        """Layout and column of the point `device/tag`; None if clients see no such point."""
+        """Return the layout and column of the point `device/tag`, or None if it is not exposed."""
         if not isinstance(name, str):
             return None
-        where = self._calculated.get(name) if self._calculated else None
-        if where is None:
-            where = self._index.named(name)
-        return where if where is not None and self._shown[where[0]].kinds[where[1]] else None
+        location = self._calculated.get(name) if self._calculated else None
+        if location is None:
+            location = self._index.named(name)
+        return location if location is not None and self._shown[location[0]].kinds[location[1]] else None
 
     def kinds(self, layout: Layout) -> bytes:
-        """The types of its points, as `ShownColumns` has them."""
+        """Return the `BuiltInType` of each column of a layout (see `ShownColumns`)."""
         return self._shown[layout].kinds
 
     def find(self, name: str) -> ServedPoint | None:
-        """The point `device/tag`; None if clients see no such point."""
-        where = self.place(name)
-        return None if where is None else self._at(name, *where)
+        """Return the point `device/tag`, or None if it is not exposed."""
+        location = self.place(name)
+        return None if location is None else self._at(name, *location)
 
     @property
     def layouts(self) -> Iterable[Layout]:
-        """All that have one of them."""
+        """All layouts that contain an exposed point."""
         return self._shown.keys()
 
     def period_ns(self, layout: Layout) -> int:
-        """How often the points of a layout are read; 0 if they can change at any time."""
+        """Return a layout's scan period, or 0 if its points can change at any time."""
         return self._periods_ns.get(layout, 0)
 
     def stale_ns(self, layout: Layout) -> int:
-        """How old what was read of a layout may be; 0: any age."""
+        """Return the age after which a layout's values are stale, or 0 if there is no limit."""
         period_ns = self._periods_ns.get(layout)
         return 0 if period_ns is None else stale_after_ns(period_ns)
 
     def last_values(self, snapshot: Snapshot, now_ns: int) -> LastValues:
-        """What is known of a layout, for a block of points. `now_ns`: monotonic."""
+        """Return the latest values of a layout, for reading a block of points. `now_ns` is monotonic time."""
         return LastValues(snapshot, now_ns=now_ns, stale_ns=self.stale_ns(snapshot.layout))
 
     def _at(self, name: str, layout: Layout, column: int) -> ServedPoint:
-        shown = self._shown[layout]
+        columns = self._shown[layout]
         return ServedPoint(
             name=name,
             point=layout.points[column],
             layout=layout,
             column=column,
-            type=BuiltInType(shown.kinds[column]),
-            is_writable=bool(shown.writable[column]),
+            type=BuiltInType(columns.kinds[column]),
+            is_writable=bool(columns.writable[column]),
         )
 
     def count_of(self, device: str) -> int:
-        """How many points a device has here."""
+        """Return the number of exposed points of a device."""
         kinds = [self._shown[layout].kinds for layout in self._of_device.get(device, ())]
-        return sum(len(one) - one.count(HIDDEN) for one in kinds) + len(self._calculated_of.get(device, ()))
+        return sum(len(layout_kinds) - layout_kinds.count(HIDDEN) for layout_kinds in kinds) + len(
+            self._calculated_of.get(device, ())
+        )
 
     def has_writable(self, device: str) -> bool:
-        """Whether clients may write a point of a device. Quick: it is asked for each path to a tag."""
+        """Return whether a device has a point that clients may write.
+
+        Must be fast: it is called for every browse path to a tag.
+        """
         for layout in self._of_device.get(device, ()):
-            shown = self._shown[layout]
-            if any(shown.writable) and any(
-                may for may, kind in zip(shown.writable, shown.kinds, strict=True) if kind != HIDDEN
+            columns = self._shown[layout]
+            if any(columns.writable) and any(
+                is_writable
+                for is_writable, kind in zip(columns.writable, columns.kinds, strict=True)
+                if kind != HIDDEN
             ):
                 return True
         return any(
@@ -210,7 +230,10 @@ class ServedPoints:
         )
 
     def of_device(self, device: str) -> Iterator[ServedPoint]:
-        """Its points, in the order in which they are read. One by one: there may be very many."""
+        """Yield a device's exposed points in scan order.
+
+        They are created lazily because there may be very many.
+        """
         for layout in self._of_device.get(device, ()):
             for column, kind in enumerate(self._shown[layout].kinds):
                 if kind != HIDDEN:

@@ -1,4 +1,4 @@
-"""The Server object (Part 5, 6.3): status, limits and namespaces of this server, as they are when read."""
+"""The Server object (Part 5, 6.3): the server's current status, limits and namespaces."""
 
 from __future__ import annotations
 
@@ -27,10 +27,12 @@ PROFILES: Final = tuple(
     )
 )
 SERVICE_LEVEL: Final = 255
-"""Of a server without a second one that could take over (Part 4, 6.6.2)."""
+"""The ServiceLevel of a server that has no redundant partner (Part 4, 6.6.2)."""
 
 _NOT_SHOWN: Final = (2289, 3708)
-"""Sampling intervals, which are of the items; and what would tell everybody how others log in."""
+"""Unreadable diagnostics: sampling intervals, which belong to individual items, and session security, which
+would reveal how other clients log in.
+"""
 
 _HISTORY: Final = (
     *range(11196, 11201),
@@ -42,14 +44,16 @@ _HISTORY: Final = (
 
 
 class Product(msgspec.Struct, frozen=True, kw_only=True):
-    """What runs here."""
+    """The product name and version that the server reports."""
 
     name: str
     version: str
 
 
 class OperationLimits(msgspec.Struct, frozen=True, kw_only=True):
-    """How much clients may ask for at once; 0: there is no such service, or no limit of its own."""
+    """The limits that the server advertises to clients. 0 means that the service is unsupported or has no
+    specific limit.
+    """
 
     read: int
     write: int
@@ -71,7 +75,7 @@ class OperationLimits(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ServerObject:
-    """Gives the value of each variable of the Server object by its number."""
+    """Provides the values of the Server object's variables, by numeric identifier."""
 
     def __init__(
         self,
@@ -85,9 +89,10 @@ class ServerObject:
         keeps_events: Callable[[], bool],
         more_namespaces: Sequence[str] = (),
     ) -> None:
-        """`started_ns`: when the server began, by the wall clock. `diagnostics`: what gives their values.
+        """Initialise the variables.
 
-        `keeps_events()`: whether past events can be read.
+        `started_ns` is the server's start time (wall clock). `diagnostics` holds a getter for each diagnostic
+        variable. `keeps_events()` returns whether event history can be read.
         """
         self._uri: Final = uri
         self._namespaces: Final = [STANDARD_URI, uri, *more_namespaces]
@@ -158,14 +163,14 @@ class ServerObject:
             31916: limits.subscriptions.queue_max,
         }
         fixed |= {number: Variant(kind.UINT32, count) for number, count in counts.items()}
-        found: dict[int, Callable[[], Variant | None]] = {
+        getters: dict[int, Callable[[], Variant | None]] = {
             number: _always(value) for number, value in fixed.items()
         }
-        found |= dict.fromkeys(_NOT_SHOWN, _always(None)) | self._diagnostics
-        found[2256] = lambda: Variant(kind.EXTENSION_OBJECT, self._status())
-        found[11242] = lambda: Variant(kind.BOOLEAN, self._keeps_events())
-        found[2258] = lambda: Variant(kind.DATE_TIME, self._wall_ns())
-        return found
+        getters |= dict.fromkeys(_NOT_SHOWN, _always(None)) | self._diagnostics
+        getters[2256] = lambda: Variant(kind.EXTENSION_OBJECT, self._status())
+        getters[11242] = lambda: Variant(kind.BOOLEAN, self._keeps_events())
+        getters[2258] = lambda: Variant(kind.DATE_TIME, self._wall_ns())
+        return getters
 
     def _build(self) -> structures.BuildInfo:
         product = self._product

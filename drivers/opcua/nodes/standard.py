@@ -1,4 +1,4 @@
-"""The nodes of the standard itself, read one by one from a table that stays on disk."""
+"""The standard nodes of namespace 0, read on demand from a table on disk."""
 
 from __future__ import annotations
 
@@ -21,28 +21,32 @@ ALARM_METHODS: Final = (2947, 2948, 2949, 3875, 9029, 9111, 9113, 12912, 17869, 
 EXECUTABLE: Final = frozenset({*SERVER_METHODS, *ALARM_METHODS})
 DEFAULT_BINARY: Final = "Default Binary"
 STRUCTURE: Final = 22
-AGGREGATE_FOLDERS: Final = (2997, 11201)  # of the server's capabilities, and of those of its history
+# AggregateFunctions folders of the server capabilities and the history capabilities
+AGGREGATE_FOLDERS: Final = (2997, 11201)
 Live: TypeAlias = Mapping[int, Callable[[], Variant | None]]
-"""Variables whose value is of this server: by number, what gives it. None: it cannot be read."""
+"""Getters for variables with a server-specific value, by numeric identifier.
+
+A getter returns None if the variable is unreadable.
+"""
 
 
 class OptionalAttributes(msgspec.Struct, frozen=True, gc=False):
-    """What only some nodes have."""
+    """The attributes that only some standard nodes have."""
 
-    display: str = ""  # where it is not the name
+    display: str = ""  # display name, if it differs from the browse name
     description: str = ""
     inverse: str = ""
     abstract: bool = False
     symmetric: bool = False
     type: int = 0
-    rank: int = 0  # one more than in the standard: 0 is a scalar
+    rank: int = 0  # the standard's ValueRank plus 1, so that 0 is a scalar
     notifier: int = 0
     value: tuple[int, Any] | None = None
     fields: tuple[Any, ...] = ()
 
 
 class StandardNode(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A line of the table, which `drivers.opcua.tools.node_table` makes."""
+    """One line of the node table, which `drivers.opcua.tools.node_table` generates."""
 
     number: int
     node_class: int
@@ -53,16 +57,23 @@ class StandardNode(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 @functools.cache
 def _mapped_table() -> mmap.mmap:
-    """One for the process: each mapping holds a file descriptor, and a reload makes new servers."""
+    """Return the memory-mapped node table.
+
+    It is shared across the process because each mapping holds a file descriptor and a reload creates new
+    servers.
+    """
     with TABLE.open("rb") as file:
         return mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
 
 
 class StandardNodes:
-    """Namespace 0."""
+    """Looks up the standard nodes (namespace 0)."""
 
     def __init__(self, live: Live, aggregates: Collection[int] = ()) -> None:
-        """`aggregates`: the aggregate functions that this server has for its history."""
+        """Initialise the lookup.
+
+        `aggregates` identifies the aggregate functions that the server supports for history.
+        """
         self._live: Final = live
         self._aggregates: Final = aggregates
         self._table: Final = _mapped_table()
@@ -70,7 +81,7 @@ class StandardNodes:
         self._record: Final = functools.lru_cache(maxsize=256)(self._find_record)
 
     def find(self, identifier: object) -> Node | None:
-        """A node by its number, with its value as it is now."""
+        """Return the node with this numeric identifier, including its current value, or None."""
         record = self._record(identifier) if isinstance(identifier, int) else None
         if record is None:
             return None
@@ -97,26 +108,28 @@ class StandardNodes:
         )
 
     def references(self, identifier: object) -> Iterator[Reference]:
-        """Of one node, to others of the standard."""
+        """Yield the references from a standard node to other standard nodes."""
         record = self._record(identifier) if isinstance(identifier, int) else None
         if record is not None:
             parts = iter(record.references)
             for kind, target in zip(parts, parts, strict=True):
                 yield Reference(abs(kind), kind > 0, NodeId(0, target))
             if record.number in AGGREGATE_FOLDERS:
-                yield from (Reference(ORGANIZES, True, NodeId(0, one)) for one in self._aggregates)
+                yield from (
+                    Reference(ORGANIZES, True, NodeId(0, aggregate)) for aggregate in self._aggregates
+                )
             elif record.number in self._aggregates:
-                yield from (Reference(ORGANIZES, False, NodeId(0, one)) for one in AGGREGATE_FOLDERS)
+                yield from (Reference(ORGANIZES, False, NodeId(0, folder)) for folder in AGGREGATE_FOLDERS)
 
-    @functools.lru_cache(maxsize=256)  # noqa: B019 - there is one for each server, which lives as long
+    @functools.lru_cache(maxsize=256)  # noqa: B019 - one instance per server, with the same lifetime
     def is_subtype(self, number: int, of: int) -> bool:
-        """Whether a type is another one or derives from it."""
+        """Return whether the type `number` is the type `of` or one of its subtypes."""
         while number != of:
             record = self._record(number)
-            above = None if record is None else next(_targets(record, -HAS_SUBTYPE), None)
-            if above is None:
+            supertype = None if record is None else next(_targets(record, -HAS_SUBTYPE), None)
+            if supertype is None:
                 return False
-            number = above
+            number = supertype
         return True
 
     def _definition(self, record: StandardNode) -> structures.Structure:
@@ -129,7 +142,14 @@ class StandardNodes:
                 ]
             )
         encodings = [self._record(number) for number in _targets(record, HAS_ENCODING)]
-        binary = next((one.number for one in encodings if one is not None and one.name == DEFAULT_BINARY), 0)
+        binary = next(
+            (
+                encoding.number
+                for encoding in encodings
+                if encoding is not None and encoding.name == DEFAULT_BINARY
+            ),
+            0,
+        )
         return structures.StructureDefinition(
             default_encoding_id=NodeId(0, binary),
             base_data_type=NodeId(0, next(_targets(record, -HAS_SUBTYPE), STRUCTURE)),
@@ -143,15 +163,15 @@ class StandardNodes:
         )
 
     def _find_record(self, number: int) -> StandardNode | None:
-        """Lines are in the order of their numbers, so that each look halves what is left."""
+        """Find a node's record by binary search; the table's lines are sorted by numeric identifier."""
         table, low, high = self._table, 0, len(self._table)
         while low < high:
             start = table.rfind(b"\n", low, (low + high) // 2) + 1 or low
             end = table.find(b"\n", start)
-            found = int(table[start + 1 : table.find(b",", start)])
-            if found == number:
+            record_number = int(table[start + 1 : table.find(b",", start)])
+            if record_number == number:
                 return self._decode(table[start:end])
-            if found < number:
+            if record_number < number:
                 low = end + 1
             else:
                 high = start
@@ -160,14 +180,14 @@ class StandardNodes:
 
 def _targets(record: StandardNode, kind: int) -> Iterator[int]:
     parts = iter(record.references)
-    return (target for found, target in zip(parts, parts, strict=True) if found == kind)
+    return (target for reference_type, target in zip(parts, parts, strict=True) if reference_type == kind)
 
 
 def _variant(kind: int, value: Any) -> Variant:
     if kind == BuiltInType.EXTENSION_OBJECT:
-        return Variant(BuiltInType.EXTENSION_OBJECT, [_structure(*one) for one in value])
+        return Variant(BuiltInType.EXTENSION_OBJECT, [_structure(*fields) for fields in value])
     if kind == BuiltInType.LOCALIZED_TEXT:
-        value = [LocalizedText(one) for one in value] if isinstance(value, list) else LocalizedText(value)
+        value = [LocalizedText(text) for text in value] if isinstance(value, list) else LocalizedText(value)
     return Variant(BuiltInType(kind), value)
 
 

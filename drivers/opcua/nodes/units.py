@@ -1,4 +1,4 @@
-"""Units as OPC UA has them (Part 8, 5.6.3): codes of UNECE Recommendation 20 for what people write."""
+"""OPC UA engineering units (Part 8, 5.6.3): maps configured unit strings to UNECE Recommendation 20 codes."""
 
 from __future__ import annotations
 
@@ -30,15 +30,15 @@ _OTHER_WORDS: Final = {
 
 
 def unit_key(unit: str) -> str:
-    """Equal for two ways to write a unit: `m³/h` and `m3/h`, `kWh` and `kW·h`."""
+    """Normalise a unit so that equivalent spellings compare equal: `m³/h` and `m3/h`, `kWh` and `kW·h`."""
     return unicodedata.normalize("NFKC", unit).translate(_LEFT_OUT)
 
 
 @functools.lru_cache(maxsize=128)
 def engineering_units(unit: str) -> structures.EUInformation:
-    """What clients are told of a unit. Where it has no code, its text alone."""
-    word = _OTHER_WORDS.get(unit, unit)
-    code, name = _find(unit_key(word)) or _find(unit_key(word.replace("L", "l"))) or ("", None)
+    """Return the EUInformation for a unit. A unit without a UNECE code gets only a display name."""
+    symbol = _OTHER_WORDS.get(unit, unit)
+    code, name = _find(unit_key(symbol)) or _find(unit_key(symbol.replace("L", "l"))) or ("", None)
     return structures.EUInformation(
         namespace_uri=NAMESPACE if code else None,
         unit_id=int.from_bytes(code.encode(), "big") if code else UNKNOWN,
@@ -48,7 +48,7 @@ def engineering_units(unit: str) -> structures.EUInformation:
 
 
 def _find(key: str) -> tuple[str, str] | None:
-    """The table is read when a unit is asked for the first time, and not kept."""
+    """Return the code and name of a unit, or None. The table is read for each lookup, not kept in memory."""
     if "\t" in key or "\n" in key:
         return None
     table = TABLE.read_bytes()

@@ -1,4 +1,6 @@
-"""Aggregates instead of values: the AggregateFilter of a monitored item (Part 4, 7.22.4; Part 13)."""
+"""The AggregateFilter: monitored items that report aggregates instead of raw values (Part 4, 7.22.4; Part
+13).
+"""
 
 from __future__ import annotations
 
@@ -25,16 +27,19 @@ INTERVAL_MIN_NS: Final = 100_000_000
 
 
 class Plan(NamedTuple):
-    """What a client asks for, revised."""
+    """The parameters of an AggregateFilter, as revised by the server."""
 
     aggregate: Aggregate
-    begin_ns: int  # of the first interval, by the wall clock
+    begin_ns: int  # start of the first interval (wall clock)
     every_ns: int
     sampling_ns: int
 
     @property
     def result(self) -> structures.AggregateFilterResult:
-        """As the client learns it. Good values alone count, and a doubtful one makes the result uncertain."""
+        """The filter result for the client.
+
+        Only Good values are aggregated, and any other value makes the result Uncertain.
+        """
         return structures.AggregateFilterResult(
             revised_start_time=self.begin_ns,
             revised_processing_interval=self.every_ns / 1e6,
@@ -44,36 +49,38 @@ class Plan(NamedTuple):
         )
 
 
-def plan(asked: structures.AggregateFilter, kind: BuiltInType, sampling_ns: int, now_ns: int) -> Plan:
-    """`sampling_ns`: as the item would have it without a filter. `now_ns`: wall clock. Raises `Refused`.
+def plan(requested: structures.AggregateFilter, kind: BuiltInType, sampling_ns: int, now_ns: int) -> Plan:
+    """Validate and revise an AggregateFilter. Raises `Refused` if it is invalid or unsupported.
 
-    Intervals begin where the client counts them from; the first one is the next, as only that is whole.
+    `sampling_ns` is the item's sampling interval without a filter. `now_ns` is wall-clock time. Intervals are
+    aligned to the client's start time. The interval already in progress is skipped because it would be
+    incomplete.
     """
-    aggregate = aggregate_of(asked.aggregate_type)
+    aggregate = aggregate_of(requested.aggregate_type)
     if aggregate is None:
         raise Refused(StatusCode.BadMonitoredItemFilterUnsupported)
     if kind is BuiltInType.NULL or (
-        kind not in NUMBERS and asked.aggregate_type.identifier not in OF_ANY_TYPE
+        kind not in NUMBERS and requested.aggregate_type.identifier not in OF_ANY_TYPE
     ):
         raise Refused(StatusCode.BadFilterNotAllowed)
-    if not 0 <= asked.processing_interval < math.inf:
+    if not 0 <= requested.processing_interval < math.inf:
         raise Refused(StatusCode.BadMonitoredItemFilterInvalid)
-    every_ns = max(int(min(asked.processing_interval, 1e12) * 1e6), sampling_ns, INTERVAL_MIN_NS)
-    begin_ns = now_ns if asked.start_time is None else asked.start_time
+    every_ns = max(int(min(requested.processing_interval, 1e12) * 1e6), sampling_ns, INTERVAL_MIN_NS)
+    begin_ns = now_ns if requested.start_time is None else requested.start_time
     if begin_ns < now_ns:
         begin_ns += math.ceil((now_ns - begin_ns) / every_ns) * every_ns
     return Plan(aggregate, begin_ns, every_ns, sampling_ns)
 
 
 class SamplingItem(MonitoredItem):
-    """Takes each sample as a value, whether it changed or not."""
+    """An internal monitored item that passes every sample to a callback, whether or not the value changed."""
 
     __slots__ = ("take",)
 
     takes_samples = True
 
     def __init__(
-        self, source: Source, column: int, name: str, interval_ns: int, take: Callable[[DataValue], None]
+        self, source: Source, column: int, name: str, interval_ns: int, on_sample: Callable[[DataValue], None]
     ) -> None:
         super().__init__(
             0,
@@ -84,38 +91,40 @@ class SamplingItem(MonitoredItem):
             client_handle=0,
             mode=MonitoringMode.DISABLED,
             interval_ns=interval_ns,
-            size=2,  # each counts
+            size=2,  # a size above 1 makes the source deliver every sample
             discards_oldest=True,
             times=0,
         )
-        self.take = take
+        self.take = on_sample
 
 
 class AggregatedPoint:
-    """As `Source`, for one item: it is told the aggregate of each interval that is over."""
+    """A `Source` for a single item, which receives the aggregate of each completed interval."""
 
     def __init__(
         self, source: Source, column: int, plan: Plan, *, name: str, wall_ns: Callable[[], int]
     ) -> None:
-        """`source`, `column`: where the samples come from. `name`: of the tag."""
+        """Initialise the aggregation. The samples come from `column` of `source`. `name` is the tag name."""
         self.samples: Final = SamplingItem(source, column, name, plan.sampling_ns, self._take)
         self._plan: Final = plan
         self._wall_ns: Final = wall_ns
         self._point: Final = Point(device="", tag=name, type=ValueType.FLOAT)  # only its name is used
-        self._type = BuiltInType.DOUBLE  # of the samples
+        self._type = BuiltInType.DOUBLE  # data type of the samples
         self._interval = self._interval_from(plan.begin_ns, None)
         self._has_begun = False
-        self._last = b""  # told last
+        self._last = b""  # the most recently reported value, encoded
         self._item: MonitoredItem | None = None
         self._newest: DataValue | None = None
         self._left_ns = 0
 
-    def _interval_from(self, from_ns: int, held: Sample | None) -> Intervals:
+    def _interval_from(self, from_ns: int, last_sample: Sample | None) -> Intervals:
         every_ns = self._plan.every_ns
         interval = Intervals(Spans(from_ns, from_ns + every_ns, every_ns), self._point, self._data_value)
-        if held is not None:
-            # After the clock was set back, its time is in the future.
-            interval.track.start(msgspec.structs.replace(held, time_ns=min(held.time_ns, from_ns)))
+        if last_sample is not None:
+            # If the clock was set back, the sample's timestamp is in the future.
+            interval.track.start(
+                msgspec.structs.replace(last_sample, time_ns=min(last_sample.time_ns, from_ns))
+            )
         return interval
 
     def _data_value(self, sample: Sample) -> DataValue:
@@ -123,7 +132,10 @@ class AggregatedPoint:
         return DataValue(variant, status_of(sample.quality), sample.time_ns, sample.received_ns)
 
     def join(self, item: MonitoredItem) -> None:
-        """As `Source.join`. Nothing is known of the time in which nobody was here."""
+        """Attach the item (see `Source.join`).
+
+        The time during which no item was attached is marked BadDataLost.
+        """
         now_ns = self._wall_ns()
         if self._left_ns and self._left_ns != now_ns:
             self._take(DataValue(None, StatusCode.BadDataLost, self._left_ns, self._left_ns))
@@ -133,34 +145,39 @@ class AggregatedPoint:
         if self._last and item.last is None:
             item.push(self._last)
 
-    def leave(self, item: MonitoredItem) -> None:  # noqa: ARG002 - there is only one
-        """As `Source.leave`."""
+    def leave(self, item: MonitoredItem) -> None:  # noqa: ARG002 - this source has only one item
+        """Detach the item and stop sampling (see `Source.leave`)."""
         self._item = None
         self._left_ns = self._wall_ns()
         self.samples.source.leave(self.samples)
         self.samples.mode = MonitoringMode.DISABLED
 
     def sample(self, now_ns: int) -> None:
-        """As `Source.sample`: what is over by now is told."""
+        """Collect samples and report the intervals that have ended (see `Source.sample`)."""
         self.samples.source.sample(now_ns)
         self._pass_to(self._wall_ns(), None)
 
     def _take(self, value: DataValue) -> None:
-        """It counts by the device's time as in the history, but never after it was read."""
+        """Add a sample.
+
+        As in history, it is placed at its source timestamp, but never later than the time it was read.
+        """
         read_ns = value.server_time_ns or self._wall_ns()
         at_ns = min(value.source_time_ns or read_ns, read_ns)
         value = value._replace(source_time_ns=at_ns)
-        if value == self._newest:  # known already: somebody joined again
+        if value == self._newest:  # duplicate, delivered because the item was attached again
             return
         self._newest = value
         if value.value is not None:
             self._type = value.value.type
-        held = self._interval.track.held
+        last_sample = self._interval.track.held
         sample = Sample(
             key=(0, 0, 0),
             point=self._point,
             # It is the current value, even with an older time. A clock that was set back is handled below.
-            time_ns=at_ns if held is None or held.time_ns > read_ns else max(at_ns, held.time_ns),
+            time_ns=at_ns
+            if last_sample is None or last_sample.time_ns > read_ns
+            else max(at_ns, last_sample.time_ns),
             is_device_time=False,
             received_ns=read_ns,
             monotonic_ns=0,
@@ -173,23 +190,25 @@ class AggregatedPoint:
         self._interval.track.take(sample)
 
     def _pass_to(self, at_ns: int, following: Sample | None) -> None:
-        """Report the intervals that are over by then, and start the next one."""
+        """Report the intervals that have ended by `at_ns`, and start the next one."""
         every_ns, item = self._plan.every_ns, self._item
-        from_ns, held = self._interval.spans.from_ns, self._interval.track.held
-        over = (at_ns - from_ns) // every_ns
-        room = 0 if item is None else item.size + 1  # more than its queue has: it says that one was lost
-        if over > room or (over < -1 and self._has_begun):  # nobody was here, or the clock was set
-            skipped = over - room if over > room else over
-            self._interval = self._interval_from(from_ns + skipped * every_ns, held)
-            over -= skipped
-        for _ in range(over):
+        from_ns, last_sample = self._interval.spans.from_ns, self._interval.track.held
+        elapsed = (at_ns - from_ns) // every_ns
+        # one more than the queue size, so that the overflow bit is set
+        capacity = 0 if item is None else item.size + 1
+        # no item was attached, or the clock jumped
+        if elapsed > capacity or (elapsed < -1 and self._has_begun):
+            skipped = elapsed - capacity if elapsed > capacity else elapsed
+            self._interval = self._interval_from(from_ns + skipped * every_ns, last_sample)
+            elapsed -= skipped
+        for _ in range(elapsed):
             self._has_begun = True
             interval = self._interval
             end_ns = interval.spans.to_ns
-            self._interval = self._interval_from(end_ns, held)
+            self._interval = self._interval_from(end_ns, last_sample)
             if item is not None:
                 if following is not None:
                     interval.track.take(following)
-                found = self._plan.aggregate(interval.interval(0, end_ns))._replace(server_time_ns=end_ns)
-                self._last = encoded_value(found, times=item.times)
+                result = self._plan.aggregate(interval.interval(0, end_ns))._replace(server_time_ns=end_ns)
+                self._last = encoded_value(result, times=item.times)
                 item.push(self._last)

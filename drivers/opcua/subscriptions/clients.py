@@ -1,4 +1,6 @@
-"""Publish requests of each session, and which of its subscriptions answers the next one (Part 4, 5.14.5)."""
+"""Each session's queue of Publish requests, and the choice of subscription for each request
+(Part 4, 5.14.5).
+"""
 
 from __future__ import annotations
 
@@ -12,39 +14,39 @@ from drivers.opcua.wire.status_codes import StatusCode
 
 
 class BothClocks(NamedTuple):
-    """One moment, by both clocks."""
+    """A point in time on both the monotonic clock and the wall clock."""
 
     monotonic_ns: int
     wall_ns: int
 
 
 class Published(NamedTuple):
-    """What a Publish request is answered with."""
+    """The content of a Publish response."""
 
     subscription_id: int
     message: Message
     available: list[int]
     has_more: bool
-    results: Sequence[StatusCode]  # of the acknowledgements that came with the request
+    results: Sequence[StatusCode]  # results of the acknowledgements in the request
 
 
 Answer: TypeAlias = Callable[[Published | StatusCode], bool]
-"""Answers a Publish request. False where nobody waits for it any more."""
+"""A callback that sends a Publish response. Returns False if the client is no longer waiting for it."""
 
 
 class _Request(NamedTuple):
     answer: Answer
     results: Sequence[StatusCode]
-    expires_ns: int  # 0: never
-    size_max: int  # octets; 0: any number
+    expires_ns: int  # 0: never expires
+    size_max: int  # maximum response size in bytes; 0: no limit
 
 
 class Client:
-    """One session, as long as it has subscriptions or asks for them."""
+    """The publishing state of a session that has subscriptions or sends Publish requests."""
 
     def __init__(self, limits: Limits) -> None:
         self.subscriptions: Final[dict[int, Subscription]] = {}
-        self.notices: Final[deque[tuple[int, Message]]] = deque(  # farewells of subscriptions
+        self.notices: Final[deque[tuple[int, Message]]] = deque(  # final messages of ended subscriptions
             maxlen=limits.session_subscriptions_max
         )
         self._requests: Final[deque[_Request]] = deque()  # at most `requests_max`
@@ -53,12 +55,12 @@ class Client:
 
     @property
     def requests(self) -> int:
-        """How many wait."""
+        """The number of queued Publish requests."""
         return len(self._requests)
 
     @property
     def is_attended(self) -> bool:
-        """Whether a Publish request is there."""
+        """Whether at least one Publish request is queued."""
         return bool(self._requests)
 
     def ask(
@@ -70,7 +72,7 @@ class Client:
         size_max: int,
         now: BothClocks,
     ) -> None:
-        """A Publish request came. Where there are too many, the oldest is refused."""
+        """Queue a Publish request. If the queue is full, the oldest request is rejected."""
         if not self.subscriptions and not self.notices:
             answer(StatusCode.BadNoSubscription)
             return
@@ -82,7 +84,9 @@ class Client:
         self.serve(now)
 
     def serve(self, now: BothClocks) -> None:
-        """Answer requests as long as there is something to say: first of the highest priority, in turns."""
+        """Respond to queued requests while messages are due: highest priority first, round-robin among equal
+        priorities.
+        """
         self._expire(now.monotonic_ns)
         requests = self._requests
         while requests and self.notices:
@@ -90,15 +94,21 @@ class Client:
             if not request.answer(Published(id_, message, [], False, request.results)):
                 self.notices.appendleft((id_, message))
         while requests:
-            due = [one for one in self.subscriptions.values() if one.due is not Due.NOTHING]
+            due = [
+                subscription
+                for subscription in self.subscriptions.values()
+                if subscription.due is not Due.NOTHING
+            ]
             if not due:
                 break
-            self._publish(min(due, key=lambda one: (-one.settings.priority, one.turn)), now)
+            self._publish(
+                min(due, key=lambda subscription: (-subscription.settings.priority, subscription.turn)), now
+            )
         if not self.subscriptions and not self.notices:
             self.refuse_all(StatusCode.BadNoSubscription)
 
     def refuse_all(self, status: StatusCode) -> None:
-        """Nothing will come for them."""
+        """Reject all queued Publish requests with `status`."""
         while self._requests:
             self._requests.popleft().answer(status)
 
@@ -113,12 +123,12 @@ class Client:
             subscription.put_back(message)
 
     def _expire(self, now_ns: int) -> None:
-        """Those whose client gave up waiting."""
-        if any(one.expires_ns and one.expires_ns <= now_ns for one in self._requests):
+        """Fail the requests whose timeout has expired with BadTimeout."""
+        if any(request.expires_ns and request.expires_ns <= now_ns for request in self._requests):
             waiting = list(self._requests)
             self._requests.clear()
-            for one in waiting:
-                if one.expires_ns and one.expires_ns <= now_ns:
-                    one.answer(StatusCode.BadTimeout)
+            for request in waiting:
+                if request.expires_ns and request.expires_ns <= now_ns:
+                    request.answer(StatusCode.BadTimeout)
                 else:
-                    self._requests.append(one)
+                    self._requests.append(request)

@@ -1,4 +1,4 @@
-"""Readings as the octets of a DataValue (Part 6, 5.2.2.17), a whole scan at a time."""
+"""Binary encoding of readings as DataValues (Part 6, 5.2.2.17), with a fast path for whole scans."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from drivers.opcua.wire.values import BuiltInType, DataValue
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 
-VALUE: Final = 1  # flags of a DataValue
+VALUE: Final = 1  # bits of a DataValue's encoding mask
 STATUS: Final = 2
 SOURCE_TIME: Final = 4
 SERVER_TIME: Final = 8
-TIMES: Final = (SOURCE_TIME, SERVER_TIME, SOURCE_TIME | SERVER_TIME, 0)  # by TimestampsToReturn
+TIMES: Final = (SOURCE_TIME, SERVER_TIME, SOURCE_TIME | SERVER_TIME, 0)  # indexed by TimestampsToReturn
 
-OVERFLOW: Final = 0x0480  # InfoType DataValue, and the Overflow bit of it (Part 4, 7.39.1)
+OVERFLOW: Final = 0x0480  # InfoType DataValue with the Overflow bit set (Part 4, 7.39.1)
 
 _time: Final = struct.Struct("<q").pack
 _status: Final = struct.Struct("<I")
@@ -44,17 +44,17 @@ def encoded_reading(
     *,
     times: int,
 ) -> bytes:
-    """One reading. `times`: SOURCE_TIME, SERVER_TIME, both or 0."""
+    """Encode one reading as a DataValue. `times` is SOURCE_TIME, SERVER_TIME, both or 0."""
     return encoded_value(data_value(kind, value, quality, source_ns, received_ns), times=times)
 
 
-def encoded_value(found: DataValue, *, times: int) -> bytes:
-    """Any DataValue, with the times that were asked for."""
+def encoded_value(value: DataValue, *, times: int) -> bytes:
+    """Encode a DataValue with only the timestamps selected by `times`."""
     parts: list[bytes] = []
     write_data_value(
-        found._replace(
-            source_time_ns=found.source_time_ns if times & SOURCE_TIME else None,
-            server_time_ns=found.server_time_ns if times & SERVER_TIME else None,
+        value._replace(
+            source_time_ns=value.source_time_ns if times & SOURCE_TIME else None,
+            server_time_ns=value.server_time_ns if times & SERVER_TIME else None,
         ),
         parts.append,
     )
@@ -71,7 +71,7 @@ def encoded_readings(
     *,
     times: int,
 ) -> list[bytes]:
-    """Those of some columns of one scan, in order."""
+    """Encode the given columns of one scan as DataValues, in order."""
     if not quality and (source_ns is None or isinstance(source_ns, int)):
         flags, end = VALUE, b""
         if source_ns is not None and times & SOURCE_TIME:
@@ -79,15 +79,15 @@ def encoded_readings(
         if received_ns and times & SERVER_TIME:
             flags, end = flags | SERVER_TIME, end + _time(received_ns // 100 + EPOCH_TICKS)
         try:
-            found = {kinds[at] for at in columns}
-            if len(found) == 1:  # as it is mostly
-                (kind,) = found
+            distinct_kinds = {kinds[at] for at in columns}
+            if len(distinct_kinds) == 1:  # the common case
+                (kind,) = distinct_kinds
                 number, pack = int(kind), _PACKS[kind]
                 return [pack(flags, number, values[at]) + end for at in columns]
             packs = _PACKS
             return [packs[kinds[at]](flags, kinds[at], values[at]) + end for at in columns]
         except (KeyError, OverflowError, struct.error):
-            pass  # a text, or a value that the type does not hold
+            pass  # a string, or a value out of range for its type
     return [
         encoded_reading(
             kinds[at],
@@ -102,7 +102,7 @@ def encoded_readings(
 
 
 def with_overflow(encoded: bytes) -> bytes:
-    """The same DataValue, saying that others before or after it were lost."""
+    """Return an encoded DataValue with the Overflow bit set, which signals that adjacent values were lost."""
     flags = encoded[0]
     end = len(encoded) - 8 * (bool(flags & SOURCE_TIME) + bool(flags & SERVER_TIME))
     if not flags & STATUS:

@@ -1,4 +1,4 @@
-"""What makes a sample worth a notification (Part 4, 7.22.2; Part 8, 7.2)."""
+"""Data change filters, which decide whether a sample is reported (Part 4, 7.22.2; Part 8, 7.2)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ PERCENT_MAX: Final = 100.0
 
 
 class Trigger(enum.IntEnum):
-    """Which change of a sample is reported."""
+    """The kinds of change that cause a sample to be reported."""
 
     STATUS = 0
     STATUS_VALUE = 1
@@ -25,7 +25,7 @@ class Trigger(enum.IntEnum):
 
 
 class DeadbandType(enum.IntEnum):
-    """What the number of a deadband means."""
+    """The type of a deadband: none, absolute, or a percentage of the EURange."""
 
     NONE = 0
     ABSOLUTE = 1
@@ -33,13 +33,16 @@ class DeadbandType(enum.IntEnum):
 
 
 class DataFilter(msgspec.Struct, frozen=True):
-    """The default reports each change of value and status. `deadband`: in the value's own unit."""
+    """A data change filter.
+
+    The default reports every change of value or status. `deadband` is in the value's unit.
+    """
 
     trigger: Trigger = Trigger.STATUS_VALUE
     deadband: float = 0.0
 
     def passes(self, last: Sample, now: Sample) -> bool:
-        """Whether `now` is reported where `last` was the sample reported before."""
+        """Return whether the sample `now` is to be reported, given the previously reported sample `last`."""
         if last[1] != now[1]:
             return True
         if self.trigger is Trigger.STATUS:
@@ -50,7 +53,7 @@ class DataFilter(msgspec.Struct, frozen=True):
 
 
 Sample = tuple[Any, int, int | None]
-"""Value, status code, source time in ns."""
+"""A tuple of value, status code and source timestamp in ns."""
 
 EVERY_CHANGE: Final = DataFilter()
 
@@ -63,7 +66,10 @@ def data_filter(
     kind: BuiltInType,
     value_range: tuple[float, float] | None,
 ) -> DataFilter:
-    """The filter that a client asks for. `value_range`: EURange, None without. Raises `Refused`."""
+    """Build the filter that a client requested.
+
+    `value_range` is the EURange, or None. Raises `Refused` if the filter is invalid.
+    """
     if trigger not in Trigger._value2member_map_ or deadband_type not in DeadbandType._value2member_map_:
         raise Refused(StatusCode.BadMonitoredItemFilterInvalid)
     if deadband_type == DeadbandType.NONE:
@@ -82,10 +88,12 @@ def data_filter(
 
 
 def _differ(last: Any, now: Any, deadband: float) -> bool:
-    """Beyond the deadband. Of arrays, one element is enough."""
+    """Return whether two values differ by more than the deadband. For arrays, one such element is enough."""
     if isinstance(last, list) and isinstance(now, list):
         return len(last) != len(now) or any(
-            _differ(one, other, deadband) for one, other in zip(last, now, strict=True) if one != other
+            _differ(element, other, deadband)
+            for element, other in zip(last, now, strict=True)
+            if element != other
         )
     if isinstance(last, int | float) and isinstance(now, int | float):
         return abs(now - last) > deadband

@@ -1,4 +1,4 @@
-"""A monitored item: one node that a client watches, and the values that wait to be published."""
+"""Monitored items: each watches one node for a client and queues its values until they are published."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _handle: Final = struct.Struct("<I").pack
 
 
 class MonitoringMode(enum.IntEnum):
-    """Part 4, 7.23."""
+    """The monitoring mode of an item (Part 4, 7.23)."""
 
     DISABLED = 0
     SAMPLING = 1
@@ -25,46 +25,51 @@ class MonitoringMode(enum.IntEnum):
 
 
 class Outgoing:
-    """What a subscription has to publish: the items whose queues it sends next, in order."""
+    """The items whose queued values a subscription will publish next, in order."""
 
     __slots__ = ("linked", "lost_events", "lost_values", "ready", "triggered")
 
     def __init__(self) -> None:
-        self.lost_values = self.lost_events = 0  # because a queue was full
+        self.lost_values = self.lost_events = 0  # dropped because a queue was full
         self.ready: dict[MonitoredItem, None] = {}
-        self.linked: dict[MonitoredItem, dict[MonitoredItem, None]] = {}  # and the items that trigger each
-        self.triggered: dict[MonitoredItem, None] = {}  # sampled ones, whose queues go with the next message
+        # each linked item and the items that trigger it
+        self.linked: dict[MonitoredItem, dict[MonitoredItem, None]] = {}
+        # items in Sampling mode whose queues go into the next message
+        self.triggered: dict[MonitoredItem, None] = {}
 
 
 class Source(Protocol):
-    """Where samples of an item come from."""
+    """A provider of samples for monitored items."""
 
     def join(self, item: MonitoredItem) -> None:
-        """Push what is known now, and what passes the filter from now on."""
+        """Attach `item`: push the current value now, and every sample that passes its filter from now on."""
         ...
 
     def leave(self, item: MonitoredItem) -> None:
-        """No more samples for it. `item.last` is what it was told last."""
+        """Detach `item`, leaving the last sample reported to it in `item.last`."""
         ...
 
     def sample(self, now_ns: int) -> None:
-        """Push everything up to now (monotonic)."""
+        """Push all samples up to `now_ns` (monotonic)."""
         ...
 
 
 class MonitoredItem:
-    """Samples that pass its filter wait here, encoded. The subscription takes them."""
+    """A monitored item.
+
+    It queues the encoded samples that pass its filter until the subscription publishes them.
+    """
 
     __slots__ = ("column", "discards_oldest", "filter", "handle", "id", "interval_ns", "last", "links",
                  "mode", "name", "outgoing", "queue", "size", "source", "times")  # fmt: skip
 
-    is_event = False  # else its values are the fields of events
-    takes_samples = False  # else `take` is told of each sample, changed or not
+    is_event = False  # True if the queued values are event field lists
+    takes_samples = False  # True if `take` is called with every sample, changed or not
     take: Callable[[DataValue], None]
 
     def __init__(
         self,
-        id: int,  # noqa: A002 - as the standard has it
+        id: int,  # noqa: A002 - the name used by the standard
         outgoing: Outgoing,
         source: Source,
         column: int = 0,
@@ -81,8 +86,8 @@ class MonitoredItem:
         self.id: Final = id
         self.outgoing: Final = outgoing
         self.source = source
-        self.column = column  # of its layout, for a tag
-        self.name: Final = name  # of the tag, else empty
+        self.column = column  # for a tag: its column in the layout
+        self.name: Final = name  # tag name; empty for other nodes
         self.handle = _handle(client_handle)
         self.mode = mode
         self.interval_ns = interval_ns
@@ -91,21 +96,21 @@ class MonitoredItem:
         self.times = times
         self.filter = filter
         self.queue: list[bytes] = []  # at most `size`
-        self.last: Sample | None = None  # reported last, where the filter needs it
-        self.links: dict[MonitoredItem, None] | None = None  # reported when this one triggers
+        self.last: Sample | None = None  # last reported sample, if the filter needs it
+        self.links: dict[MonitoredItem, None] | None = None  # items to report when this one triggers
 
     @property
     def needs_each(self) -> bool:
-        """Whether samples count that are replaced before the next message."""
+        """Whether the item needs every sample, including those superseded before the next message."""
         return self.size > 1 or bool(self.links)
 
     def begin(self) -> None:
-        """Sample, unless it is disabled."""
+        """Start sampling, unless the item is disabled."""
         if self.mode is not MonitoringMode.DISABLED:
             self.source.join(self)
 
     def push(self, encoded: bytes) -> None:
-        """A sample passed its filter."""
+        """Queue an encoded sample that has passed the filter."""
         queue = self.queue
         if not queue:
             queue.append(encoded)
@@ -127,7 +132,7 @@ class MonitoredItem:
             self.outgoing.triggered.update(self.links)
 
     def resize(self, size: int) -> None:
-        """Another length of the queue. What has no room any more is lost, and the overflow bit says so."""
+        """Change the queue size. Values that no longer fit are discarded and the overflow bit is set."""
         queue, self.size = self.queue, size
         surplus = len(queue) - size
         if surplus <= 0:
@@ -142,7 +147,10 @@ class MonitoredItem:
             queue[at] = with_overflow(queue[at])
 
     def set_mode(self, mode: MonitoringMode) -> None:
-        """Report what waits, keep it, or forget it. Its source begins or ends with it."""
+        """Change the monitoring mode, which reports, holds or discards the queued values.
+
+        Disabling the item detaches it from its source; enabling it attaches it again.
+        """
         before, self.mode = self.mode, mode
         if before is mode:
             return
@@ -158,7 +166,7 @@ class MonitoredItem:
             self.source.join(self)
 
     def repeat(self) -> None:
-        """Report the current value again, unless another one waits."""
+        """Report the current value again, unless a value is already queued."""
         if self.mode is MonitoringMode.REPORTING and not self.queue:
             self.source.leave(self)
             self.last = None
@@ -174,7 +182,7 @@ class MonitoredItem:
         times: int,
         filter: DataFilter,  # noqa: A002
     ) -> None:
-        """Other settings. What was reported is not reported again."""
+        """Apply new monitoring parameters. Values that were already reported are not repeated."""
         is_sampled = self.mode is not MonitoringMode.DISABLED
         if is_sampled:
             self.source.leave(self)
@@ -188,7 +196,7 @@ class MonitoredItem:
             self.source.join(self)
 
     def move(self, source: Source, column: int) -> None:
-        """Its node is sampled elsewhere now."""
+        """Switch the item to another source and column."""
         is_sampled = self.mode is not MonitoringMode.DISABLED
         if is_sampled:
             self.source.leave(self)
@@ -197,9 +205,9 @@ class MonitoredItem:
             source.join(self)
 
     def link(self, other: MonitoredItem) -> None:
-        """Report that one when this one triggers."""
+        """Add a triggering link: report `other` whenever this item triggers."""
         is_sampled = not self.links and self.mode is not MonitoringMode.DISABLED
-        if is_sampled:  # from now on each change counts
+        if is_sampled:  # re-attach, because the item now needs every change
             self.source.leave(self)
         self.links = self.links or {}
         self.links[other] = None
@@ -208,7 +216,7 @@ class MonitoredItem:
             self.source.join(self)
 
     def unlink(self, other: MonitoredItem) -> None:
-        """No longer. Raises `Refused` where there was no link."""
+        """Remove the triggering link to `other`. Raises `Refused` if there is no such link."""
         if not self.links or other not in self.links:
             raise Refused(StatusCode.BadMonitoredItemIdInvalid)
         del self.links[other]
@@ -218,7 +226,7 @@ class MonitoredItem:
             del self.outgoing.linked[other]
 
     def end(self) -> None:
-        """It is gone, with all that waits of it and its links."""
+        """Stop sampling, discard the queued values and remove all triggering links."""
         if self.mode is not MonitoringMode.DISABLED:
             self.source.leave(self)
         self.clear()
@@ -228,7 +236,7 @@ class MonitoredItem:
             item.unlink(self)
 
     def clear(self) -> None:
-        """Nothing waits any more."""
+        """Discard the queued values and the last reported sample."""
         self.queue.clear()
         self.last = None
         self.outgoing.ready.pop(self, None)

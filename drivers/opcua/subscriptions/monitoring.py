@@ -1,4 +1,4 @@
-"""The services of monitored items (Part 4, 5.13)."""
+"""The MonitoredItem service set (Part 4, 5.13)."""
 
 from __future__ import annotations
 
@@ -29,16 +29,16 @@ from gateway.core.tasks import Launch
 # Limit (OPC UA): Monitored items in one request to the server.
 # Beyond: `BadTooManyOperations`.
 ITEMS_MAX: Final = 10_000
-"""In one request."""
+"""Maximum number of monitored items in one request."""
 
 TURN: Final = 100
-"""Items that are created or changed before others have their turn: some ms."""
+"""Number of items to process before yielding to the event loop; this takes a few ms."""
 
 T = TypeVar("T")
 
 
 class _Way(NamedTuple):
-    """How a node is monitored."""
+    """The source, sampling interval and filter with which a node is monitored."""
 
     source: Source
     interval_ns: int
@@ -47,7 +47,7 @@ class _Way(NamedTuple):
 
 
 class Monitoring:
-    """The services of one server."""
+    """The MonitoredItem services of one server."""
 
     def __init__(
         self, subscriptions: Subscriptions, sources: Sources, events: EventMonitoring, launch: Launch
@@ -59,7 +59,7 @@ class Monitoring:
 
     @property
     def services(self) -> Mapping[type[Structure], Callable[[Any, Any, BothClocks], Structure | None]]:
-        """By type of request."""
+        """The request handlers, by request type."""
         return {
             structures.CreateMonitoredItemsRequest: self._create,
             structures.ModifyMonitoredItemsRequest: self._modify,
@@ -82,20 +82,25 @@ class Monitoring:
         response: structures.CreateMonitoredItemsResponse,
         now: BothClocks,
     ) -> Iterator[None]:
-        """Fills the response. Items report once all are there: clients do not know them before it."""
+        """Create the items and fill in `response`.
+
+        Items start reporting only after all have been created, because the client does not know them before
+        the response.
+        """
         times = _times(request.timestamps_to_return)
         results: list[structures.MonitoredItemCreateResult] = []
         reporting: list[MonitoredItem] = []
 
-        def create(subscription: Subscription, one: structures.MonitoredItemCreateRequest) -> None:
-            results.append(self._created(session, subscription, one, times, now))
+        def create(subscription: Subscription, item_request: structures.MonitoredItemCreateRequest) -> None:
+            results.append(self._created(session, subscription, item_request, times, now))
             item = subscription.items.get(results[-1].monitored_item_id)
-            if item is not None and one.monitoring_mode == MonitoringMode.REPORTING:
+            if item is not None and item_request.monitoring_mode == MonitoringMode.REPORTING:
                 reporting.append(item)
 
         yield from self._do_each(session, request.subscription_id, request.items_to_create, create)
         response.results = results
-        if len(results) > TURN:  # encode first: no turn may pass between reporting and the response
+        # encode first: do not yield between enabling reporting and sending the response
+        if len(results) > TURN:
             yield from encode_results(response)
             self._find(session, request.subscription_id)
         for item in reporting:
@@ -103,89 +108,99 @@ class Monitoring:
                 item.set_mode(MonitoringMode.REPORTING)
 
     def _do_each(
-        self, session: Session, id_: int, asked: Sequence[T], do: Callable[[Subscription, T], None]
+        self, session: Session, id_: int, entries: Sequence[T], do: Callable[[Subscription, T], None]
     ) -> Iterator[None]:
-        """Yields whenever others should have their turn. The subscription may be deleted meanwhile."""
-        _check_count(asked)
-        for first in range(0, len(asked), TURN):
+        """Call `do` for each entry, yielding to the event loop between batches.
+
+        The subscription may be deleted in between.
+        """
+        _check_count(entries)
+        for first in range(0, len(entries), TURN):
             if first:
                 yield
             subscription = self._find(session, id_)
-            for one in asked[first : first + TURN]:
-                do(subscription, one)
+            for entry in entries[first : first + TURN]:
+                do(subscription, entry)
 
     def _find(self, session: Session, id_: int) -> Subscription:
-        """Raise ServiceError if the subscription does not exist, or was deleted between two turns."""
+        """Return a subscription.
+
+        Raises ServiceError if it does not exist or was deleted between two batches.
+        """
         try:
             return self._subscriptions.find(session, id_)
-        except Refused as refused:
-            raise ServiceError(refused.status) from None
+        except Refused as error:
+            raise ServiceError(error.status) from None
 
     def _created(
         self,
         session: Session,
         subscription: Subscription,
-        asked: structures.MonitoredItemCreateRequest,
+        item_request: structures.MonitoredItemCreateRequest,
         times: int,
         now: BothClocks,
     ) -> structures.MonitoredItemCreateResult:
-        parameters = asked.requested_parameters
+        parameters = item_request.requested_parameters
         try:
             self._subscriptions.check_room(subscription)
-            mode = min(_mode(asked.monitoring_mode), MonitoringMode.SAMPLING)  # reports with all others
-            if asked.item_to_monitor.attribute_id == AttributeId.EVENT_NOTIFIER:
-                return self._created_for_events(session, subscription, asked, mode)
-            found = self._sources.find(session, asked.item_to_monitor)
-            way = self._way(subscription, parameters, found, now)
+            # reporting starts once all items are created
+            mode = min(_mode(item_request.monitoring_mode), MonitoringMode.SAMPLING)
+            if item_request.item_to_monitor.attribute_id == AttributeId.EVENT_NOTIFIER:
+                return self._created_for_events(session, subscription, item_request, mode)
+            monitored = self._sources.find(session, item_request.item_to_monitor)
+            sampling = self._way(subscription, parameters, monitored, now)
             item = MonitoredItem(
                 self._subscriptions.next_item_id(),
                 subscription.outgoing,
-                way.source,
-                found.column,
-                name=found.name,
+                sampling.source,
+                monitored.column,
+                name=monitored.name,
                 client_handle=parameters.client_handle,
                 mode=mode,
-                interval_ns=way.interval_ns,
+                interval_ns=sampling.interval_ns,
                 size=self._subscriptions.revised_queue(parameters.queue_size),
                 discards_oldest=parameters.discard_oldest,
                 times=times,
-                filter=way.filter,
+                filter=sampling.filter,
             )
-        except Refused as refused:
-            return structures.MonitoredItemCreateResult(status_code=refused.status)
+        except Refused as error:
+            return structures.MonitoredItemCreateResult(status_code=error.status)
         self._subscriptions.add(subscription, item)
         return structures.MonitoredItemCreateResult(
             monitored_item_id=item.id,
             revised_sampling_interval=item.interval_ns / 1e6,
             revised_queue_size=item.size,
-            filter_result=way.filter_result,
+            filter_result=sampling.filter_result,
         )
 
     def _way(
         self,
         subscription: Subscription,
         parameters: structures.MonitoringParameters,
-        found: MonitoredSource,
+        monitored: MonitoredSource,
         now: BothClocks,
     ) -> _Way:
-        """How often a node is sampled, and what is reported of it. Raises `Refused`."""
-        interval_ns = self._interval_ns(subscription, parameters.sampling_interval, found.interval_ns)
+        """Determine a node's source, sampling interval and filter.
+
+        Raises `Refused` if the filter is invalid.
+        """
+        interval_ns = self._interval_ns(subscription, parameters.sampling_interval, monitored.interval_ns)
         if not isinstance(parameters.filter, structures.AggregateFilter):
-            return _Way(found.source, interval_ns, _filter(parameters.filter, found))
-        planned = plan(parameters.filter, found.kind, interval_ns, now.wall_ns)
-        source = self._sources.aggregated(found, planned)
+            return _Way(monitored.source, interval_ns, _filter(parameters.filter, monitored))
+        planned = plan(parameters.filter, monitored.kind, interval_ns, now.wall_ns)
+        source = self._sources.aggregated(monitored, planned)
         return _Way(source, planned.sampling_ns, EVERY_CHANGE, planned.result)
 
     def _created_for_events(
         self,
         session: Session,
         subscription: Subscription,
-        asked: structures.MonitoredItemCreateRequest,
+        item_request: structures.MonitoredItemCreateRequest,
         mode: MonitoringMode,
     ) -> structures.MonitoredItemCreateResult:
-        """Its sampling interval is 0, and its queue is made for events (7.21)."""
-        parameters = asked.requested_parameters
-        source = self._events.source(asked.item_to_monitor.node_id)
+        """Create an event item. Its sampling interval is 0 and its queue is sized for events (7.21)."""
+        parameters = item_request.requested_parameters
+        source = self._events.source(item_request.item_to_monitor.node_id)
         events = self._events.filter(parameters.filter)
         item = EventItem(
             self._subscriptions.next_item_id(),
@@ -219,12 +234,12 @@ class Monitoring:
         response: structures.ModifyMonitoredItemsResponse,
         now: BothClocks,
     ) -> Iterator[None]:
-        """Fills the response."""
+        """Modify the items and fill in `response`."""
         times = _times(request.timestamps_to_return)
         results: list[structures.MonitoredItemModifyResult] = []
 
-        def modify(subscription: Subscription, one: structures.MonitoredItemModifyRequest) -> None:
-            results.append(self._modified(subscription, one, times, now))
+        def modify(subscription: Subscription, item_request: structures.MonitoredItemModifyRequest) -> None:
+            results.append(self._modified(subscription, item_request, times, now))
 
         self._subscriptions.find(session, request.subscription_id).sample(now.monotonic_ns)
         yield from self._do_each(session, request.subscription_id, request.items_to_modify, modify)
@@ -233,43 +248,43 @@ class Monitoring:
     def _modified(
         self,
         subscription: Subscription,
-        asked: structures.MonitoredItemModifyRequest,
+        item_request: structures.MonitoredItemModifyRequest,
         times: int,
         now: BothClocks,
     ) -> structures.MonitoredItemModifyResult:
-        parameters = asked.requested_parameters
+        parameters = item_request.requested_parameters
         try:
-            item = _find(subscription, asked.monitored_item_id)
+            item = _find(subscription, item_request.monitored_item_id)
             if isinstance(item, EventItem):
                 return self._modified_for_events(item, parameters)
-            found = self._sources.again(item)
-            way = self._way(subscription, parameters, found, now)
-        except Refused as refused:
-            return structures.MonitoredItemModifyResult(status_code=refused.status)
+            monitored = self._sources.again(item)
+            sampling = self._way(subscription, parameters, monitored, now)
+        except Refused as error:
+            return structures.MonitoredItemModifyResult(status_code=error.status)
         size = self._subscriptions.revised_queue(parameters.queue_size, has=item.size)
         self._subscriptions.queued += size - item.size
-        if way.source is not item.source:
-            subscription.move(item, way.source, found.column)
+        if sampling.source is not item.source:
+            subscription.move(item, sampling.source, monitored.column)
         item.change(
             client_handle=parameters.client_handle,
-            interval_ns=way.interval_ns,
+            interval_ns=sampling.interval_ns,
             size=size,
             discards_oldest=parameters.discard_oldest,
             times=times,
-            filter=way.filter,
+            filter=sampling.filter,
         )
         return structures.MonitoredItemModifyResult(
             revised_sampling_interval=item.interval_ns / 1e6,
             revised_queue_size=item.size,
-            filter_result=way.filter_result,
+            filter_result=sampling.filter_result,
         )
 
     def _modified_for_events(
         self, item: EventItem, parameters: structures.MonitoringParameters
     ) -> structures.MonitoredItemModifyResult:
         events = self._events.filter(parameters.filter)
-        most = self._subscriptions.revised_queue(QUEUE_DEFAULT, has=item.size)
-        size = event_queue(parameters.queue_size, most)
+        size_max = self._subscriptions.revised_queue(QUEUE_DEFAULT, has=item.size)
+        size = event_queue(parameters.queue_size, size_max)
         self._subscriptions.queued += size - item.size
         item.events = events
         item.change(
@@ -296,11 +311,11 @@ class Monitoring:
         response: structures.SetMonitoringModeResponse,
         now: BothClocks,
     ) -> Iterator[None]:
-        """Fills the response."""
+        """Set the monitoring mode of each item and fill in `response`."""
         mode, results = _mode(request.monitoring_mode), []
 
         def set_mode(subscription: Subscription, id_: int) -> None:
-            results.extend(each((id_,), lambda one: _find(subscription, one).set_mode(mode)))
+            results.extend(each((id_,), lambda item_id: _find(subscription, item_id).set_mode(mode)))
 
         self._subscriptions.find(session, request.subscription_id).sample(now.monotonic_ns)
         yield from self._do_each(session, request.subscription_id, request.monitored_item_ids, set_mode)
@@ -309,7 +324,7 @@ class Monitoring:
     def _set_triggering(
         self, session: Session, request: structures.SetTriggeringRequest, _now: BothClocks
     ) -> Structure:
-        """Links to remove come first (5.13.5.2)."""
+        """Handle a SetTriggering request. Links are removed before any are added (5.13.5.2)."""
         subscription = self._subscriptions.find(session, request.subscription_id)
         _check_count([*request.links_to_add, *request.links_to_remove])
         item = _find(subscription, request.triggering_item_id)
@@ -330,43 +345,49 @@ class Monitoring:
         request: structures.DeleteMonitoredItemsRequest,
         response: structures.DeleteMonitoredItemsResponse,
     ) -> Iterator[None]:
-        """Fills the response."""
+        """Delete the items and fill in `response`."""
         results: list[int] = []
 
         def delete(subscription: Subscription, id_: int) -> None:
             results.extend(
-                each((id_,), lambda one: self._subscriptions.remove(subscription, _find(subscription, one)))
+                each(
+                    (id_,),
+                    lambda item_id: self._subscriptions.remove(subscription, _find(subscription, item_id)),
+                )
             )
 
         yield from self._do_each(session, request.subscription_id, request.monitored_item_ids, delete)
         response.results = results
 
-    def _interval_ns(self, subscription: Subscription, asked_ms: float, shortest_ns: int) -> int:
-        """Never shorter than the source has new values. Below 0: as often as the subscription publishes."""
-        if math.isnan(asked_ms) or asked_ms < 0:
-            asked_ns = subscription.settings.interval_ns
+    def _interval_ns(self, subscription: Subscription, requested_ms: float, shortest_ns: int) -> int:
+        """Return the revised sampling interval, at least `shortest_ns`.
+
+        A negative request means the publishing interval.
+        """
+        if math.isnan(requested_ms) or requested_ms < 0:
+            requested_ns = subscription.settings.interval_ns
         else:
-            asked_ns = int(min(asked_ms * 1e6, self._subscriptions.limits.sampling_max_ns))
-        return max(asked_ns, shortest_ns)
+            requested_ns = int(min(requested_ms * 1e6, self._subscriptions.limits.sampling_max_ns))
+        return max(requested_ns, shortest_ns)
 
 
 def _find(subscription: Subscription, id_: int) -> MonitoredItem:
-    found = subscription.items.get(id_)
-    if found is None:
+    item = subscription.items.get(id_)
+    if item is None:
         raise Refused(StatusCode.BadMonitoredItemIdInvalid)
-    return found
+    return item
 
 
-def _times(asked: int) -> int:
-    if not 0 <= asked < len(TIMES):
+def _times(requested: int) -> int:
+    if not 0 <= requested < len(TIMES):
         raise ServiceError(StatusCode.BadTimestampsToReturnInvalid)
-    return TIMES[asked]
+    return TIMES[requested]
 
 
-def _mode(asked: int) -> MonitoringMode:
-    if asked not in MonitoringMode._value2member_map_:
+def _mode(requested: int) -> MonitoringMode:
+    if requested not in MonitoringMode._value2member_map_:
         raise Refused(StatusCode.BadMonitoringModeInvalid)
-    return MonitoringMode(asked)
+    return MonitoringMode(requested)
 
 
 def _check_count(items: Sequence[object]) -> None:
@@ -376,15 +397,15 @@ def _check_count(items: Sequence[object]) -> None:
         raise ServiceError(StatusCode.BadTooManyOperations)
 
 
-def _filter(asked: object, found: MonitoredSource) -> DataFilter:
-    if asked is None:
+def _filter(requested: object, monitored: MonitoredSource) -> DataFilter:
+    if requested is None:
         return EVERY_CHANGE
-    if not isinstance(asked, structures.DataChangeFilter):
+    if not isinstance(requested, structures.DataChangeFilter):
         raise Refused(StatusCode.BadMonitoredItemFilterUnsupported)
     return data_filter(
-        asked.trigger,
-        asked.deadband_type,
-        asked.deadband_value,
-        kind=found.kind,
-        value_range=found.value_range,
+        requested.trigger,
+        requested.deadband_type,
+        requested.deadband_value,
+        kind=monitored.kind,
+        value_range=monitored.value_range,
     )

@@ -1,4 +1,4 @@
-"""Requests that cannot be met, and lists of which some parts cannot."""
+"""The error for rejected subscription operations, and a helper that collects a status code per operation."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from drivers.opcua.wire.status_codes import StatusCode
 
 
 class Refused(Exception):
-    """A request, or one part of it, that cannot be met, with its status code."""
+    """A subscription request, or one operation in it, was rejected with a status code."""
 
     def __init__(self, status: StatusCode) -> None:
         super().__init__(status.name)
@@ -17,12 +17,12 @@ class Refused(Exception):
 
 
 def each(ids: Iterable[int], do: Callable[[int], object]) -> list[int]:
-    """`do` it for each; the status of each."""
+    """Call `do` for each id and return the status code of each call."""
     results: list[int] = []
     for id_ in ids:
         try:
             do(id_)
             results.append(StatusCode.Good)
-        except Refused as refused:
-            results.append(refused.status)
+        except Refused as error:
+            results.append(error.status)
     return results

@@ -1,9 +1,9 @@
-"""Samples of points, a column of a layout at a time (Part 4, 5.13.1.2).
+"""Sampling of points for monitored items, per layout and column (Part 4, 5.13.1.2).
 
-The batches of a layout wait here until a subscription publishes. Then each group of items goes through them
-as if it had sampled at its instants: every batch where the interval is not longer than the scan, else what
-was known when the interval was over. So a value is never sampled twice, nothing runs between two
-publishings, and clients do not hold up what reads devices.
+A layout's batches are buffered until a subscription publishes. Each group of items then processes them as if
+it had sampled on schedule: it uses every batch if its interval is no longer than the scan period, and
+otherwise the latest value at the end of each interval. As a result, no value is sampled twice, no work is
+done between publishing cycles, and clients do not delay device polling.
 """
 
 from __future__ import annotations
@@ -23,19 +23,25 @@ from gateway.core.point import Value
 from gateway.core.quality import Quality
 from gateway.core.snapshot import Snapshot
 
-WAITING_MAX: Final = 64  # batches of a layout that wait to be sampled
-WORK_MAX: Final = 20_000  # values that these may have for items that need each: some ms at once, not a second
-MOVED_NS: Final = 10_000_000_000  # for a tag to be read after a reload, before clients are told otherwise
+WAITING_MAX: Final = 64  # maximum number of buffered batches per layout
+# maximum of buffered batches times items that need every sample: keeps one pass to a few ms
+WORK_MAX: Final = 20_000
+# grace period for the first read of a tag after a reload, before clients see it as unread
+MOVED_NS: Final = 10_000_000_000
 AGE_LOOK_NS: Final = 1_000_000_000
 
 
 class SampledLayout:
-    """The points of one layout, for all clients."""
+    """Samples the points of one layout for all clients."""
 
     def __init__(
         self, snapshot: Snapshot, kinds: Sequence[BuiltInType | None], *, period_ns: int, stale_ns: int = 0
     ) -> None:
-        """`kinds`: by column. `period_ns`: of its scans, 0 where devices report. `stale_ns`: 0 for never."""
+        """Initialise sampling of `snapshot`.
+
+        `kinds` holds the type of each column. `period_ns` is the scan period, or 0 for unsolicited updates.
+        Values older than `stale_ns` are stale; 0 means never.
+        """
         self.period_ns: Final = period_ns
         self._snapshot: Final = snapshot
         self._kinds: Final = kinds
@@ -43,15 +49,16 @@ class SampledLayout:
         self._groups: dict[tuple[int, int, bool], _Group] = {}
         self._waiting: list[Batch] = []
         self._age_look_ns = 0
-        self._old: set[int] = set()  # columns that are shown as stale
-        self._moved: dict[MonitoredItem, int] = {}  # not read here yet, and until when that is not told
+        self._old: set[int] = set()  # columns currently reported as stale
+        # items moved by a reload but not read yet, with the end of their grace period
+        self._moved: dict[MonitoredItem, int] = {}
 
     def is_of(self, snapshot: Snapshot, kinds: Sequence[BuiltInType | None]) -> bool:
-        """Whether it samples that one, as these types."""
+        """Return whether this object samples `snapshot` with the given column types."""
         return snapshot is self._snapshot and kinds == self._kinds
 
     def join(self, item: MonitoredItem) -> None:
-        """As `Source.join`."""
+        """Attach an item and push its current value (see `Source.join`)."""
         if not self._groups:
             self._snapshot.watchers += (self._take,)
         self._distribute()
@@ -68,7 +75,7 @@ class SampledLayout:
         group.join(item, cell, is_told=not is_moved)
 
     def leave(self, item: MonitoredItem) -> None:
-        """As `Source.leave`."""
+        """Detach an item (see `Source.leave`)."""
         self._distribute()
         self._moved.pop(item, None)
         for key, group in list(self._groups.items()):
@@ -78,10 +85,12 @@ class SampledLayout:
                 break
         if not self._groups:
             self._waiting.clear()
-            self._snapshot.watchers = tuple(one for one in self._snapshot.watchers if one != self._take)
+            self._snapshot.watchers = tuple(
+                watcher for watcher in self._snapshot.watchers if watcher != self._take
+            )
 
     def sample(self, now_ns: int) -> None:
-        """As `Source.sample`."""
+        """Process the buffered batches and check for stale values (see `Source.sample`)."""
         if self._stale_ns and now_ns >= self._age_look_ns:
             self._age_look_ns = now_ns + AGE_LOOK_NS
             self._look_for_old(now_ns)
@@ -92,7 +101,10 @@ class SampledLayout:
             self._look_for_unread(now_ns)
 
     def _look_for_unread(self, now_ns: int) -> None:
-        """A tag that a reload moved here keeps its value until it is read, but not for long."""
+        """Report moved items whose tag is still unread after the grace period.
+
+        Until then, they keep their previous value.
+        """
         for item, until_ns in list(self._moved.items()):
             cell = _cell(self._snapshot, item.column, is_old=False)
             if not cell[1] & q.NOT_YET_READ:
@@ -102,11 +114,14 @@ class SampledLayout:
             elif now_ns >= until_ns:
                 del self._moved[item]
                 kind = self._kinds[item.column]
-                assert kind is not None  # else it is no node
+                assert kind is not None  # hidden columns cannot be monitored
                 item.push(encoded_reading(kind, *cell, times=item.times))
 
     def _take(self, batch: Batch) -> None:
-        """The layout was read, or reported something. Called by the image: it only keeps the batch."""
+        """Buffer a new batch.
+
+        The process image calls this on every scan or update; the batch is normally processed later.
+        """
         self._waiting.append(batch)
         if self._old:
             self._old = set() if batch.columns is None else self._old.difference(batch.columns)
@@ -116,32 +131,32 @@ class SampledLayout:
 
     @property
     def _members(self) -> int:
-        """Items that need each batch."""
+        """The number of items that need every batch."""
         return sum([group.members for group in self._groups.values() if group.takes_each])
 
     def _distribute(self) -> None:
         waiting, self._waiting = self._waiting, []
         if not waiting:
             return
-        wholes = [place for place, batch in enumerate(waiting) if batch.columns is None]
-        newest = waiting[wholes[-1] :] if wholes else waiting
+        full_scans = [index for index, batch in enumerate(waiting) if batch.columns is None]
+        newest = waiting[full_scans[-1] :] if full_scans else waiting
         for group in self._groups.values():
             for batch in waiting if group.takes_each else newest:
                 group.offer(batch)
 
     def _look_for_old(self, now_ns: int) -> None:
-        """What is no longer read does not stay good."""
+        """Mark values that have not been updated in time as stale."""
         snapshot, oldest_ns = self._snapshot, now_ns - self._stale_ns
         ages = snapshot.monotonic_ns
         if isinstance(ages, int):
             old = set(range(len(snapshot.layout))) if ages < oldest_ns else set()
         else:
             old = {column for column, at_ns in enumerate(ages) if at_ns < oldest_ns}
-        together: dict[int, list[int]] = {}
+        by_received_ns: dict[int, list[int]] = {}
         for column in sorted(old - self._old):
-            together.setdefault(_of(snapshot.received_ns, column), []).append(column)
+            by_received_ns.setdefault(_of(snapshot.received_ns, column), []).append(column)
         self._old = old
-        for received_ns, columns in together.items():
+        for received_ns, columns in by_received_ns.items():
             cells = [_cell(snapshot, column, is_old=True) for column in columns]
             aged = Batch(
                 layout=snapshot.layout,
@@ -156,7 +171,7 @@ class SampledLayout:
 
 
 class _Group:
-    """Items of one layout that are sampled at the same instants and encoded alike."""
+    """The items of one layout that share sampling times and timestamp encoding."""
 
     def __init__(
         self,
@@ -164,33 +179,38 @@ class _Group:
         kinds: Sequence[BuiltInType | None],
         interval_ns: int,
         times: int,
-        takes_each: bool,  # noqa: FBT001 - a part of the key
+        takes_each: bool,  # noqa: FBT001 - unpacked from the group key
     ) -> None:
-        """`interval_ns` 0: each batch. `takes_each`: also what is replaced before anything is published.
+        """Create an empty group. An `interval_ns` of 0 samples every batch.
 
-        That is for queues with room for it, and for items that trigger others. They get each event too.
+        If `takes_each` is true, the items also get samples that are superseded before publishing, and every
+        event. This applies to items with a queue size above 1 and to items that trigger others.
         """
         self._kinds: Final = kinds
         self._interval_ns: Final = interval_ns
         self._times: Final = times
         self.takes_each: Final = takes_each
-        self._values: Sequence[Value] = snapshot.values  # of the last sample
+        self._values: Sequence[Value] = snapshot.values  # values of the last sample
         self._quality: Quality | Sequence[Quality] = snapshot.quality
-        self._plain: dict[int, dict[MonitoredItem, None]] = {}  # by column: told of each change
+        self._plain: dict[int, dict[MonitoredItem, None]] = {}  # by column: items that report every change
         self._filtered: dict[int, dict[MonitoredItem, None]] = {}
-        self._takers: dict[int, dict[MonitoredItem, None]] = {}  # take each sample, for aggregates
-        self._watches_time = False  # whether one of these is told of new times too
-        self._whole: Batch | None = None  # newer than the last sample
-        self._parts: dict[int, tuple[Batch, int]] = {}  # newer than that, by column, with the row
-        self.next_ns = 0  # when it may sample again
+        # items that receive every sample, for aggregates
+        self._takers: dict[int, dict[MonitoredItem, None]] = {}
+        self._watches_time = False  # whether any filtered item also reports timestamp changes
+        self._whole: Batch | None = None  # full scan that is newer than the last sample
+        # partial updates newer than that scan: batch and row, by column
+        self._parts: dict[int, tuple[Batch, int]] = {}
+        self.next_ns = 0  # earliest time of the next sample
         self.members = 0
 
-    # Who is told
+    # Members
 
     def join(self, item: MonitoredItem, cell: _Cell, *, is_told: bool) -> None:
-        """Everybody's sample is that of now: a little early for the others, and the same for all.
+        """Add an item.
 
-        `is_told`: whether the item gets it, if its filter lets it pass.
+        The group samples now, slightly early for its other members, so that all share the same sample.
+
+        If `is_told` is true, the current value is reported to the item, provided that it passes the filter.
         """
         self._take_waiting()
         self.members += 1
@@ -202,7 +222,7 @@ class _Group:
         now = (value, status_of(quality), source_ns)
         if is_told and (item.last is None or item.filter.passes(item.last, now)):
             kind = self._kinds[item.column]
-            assert kind is not None  # else it is no node
+            assert kind is not None  # hidden columns cannot be monitored
             item.push(encoded_reading(kind, value, quality, source_ns, received_ns, times=self._times))
             item.last = now
         if item.filter == EVERY_CHANGE:
@@ -213,12 +233,12 @@ class _Group:
             self._watches_time = self._watches_time or item.filter.trigger is Trigger.STATUS_VALUE_TIMESTAMP
 
     def leave(self, item: MonitoredItem) -> bool:
-        """Whether it was here."""
+        """Remove an item and return whether it was a member."""
         for members in (self._plain, self._filtered, self._takers):
-            found = members.get(item.column, {})
-            if item in found:
-                del found[item]
-                if not found:
+            items = members.get(item.column, {})
+            if item in items:
+                del items[item]
+                if not items:
                     del members[item.column]
                 if item.last is None:
                     item.last = (self._values[item.column], status_of(_of(self._quality, item.column)), None)
@@ -226,16 +246,16 @@ class _Group:
                 return True
         return False
 
-    # When
+    # Scheduling
 
     def offer(self, batch: Batch) -> None:
-        """The next batch."""
+        """Accept the next batch, and sample it now or hold it until the next sampling time."""
         if not self._interval_ns:
             self._take(batch)
             return
         at_ns = batch.monotonic_ns
         if self.next_ns < at_ns:
-            self._take_newest(self.next_ns)  # what was known at that instant
+            self._take_newest(self.next_ns)  # the latest values at that sampling time
         if self.takes_each and batch.kind is Kind.EVENT:
             self._take_waiting()
             self._take(batch)
@@ -248,7 +268,7 @@ class _Group:
         self.settle(at_ns)
 
     def settle(self, now_ns: int) -> None:
-        """Sample if it is time and there is something new."""
+        """Take a sample if one is due and there is new data."""
         if now_ns >= self.next_ns:
             self._take_newest(now_ns)
 
@@ -259,13 +279,13 @@ class _Group:
             self._take_waiting()
 
     def _take_waiting(self) -> None:
-        whole, parts = self._whole, self._parts
+        full_scan, parts = self._whole, self._parts
         self._whole, self._parts = None, {}
-        if whole is not None:
-            self._take_whole(whole)
+        if full_scan is not None:
+            self._take_whole(full_scan)
         self._take_rows((column, batch, row) for column, (batch, row) in parts.items())
 
-    # What
+    # Reporting
 
     def _take(self, batch: Batch) -> None:
         if batch.columns is None:
@@ -274,13 +294,13 @@ class _Group:
             self._take_rows((column, batch, row) for row, column in enumerate(batch.columns))
 
     def _take_whole(self, batch: Batch) -> None:
-        """All columns. Where nothing changed, that is one comparison of two tuples."""
-        values, before, quality, was = batch.values, self._values, batch.quality, self._quality
+        """Sample a batch that covers all columns. If nothing changed, this costs one tuple comparison."""
+        values, before, quality, previous_quality = batch.values, self._values, batch.quality, self._quality
         self._values, self._quality = values, quality
         for column in self._takers:
             self._give(column, batch, column)
-        is_like_before = was is quality or was == quality
-        if is_like_before:
+        is_same_quality = previous_quality is quality or previous_quality == quality
+        if is_same_quality:
             if not self._watches_time and (values is before or values == before):
                 return
             changed = [column for column in self._plain if values[column] != before[column]]
@@ -289,19 +309,19 @@ class _Group:
                 column
                 for column in self._plain
                 if values[column] != before[column]
-                or status_of(_of(quality, column)) != status_of(_of(was, column))
+                or status_of(_of(quality, column)) != status_of(_of(previous_quality, column))
             ]
         if changed:
-            times, plain = batch.source_time_ns, self._plain
+            times, unfiltered = batch.source_time_ns, self._plain
             encoded = encoded_readings(
                 self._kinds, changed, values, quality, times, batch.received_ns, times=self._times
             )
             for column, octets in zip(changed, encoded, strict=True):
-                for item in plain[column]:
+                for item in unfiltered[column]:
                     item.push(octets)
-        looks_at_all = self._watches_time or not is_like_before
+        checks_all = self._watches_time or not is_same_quality
         for column in self._filtered:
-            if looks_at_all or values[column] != before[column]:
+            if checks_all or values[column] != before[column]:
                 self._filter(column, batch, column)
 
     def _take_rows(self, rows: Iterable[tuple[int, Batch, int]]) -> None:
@@ -316,9 +336,11 @@ class _Group:
                 quality = self._quality
                 self._quality = [quality] * len(self._values) if isinstance(quality, int) else list(quality)
             value, quality = batch.values[row], _of(batch.quality, row)
-            was, before = self._quality[column], self._values[column]
+            previous_quality, before = self._quality[column], self._values[column]
             self._values[column], self._quality[column] = value, quality
-            if column in self._plain and (value != before or status_of(quality) != status_of(was)):
+            if column in self._plain and (
+                value != before or status_of(quality) != status_of(previous_quality)
+            ):
                 octets = self._encoded(column, batch, row)
                 for item in self._plain[column]:
                     item.push(octets)
@@ -326,7 +348,9 @@ class _Group:
                 self._filter(column, batch, row)
 
     def _filter(self, column: int, batch: Batch, row: int) -> None:
-        """Items that judge each sample by what they were told last."""
+        """Push a sample to each filtered item whose filter passes it, compared with the item's last reported
+        sample.
+        """
         now: Sample = (batch.values[row], status_of(_of(batch.quality, row)), _of(batch.source_time_ns, row))
         octets = b""
         for item in self._filtered[column]:
@@ -336,7 +360,7 @@ class _Group:
                 item.push(octets)
 
     def _give(self, column: int, batch: Batch, row: int) -> None:
-        """To those that take each sample."""
+        """Pass a sample to the items that receive every sample."""
         value = self._data_value(
             column,
             batch.values[row],
@@ -351,12 +375,12 @@ class _Group:
         self, column: int, value: Value, quality: Quality, source_ns: int | None, received_ns: int
     ) -> DataValue:
         kind = self._kinds[column]
-        assert kind is not None  # else it is no node
+        assert kind is not None  # hidden columns cannot be monitored
         return data_value(kind, value, quality, source_ns, received_ns)
 
     def _encoded(self, column: int, batch: Batch, row: int) -> bytes:
         kind = self._kinds[column]
-        assert kind is not None  # else it is no node
+        assert kind is not None  # hidden columns cannot be monitored
         quality, source_ns = _of(batch.quality, row), _of(batch.source_time_ns, row)
         return encoded_reading(
             kind, batch.values[row], quality, source_ns, batch.received_ns, times=self._times
@@ -364,7 +388,7 @@ class _Group:
 
 
 _Cell = tuple[Value, Quality, int | None, int]
-"""Value, quality, source time and when it was received."""
+"""A tuple of value, quality, source timestamp and receive time."""
 
 
 def _cell(snapshot: Snapshot, column: int, *, is_old: bool) -> _Cell:
@@ -378,5 +402,5 @@ def _cell(snapshot: Snapshot, column: int, *, is_old: bool) -> _Cell:
 
 
 def _of(column: Any, row: int) -> Any:
-    """Of one row, where a whole column may be one value."""
+    """Return one row of `column`, which is either a sequence or a single value shared by all rows."""
     return column[row] if isinstance(column, tuple | list) else column

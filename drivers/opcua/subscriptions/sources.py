@@ -1,4 +1,4 @@
-"""Where the samples of a node come from: a column of a layout, or any attribute, read again and again."""
+"""Sample sources for monitored items: a layout column for tag values, and polling for any other attribute."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from gateway.core.point import Layout
 from gateway.core.role import Role
 from gateway.pipeline.flow.point_in_time import Look
 
-NODE_INTERVAL_NS: Final = 1_000_000_000  # how often anything but the value of a tag is read, at most
+NODE_INTERVAL_NS: Final = 1_000_000_000  # minimum sampling interval for anything other than a tag's value
 _NO_SUCH: Final = frozenset(
     {
         StatusCode.BadNodeIdInvalid,
@@ -39,18 +39,18 @@ _GONE: Final = DataValue(None, StatusCode.BadNodeIdUnknown)
 
 
 class MonitoredSource(NamedTuple):
-    """What an item monitors."""
+    """The sample source of a monitored item, and the properties of the monitored node."""
 
     source: Source
-    name: str  # of a tag, `device/tag`; else empty
+    name: str  # `device/tag` for a tag; otherwise empty
     column: int
-    kind: BuiltInType  # NULL: nothing that has a deadband
+    kind: BuiltInType  # NULL if a deadband cannot be applied
     value_range: tuple[float, float] | None
-    interval_ns: int  # the shortest
+    interval_ns: int  # minimum sampling interval
 
 
 class NodeSource:
-    """One item whose attribute is read at its interval."""
+    """A `Source` that polls one attribute for a single item at the item's sampling interval."""
 
     def __init__(self, read: Callable[[], DataValue]) -> None:
         self._read: Final = read
@@ -58,65 +58,76 @@ class NodeSource:
         self._next_ns = 0
 
     def join(self, item: MonitoredItem) -> None:
-        """As `Source.join`."""
+        """Attach the item and push the current value (see `Source.join`)."""
         self._item = item
         self._look(item)
 
-    def leave(self, item: MonitoredItem) -> None:  # noqa: ARG002 - there is only one
-        """As `Source.leave`."""
+    def leave(self, item: MonitoredItem) -> None:  # noqa: ARG002 - this source has only one item
+        """Detach the item (see `Source.leave`)."""
         self._item = None
 
     def sample(self, now_ns: int) -> None:
-        """As `Source.sample`."""
+        """Read the attribute if the sampling interval has elapsed (see `Source.sample`)."""
         if self._item is not None and now_ns >= self._next_ns:
             self._next_ns = now_ns + self._item.interval_ns
             self._look(self._item)
 
     def _look(self, item: MonitoredItem) -> None:
-        found = self._read()
+        value = self._read()
         if item.takes_samples:
-            item.take(found)
+            item.take(value)
             return
-        now = (found.value, found.status, found.source_time_ns)
+        now = (value.value, value.status, value.source_time_ns)
         if item.last is None or item.filter.passes(item.last, now):
             item.last = now
-            item.push(encoded_value(found, times=item.times))
+            item.push(encoded_value(value, times=item.times))
 
 
 class Sources:
-    """Those of one server."""
+    """Creates and caches the sample sources of one server."""
 
     def __init__(self, reading: Reading, clock: Clock) -> None:
         self._reading: Final = reading
         self._clock: Final = clock
         self._look: Look | None = None
         self._layouts: dict[Layout, SampledLayout] = {}
-        self._before: dict[Layout, SampledLayout] = {}  # while a reload changes them
+        # sources of the previous configuration, during a reload
+        self._before: dict[Layout, SampledLayout] = {}
 
     @property
     def _space(self) -> AddressSpace:
         return self._reading.space
 
     def bind(self, look: Look) -> None:
-        """Where the last values are, from now on. `follow` has each item sampled there, then `end_reload`."""
+        """Switch to a new snapshot lookup.
+
+        The caller then calls `follow` for each item, and finally `end_reload`.
+        """
         self._look = look
         self._before |= self._layouts
         self._layouts = {}
 
     def end_reload(self) -> None:
-        """All items were moved."""
+        """Release the previous sources once all items have been moved."""
         self._before = {}
 
-    def find(self, session: Session, asked: structures.ReadValueId) -> MonitoredSource:
-        """Raises `Refused` where there is no such thing."""
-        if asked.attribute_id == AttributeId.VALUE and not asked.index_range and not asked.data_encoding.name:
-            point = self._space.point(asked.node_id)
+    def find(self, session: Session, read_id: structures.ReadValueId) -> MonitoredSource:
+        """Return the source for a node attribute.
+
+        Raises `Refused` if the node, attribute, index range or encoding is invalid.
+        """
+        if (
+            read_id.attribute_id == AttributeId.VALUE
+            and not read_id.index_range
+            and not read_id.data_encoding.name
+        ):
+            point = self._space.point(read_id.node_id)
             if point is not None:
                 return self._found(point)
         may_write = session.role >= Role.OPERATOR
 
         def read() -> DataValue:
-            return AttributeReader(self._reading, self._clock.wall_ns(), may_write=may_write).read(asked)
+            return AttributeReader(self._reading, self._clock.wall_ns(), may_write=may_write).read(read_id)
 
         status = read().status
         if status in _NO_SUCH:
@@ -124,7 +135,7 @@ class Sources:
         return MonitoredSource(NodeSource(read), "", 0, BuiltInType.NULL, None, NODE_INTERVAL_NS)
 
     def again(self, item: MonitoredItem) -> MonitoredSource:
-        """What an item monitors, for other settings of it."""
+        """Return the source of an existing item, in order to modify its parameters."""
         point = self._space.points.points.find(item.name) if item.name else None
         if point is None:
             return MonitoredSource(
@@ -132,19 +143,23 @@ class Sources:
             )
         return self._found(point)
 
-    def aggregated(self, found: MonitoredSource, plan: Plan) -> AggregatedPoint:
-        """The same, an interval at a time."""
-        return AggregatedPoint(found.source, found.column, plan, name=found.name, wall_ns=self._clock.wall_ns)
+    def aggregated(self, monitored: MonitoredSource, plan: Plan) -> AggregatedPoint:
+        """Return a source that aggregates the samples of another source per interval."""
+        return AggregatedPoint(
+            monitored.source, monitored.column, plan, name=monitored.name, wall_ns=self._clock.wall_ns
+        )
 
     def follow(self, subscription: Subscription, item: MonitoredItem) -> None:
-        """A reload may have moved its tag, or taken it away."""
+        """Move an item to its tag's current source after a reload, which may have moved or
+        removed the tag.
+        """
         if not item.name:
             return
         samples = item.source.samples if isinstance(item.source, AggregatedPoint) else None
         sampled = item if samples is None else samples
-        place = self._space.points.points.place(item.name)
-        source: Source = NodeSource(lambda: _GONE) if place is None else self._layout(place[0])
-        column = 0 if place is None else place[1]
+        location = self._space.points.points.place(item.name)
+        source: Source = NodeSource(lambda: _GONE) if location is None else self._layout(location[0])
+        column = 0 if location is None else location[1]
         if source is sampled.source and column == sampled.column:
             return
         if samples is None:
@@ -158,18 +173,18 @@ class Sources:
         return MonitoredSource(source, point.name, point.column, point.type, point.eu_range, period_ns)
 
     def _layout(self, layout: Layout) -> SampledLayout:
-        found = self._layouts.get(layout)
-        if found is None:
-            assert self._look is not None  # bound before the server runs
+        sampled = self._layouts.get(layout)
+        if sampled is None:
+            assert self._look is not None  # `bind` is called before the server starts
             snapshot, points = self._look(layout), self._space.points.points
             kinds = [BuiltInType(kind) if kind else None for kind in points.kinds(layout)]
-            found = self._before.get(layout)
-            if found is None or not found.is_of(snapshot, kinds):
-                found = SampledLayout(
+            sampled = self._before.get(layout)
+            if sampled is None or not sampled.is_of(snapshot, kinds):
+                sampled = SampledLayout(
                     snapshot,
                     kinds,
                     period_ns=points.period_ns(layout),
                     stale_ns=points.stale_ns(layout),
                 )
-            self._layouts[layout] = found
-        return found
+            self._layouts[layout] = sampled
+        return sampled

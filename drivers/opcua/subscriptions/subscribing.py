@@ -1,4 +1,6 @@
-"""The services of subscriptions (Part 4, 5.14), and what they share with those of monitored items."""
+"""The Subscription service set (Part 4, 5.14), and the dispatch code shared with the
+MonitoredItem services.
+"""
 
 from __future__ import annotations
 
@@ -26,15 +28,15 @@ from gateway.core.tasks import Launch
 from gateway.pipeline.flow.point_in_time import Look
 from gateway.pipeline.flow.schedule import GRID_NS
 
-SCANS_NS: Final = 10_000_000  # that scans need which begin together
+SCANS_NS: Final = 10_000_000  # time allowed for scans that start at the same instant
 ACKNOWLEDGEMENTS_MAX: Final = 10_000
-"""In one request."""
+"""Maximum number of acknowledgements in one Publish request."""
 
 SUBSCRIPTIONS: Final = Bound(
     noun="opcua_server_subscriptions",
     unit="subscriptions",
-    what="subscriptions of clients, also of those that are gone, until their lifetime ends",
-    beyond="a new one takes the place of one that was left behind, else it is refused",
+    what="client subscriptions, including those of disconnected clients until their lifetime expires",
+    beyond="a new subscription replaces an abandoned one, or is rejected if there is none",
     lost="refused",
     labels=("server",),
     holds=("Subscriptions._all",),
@@ -42,28 +44,31 @@ SUBSCRIPTIONS: Final = Bound(
 ITEMS: Final = Bound(
     noun="opcua_server_items",
     unit="items",
-    what="nodes that clients monitor",
-    beyond="new ones take the place of those whose client is gone, else they are refused",
+    what="items that clients monitor",
+    beyond="new items replace those of disconnected clients, or are rejected if there are none",
     lost="refused",
     labels=("server",),
 )
 
 
 class Subscriber(Session, Protocol):
-    """A session, and the certificate that proves which application it belongs to."""
+    """A session, with the certificate that identifies its client application."""
 
     @property
     def certificate(self) -> bytes | None:
-        """None without security."""
+        """The client's application certificate, or None on a channel without security."""
 
 
 def between_scans(at_ns: int) -> int:
-    """Up to 50 ms earlier: scans that began together have ended, and the next do not wait for clients."""
+    """Move a publishing time up to 50 ms earlier so that it falls between scans.
+
+    Scans that started together have finished by then, and publishing does not delay the next ones.
+    """
     return at_ns - (at_ns - SCANS_NS) % GRID_NS
 
 
 class Subscribing:
-    """The services of one server."""
+    """The Subscription services of one server."""
 
     def __init__(
         self,
@@ -75,7 +80,7 @@ class Subscribing:
         launch: Launch,
         first_id: int = 1,
     ) -> None:
-        """`first_id`: as `Subscriptions` has it."""
+        """Initialise the services. `first_id` is the id of the first subscription (see `Subscriptions`)."""
         self.limits: Final = limits
         self._sources: Final = sources
         self._clock: Final = clock
@@ -89,8 +94,8 @@ class Subscribing:
 
     @property
     def services(self) -> Mapping[type[Structure], Service]:
-        """As `ServiceSet.services`."""
-        own: dict[type[Structure], Callable[[Any, Any, BothClocks], Structure | None]] = {
+        """The request handlers, by request type. See `ServiceSet.services`."""
+        handlers: dict[type[Structure], Callable[[Any, Any, BothClocks], Structure | None]] = {
             structures.CreateSubscriptionRequest: self._create,
             structures.ModifySubscriptionRequest: self._modify,
             structures.SetPublishingModeRequest: self._set_publishing_mode,
@@ -100,56 +105,65 @@ class Subscribing:
             structures.RepublishRequest: self._republish,
             **self._monitoring.services,
         }
-        return {kind: partial(self._serve, service) for kind, service in own.items()}
+        return {kind: partial(self._serve, service) for kind, service in handlers.items()}
 
     def bind(self, look: Look) -> None:
-        """Where the last values are. Items keep the tags that are still there."""
+        """Switch to a new snapshot lookup after a reload.
+
+        Items continue to monitor the tags that still exist.
+        """
         self._sources.bind(look)
         self.subscriptions.follow_points(self._sources)
 
-    def handles(self, session: Session, id: int) -> list[tuple[int, int]]:  # noqa: A002 - as the standard has it
-        """Ours and the client's, of each item of a subscription. Raises `Refused`."""
+    def handles(self, session: Session, id: int) -> list[tuple[int, int]]:  # noqa: A002 - standard's name
+        """Return the server and client handle of each item in a subscription.
+
+        Raises `Refused` for an unknown subscription.
+        """
         items = self.subscriptions.find(session, id).items.values()
         return [(item.id, int.from_bytes(item.handle, "little")) for item in items]
 
-    def event_items(self, session: Session, id: int, item: int = 0) -> list[EventItem]:  # noqa: A002 - as above
-        """What monitors events in a subscription; `item`: that one alone. Raises `Refused`."""
+    def event_items(self, session: Session, id: int, item: int = 0) -> list[EventItem]:  # noqa: A002 - ditto
+        """Return the enabled event items of a subscription, or only `item` if given.
+
+        Raises `Refused` for an unknown id.
+        """
         items = self.subscriptions.find(session, id).items
         if item and not isinstance(items.get(item), EventItem):
             raise Refused(StatusCode.BadMonitoredItemIdInvalid)
         return [
-            one
-            for one in items.values()
-            if isinstance(one, EventItem)
-            and one.id == (item or one.id)
-            and one.mode is not MonitoringMode.DISABLED
+            candidate
+            for candidate in items.values()
+            if isinstance(candidate, EventItem)
+            and candidate.id == (item or candidate.id)
+            and candidate.mode is not MonitoringMode.DISABLED
         ]
 
-    def resend(self, session: Session, id: int) -> None:  # noqa: A002 - as above
-        """Report the current value of each item once more. Raises `Refused`."""
+    def resend(self, session: Session, id: int) -> None:  # noqa: A002 - the name used by the standard
+        """Report the current value of each item again. Raises `Refused` for an unknown subscription."""
         now = BothClocks(self._clock.monotonic_ns(), self._clock.wall_ns())
         self.subscriptions.repeat_values(self.subscriptions.find(session, id), now)
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the current numbers of subscriptions and monitored items, with their limits."""
         subscriptions, limits = self.subscriptions, self.limits
         return (
             SUBSCRIPTIONS.at(len(subscriptions), limits.subscriptions_max, subscriptions.refused),
             ITEMS.at(subscriptions.items, limits.items_max, subscriptions.refused_items),
         )
 
-    # Life
+    # Lifecycle
 
     def session_closed(self, session: Session, *, delete_subscriptions: bool) -> None:
-        """As `ServiceSet.session_closed`."""
+        """Delete the subscriptions of a closed session, or keep them for transfer."""
         self.subscriptions.session_closed(session, deletes=delete_subscriptions)
 
     def next_timer_ns(self) -> int | None:
-        """As `ServiceSet.next_timer_ns`."""
+        """Return the monotonic time at which `tick` is next due, or None."""
         return self.subscriptions.next_ns()
 
     def tick(self, monotonic_ns: int) -> None:
-        """As `ServiceSet.tick`."""
+        """Run the publishing cycles that are due."""
         self.subscriptions.tick(BothClocks(monotonic_ns, self._clock.wall_ns()))
 
     def _serve(
@@ -161,15 +175,15 @@ class Subscribing:
     ) -> Structure | None:
         try:
             return service(session, request, BothClocks(self._clock.monotonic_ns(), now_ns))
-        except Refused as refused:
-            raise ServiceError(refused.status) from None
+        except Refused as error:
+            raise ServiceError(error.status) from None
 
     # Services
 
     def _create(
         self, session: Subscriber, request: structures.CreateSubscriptionRequest, now: BothClocks
     ) -> Structure:
-        found = self.subscriptions.create(
+        subscription = self.subscriptions.create(
             session,
             interval_ms=request.requested_publishing_interval,
             lifetime_count=request.requested_lifetime_count,
@@ -179,12 +193,12 @@ class Subscribing:
             is_enabled=request.publishing_enabled,
             now=now,
         )
-        found.user = (session.user, session.certificate)
+        subscription.user = (session.user, session.certificate)
         return structures.CreateSubscriptionResponse(
-            subscription_id=found.id,
-            revised_publishing_interval=found.settings.interval_ns / 1e6,
-            revised_lifetime_count=found.settings.lifetime_count,
-            revised_max_keep_alive_count=found.settings.keep_alive_count,
+            subscription_id=subscription.id,
+            revised_publishing_interval=subscription.settings.interval_ns / 1e6,
+            revised_lifetime_count=subscription.settings.lifetime_count,
+            revised_max_keep_alive_count=subscription.settings.keep_alive_count,
         )
 
     def _modify(
@@ -209,13 +223,13 @@ class Subscribing:
         self,
         session: Session,
         request: structures.SetPublishingModeRequest,
-        now: BothClocks,  # noqa: ARG002 - as all
+        now: BothClocks,  # noqa: ARG002 - common signature of all handlers
     ) -> Structure:
-        def set_one(id_: int) -> None:
+        def set_mode(id_: int) -> None:
             self.subscriptions.find(session, id_).enable(is_enabled=request.publishing_enabled)
 
         self._check_count(request.subscription_ids)
-        return structures.SetPublishingModeResponse(results=each(request.subscription_ids, set_one))
+        return structures.SetPublishingModeResponse(results=each(request.subscription_ids, set_mode))
 
     def _delete(
         self, session: Session, request: structures.DeleteSubscriptionsRequest, now: BothClocks
@@ -238,13 +252,13 @@ class Subscribing:
         self, session: Subscriber, id_: int, request: structures.TransferSubscriptionsRequest, now: BothClocks
     ) -> structures.TransferResult:
         try:
-            found = self.subscriptions.known(id_)
-            if not _may_have(found, session):
+            subscription = self.subscriptions.known(id_)
+            if not _may_have(subscription, session):
                 raise Refused(StatusCode.BadUserAccessDenied)
             self.subscriptions.transfer(session, id_, sends_values=request.send_initial_values, now=now)
-        except Refused as refused:
-            return structures.TransferResult(status_code=refused.status)
-        return structures.TransferResult(available_sequence_numbers=found.available)
+        except Refused as error:
+            return structures.TransferResult(status_code=error.status)
+        return structures.TransferResult(available_sequence_numbers=subscription.available)
 
     def _check_count(self, ids: Sequence[int]) -> None:
         if not ids:
@@ -257,16 +271,17 @@ class Subscribing:
             raise ServiceError(StatusCode.BadTooManyOperations)
         timeout_ns = request.request_header.timeout_hint * 1_000_000
 
-        def answer(published: Published | StatusCode) -> bool:
-            if isinstance(published, StatusCode):  # every client meets these: no refusal that one should log
+        def respond(published: Published | StatusCode) -> bool:
+            # these are routine for every client, so do not log them as rejections
+            if isinstance(published, StatusCode):
                 header = structures.ResponseHeader(service_result=published)
                 return session.answer(request, structures.ServiceFault(response_header=header))
             return session.answer(request, _response(published))
 
         self.subscriptions.publish(
             session,
-            [(one.subscription_id, one.sequence_number) for one in request.subscription_acknowledgements],
-            answer,
+            [(ack.subscription_id, ack.sequence_number) for ack in request.subscription_acknowledgements],
+            respond,
             expires_ns=now.monotonic_ns + timeout_ns if timeout_ns else 0,
             size_max=session.response_size_max,
             now=now,
@@ -276,16 +291,19 @@ class Subscribing:
         self,
         session: Session,
         request: structures.RepublishRequest,
-        now: BothClocks,  # noqa: ARG002 - as every service has it
+        now: BothClocks,  # noqa: ARG002 - common signature of all handlers
     ) -> Structure:
-        found = self.subscriptions.republish(
+        message = self.subscriptions.republish(
             session, request.subscription_id, request.retransmit_sequence_number
         )
-        return structures.RepublishResponse(notification_message=_message(found))
+        return structures.RepublishResponse(notification_message=_message(message))
 
 
 def _may_have(subscription: Subscription, session: Subscriber) -> bool:
-    """Whether it belongs to the same user; of those without a name, to the same application (5.14.7.1)."""
+    """Return whether a subscription may be transferred to `session` (5.14.7.1).
+
+    The user must be the same. For anonymous users, the application certificate must be the same.
+    """
     user, certificate = subscription.user
     return user == session.user and (
         user != "" or (certificate is not None and certificate == session.certificate)

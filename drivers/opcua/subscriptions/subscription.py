@@ -1,7 +1,7 @@
-"""One subscription: its publishing cycle, and messages that are not acknowledged yet (Part 4, 5.14.1).
+"""A subscription: its publishing cycle and its unacknowledged messages (Part 4, 5.14.1).
 
-`cycle` is called when the publishing interval is over and says nothing by itself: the session of the client
-asks `due`, and takes a message where it has a Publish request for it.
+`cycle` is called at the end of each publishing interval and sends nothing itself. The client's session checks
+`due` and fetches a message when it has a Publish request to respond to.
 """
 
 from __future__ import annotations
@@ -16,19 +16,24 @@ from drivers.opcua.subscriptions.limits import Limits
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import ExtensionObject, NodeId
 
-SEQUENCE_MAX: Final = 0xFFFF_FFFF  # then 1 again, never 0
+SEQUENCE_MAX: Final = 0xFFFF_FFFF  # wraps around to 1, never 0
 DATA_CHANGE: Final = NodeId(0, 811)
 EVENT_LIST: Final = NodeId(0, 916)
 STATUS_CHANGE: Final = NodeId(0, 820)
 _count: Final = struct.Struct("<i").pack
-_status_change: Final = struct.Struct("<IB").pack  # and no DiagnosticInfo
+_status_change: Final = struct.Struct("<IB").pack  # status code and an empty DiagnosticInfo
 _NO_DIAGNOSTICS: Final = _count(-1)
 REPEAT_ITEMS: Final = 200
-"""Items whose values are prepared once more before others have their turn: some ms."""
+"""Number of items whose values are queued for resending before yielding to the event loop; this takes a few
+ms.
+"""
 
 
 class Message(NamedTuple):
-    """A NotificationMessage (Part 4, 7.26). A keep-alive has no notifications, and the next one's number."""
+    """A NotificationMessage (Part 4, 7.26).
+
+    A keep-alive has no notifications and carries the next sequence number.
+    """
 
     sequence: int
     published_ns: int
@@ -36,12 +41,16 @@ class Message(NamedTuple):
 
     @property
     def size(self) -> int:
-        """About, in octets."""
-        return sum(len(one.body) for one in self.notifications if isinstance(one.body, bytes))
+        """The approximate size of the message in bytes."""
+        return sum(
+            len(notification.body)
+            for notification in self.notifications
+            if isinstance(notification.body, bytes)
+        )
 
 
 class Due(enum.Enum):
-    """What is to be sent with the next Publish request."""
+    """The kind of message that a subscription will send in its next Publish response."""
 
     NOTHING = 0
     KEEP_ALIVE = 1
@@ -49,7 +58,7 @@ class Due(enum.Enum):
 
 
 class Counts:
-    """What happened to a subscription since it was made (Part 5, 12.15)."""
+    """The diagnostic counters of a subscription since its creation (Part 5, 12.15)."""
 
     __slots__ = (
         "disabled", "enabled", "events", "late", "modified", "published", "republish_requests",
@@ -61,25 +70,25 @@ class Counts:
         self.republish_requests = self.republished = 0
         self.transferred_to_same = self.transferred_to_other = 0
         self.published = self.values = self.events = 0
-        self.late = 0  # how often it began to wait for a Publish request
+        self.late = 0  # number of times it had to wait for a Publish request
 
 
 class Settings(NamedTuple):
-    """What a client asks for, revised."""
+    """The parameters of a subscription, as revised by the server."""
 
     interval_ns: int
     lifetime_count: int
     keep_alive_count: int
-    notifications_max: int  # in a message; 0 for as many as the server likes
+    notifications_max: int  # per message; 0 if the client sets no limit
     priority: int
 
 
 class Subscription:
-    """Time is an argument: monotonic, in ns."""
+    """The state of one subscription. The caller passes in the current monotonic time, in ns."""
 
     def __init__(
         self,
-        id: int,  # noqa: A002 - as the standard has it
+        id: int,  # noqa: A002 - the name used by the standard
         settings: Settings,
         limits: Limits,
         *,
@@ -92,38 +101,38 @@ class Subscription:
         self.next_ns = now_ns + settings.interval_ns
         self.items: Final[dict[int, MonitoredItem]] = {}
         self.outgoing: Final = Outgoing()
-        self.turn = 0  # when it was served last, among others of its session
+        self.turn = 0  # round-robin position among the session's subscriptions
         self._limits: Final = limits
-        self.user: tuple[str, bytes | None] = ("", None)  # whose it is: name, certificate of the application
-        self._sources: Final[dict[Source, int]] = {}  # how many items each has
-        self._sequence = 1  # of the next notification
+        self.user: tuple[str, bytes | None] = ("", None)  # owner: user name and application certificate
+        self._sources: Final[dict[Source, int]] = {}  # number of items per source
+        self._sequence = 1  # sequence number of the next notification message
         self._kept: dict[int, Message] = {}
         self._kept_bytes = 0
-        self._unsent: list[Message] = []  # of those, what nobody was there to take
-        self._to_repeat: list[MonitoredItem] = []  # the last one is next
+        self._unsent: list[Message] = []  # retained messages that could not be delivered
+        self._to_repeat: list[MonitoredItem] = []  # items to resend, in reverse order
         self._quiet_cycles = 0
         self._idle_cycles = 0
-        self._is_late = True  # something has to go, whatever it is: the first message comes after one cycle
+        self._is_late = True  # a message is due, if only a keep-alive: the first is sent after one cycle
         self._has_begun = False
-        self._waits = False  # for a Publish request
-        self.lost = 0  # messages that gave way before they were acknowledged
+        self._waits = False  # True while waiting for a Publish request
+        self.lost = 0  # messages discarded before they were acknowledged
         self.counts: Final = Counts()
 
     # Items
 
     def add(self, item: MonitoredItem) -> None:
-        """A new one, which is not sampled yet."""
+        """Add an item without starting its sampling."""
         self.items[item.id] = item
         self._count(item.source, 1)
 
     def remove(self, item: MonitoredItem) -> None:
-        """It is gone, with all that waits of it."""
+        """Remove an item and discard its queued values."""
         item.end()
         del self.items[item.id]
         self._count(item.source, -1)
 
     def move(self, item: MonitoredItem, source: Source, column: int) -> None:
-        """Its node is sampled elsewhere now."""
+        """Switch an item to another source and column."""
         self._count(item.source, -1)
         item.move(source, column)
         self._count(source, 1)
@@ -143,14 +152,16 @@ class Subscription:
     # Cycle
 
     def cycle(self, now_ns: int, *, is_attended: bool) -> bool:
-        """The publishing interval is over. False where its life is: no client asked for so long.
+        """Run one publishing cycle.
 
-        `is_attended`: whether a Publish request is there.
+        Return False if the subscription's lifetime has expired for lack of Publish requests.
+
+        `is_attended` is whether a Publish request is queued.
         """
         interval_ns = self.settings.interval_ns
         late_ns = (
             now_ns - self.next_ns
-        )  # what is missed is left out: half an interval stays, and the step is kept
+        )  # skip missed cycles, but stay in phase and leave at least half an interval
         self.next_ns += interval_ns * max(1, -(-(late_ns + interval_ns // 2) // interval_ns))
         self._idle_cycles = 0 if is_attended else self._idle_cycles + 1
         if self._idle_cycles >= self.settings.lifetime_count:
@@ -168,12 +179,12 @@ class Subscription:
         return True
 
     def touch(self) -> None:
-        """The client showed that it is there."""
+        """Reset the lifetime counter because the client is active."""
         self._idle_cycles = 0
 
     @property
     def due(self) -> Due:
-        """What waits for a Publish request."""
+        """The kind of message that is waiting for a Publish request."""
         if not self._is_late or not self._has_begun or self._to_repeat:
             return Due.NOTHING
         return Due.NOTIFICATIONS if self._has_notifications() else Due.KEEP_ALIVE
@@ -186,7 +197,7 @@ class Subscription:
         return self.is_enabled and bool(outgoing.ready or self._unsent)
 
     def enable(self, *, is_enabled: bool) -> None:
-        """Whether it publishes values and events."""
+        """Enable or disable the publishing of values and events."""
         self.is_enabled = is_enabled
         if is_enabled:
             self.counts.enabled += 1
@@ -195,23 +206,26 @@ class Subscription:
 
     @property
     def cycles(self) -> tuple[int, int]:
-        """How many went by without a message, and without a Publish request."""
+        """The number of cycles since the last message, and the number without a Publish request."""
         return self._quiet_cycles, self._idle_cycles
 
     @property
     def idle_ns(self) -> int:
-        """For how long no client asked, about."""
+        """The approximate time since the client was last active."""
         return self._idle_cycles * self.settings.interval_ns
 
     @property
     def next_sequence(self) -> int:
-        """Of the next notification."""
+        """The sequence number of the next notification message."""
         return self._sequence
 
     # Messages
 
     def next_message(self, wall_ns: int, size_max: int = 0) -> tuple[Message, bool]:
-        """What is due, and whether there is more that goes at once. `size_max`: octets; 0 for any number."""
+        """Return the next message, and whether another is ready immediately.
+
+        `size_max` is in bytes; 0 means no limit.
+        """
         self._quiet_cycles = self._idle_cycles = 0
         self._waits = False
         self.counts.published += 1
@@ -229,23 +243,27 @@ class Subscription:
         return message, self._is_late
 
     def put_back(self, message: Message) -> None:
-        """It could not be sent: it goes first once somebody asks."""
+        """Requeue a message that could not be sent, so that it is first in line for the next
+        Publish request.
+        """
         self._is_late = True
         if message.notifications and message.sequence in self._kept:
             self._unsent.insert(0, message)
 
     def farewell(self, status: StatusCode, wall_ns: int) -> Message:
-        """That it is no longer the client's, and why."""
+        """Return the StatusChangeNotification that tells the client that it has lost the subscription, and
+        why.
+        """
         change = ExtensionObject(STATUS_CHANGE, _status_change(status, 0))
         return Message(self._sequence, wall_ns, (change,))
 
     @property
     def available(self) -> list[int]:
-        """The numbers of messages that the client can ask for again."""
+        """The sequence numbers of the messages available for Republish."""
         return list(self._kept)
 
     def acknowledge(self, sequence: int) -> StatusCode:
-        """The client has that message."""
+        """Release an acknowledged message and return the result of the acknowledgement."""
         message = self._kept.pop(sequence, None)
         if message is None:
             return StatusCode.BadSequenceNumberUnknown
@@ -253,21 +271,21 @@ class Subscription:
         return StatusCode.Good
 
     def again(self, sequence: int) -> Message | None:
-        """A message that the client missed; None where it is not kept."""
+        """Return a retained message for Republish, or None if it is no longer available."""
         message = self._kept.get(sequence)
         self.counts.republish_requests += 1
         self.counts.republished += message is not None
         return message
 
     def repeat_values(self) -> None:
-        """Publish the current value of each item that reports, all in the next messages.
+        """Start resending the current value of every reporting item in the next messages.
 
-        `repeat_some` prepares them; until then nothing else is published.
+        `repeat_some` queues the values. Nothing else is published until it has finished.
         """
         self._to_repeat = [*reversed(self.items.values())]
 
     def repeat_some(self) -> bool:
-        """Whether there are more."""
+        """Queue the current values of the next batch of items to resend. Return whether more remain."""
         waiting = self._to_repeat
         for item in reversed(waiting[-REPEAT_ITEMS:]):
             if self.items.get(item.id) is item:
@@ -276,39 +294,39 @@ class Subscription:
         return bool(waiting)
 
     def _keep(self, message: Message) -> None:
-        kept = self._kept
-        kept[message.sequence] = message
+        retained = self._kept
+        retained[message.sequence] = message
         self._kept_bytes += message.size
-        while len(kept) > 1 and (
-            len(kept) > self._limits.kept_messages_max or self._kept_bytes > self._limits.kept_bytes_max
+        while len(retained) > 1 and (
+            len(retained) > self._limits.kept_messages_max or self._kept_bytes > self._limits.kept_bytes_max
         ):
-            given_up = kept.pop(next(iter(kept)))
-            self._kept_bytes -= given_up.size
-            self._unsent = [one for one in self._unsent if one is not given_up]
+            discarded = retained.pop(next(iter(retained)))
+            self._kept_bytes -= discarded.size
+            self._unsent = [unsent for unsent in self._unsent if unsent is not discarded]
             self.lost += 1
 
     def _notifications(self, size_max: int) -> tuple[ExtensionObject, ...]:
-        """As many values and events as a message may have. What is left stays with its items."""
-        most = min(self.settings.notifications_max or SEQUENCE_MAX, self._limits.notifications_max)
+        """Dequeue as many values and events as fit into one message. The rest stay in the item queues."""
+        count_max = min(self.settings.notifications_max or SEQUENCE_MAX, self._limits.notifications_max)
         count = size = events = 0
         size_max = min(size_max // 2 or SEQUENCE_MAX, self._limits.message_bytes_max)
         parts: list[bytes] = []
         event_parts: list[bytes] = []
         ready = self.outgoing.ready
-        done = 0  # items whose queues are empty now
+        done = 0  # number of items whose queues have been emptied
         for item in ready:
             handle, queue = item.handle, item.queue
-            taken = queue if count + len(queue) <= most else queue[: most - count]
+            dequeued = queue if count + len(queue) <= count_max else queue[: count_max - count]
             into = event_parts if item.is_event else parts
-            for octets in taken:
+            for octets in dequeued:
                 into.append(handle)
                 into.append(octets)
                 size += len(octets)
-            count += len(taken)
+            count += len(dequeued)
             if item.is_event:
-                events += len(taken)
-            if taken is not queue:
-                del queue[: len(taken)]
+                events += len(dequeued)
+            if dequeued is not queue:
+                del queue[: len(dequeued)]
                 break
             queue.clear()
             done += 1
@@ -321,10 +339,10 @@ class Subscription:
                 del ready[item]
         self.counts.values += count - events
         self.counts.events += events
-        found = []
+        notifications = []
         if parts:
             body = b"".join((_count(count - events), *parts, _NO_DIAGNOSTICS))
-            found.append(ExtensionObject(DATA_CHANGE, body))
+            notifications.append(ExtensionObject(DATA_CHANGE, body))
         if event_parts:
-            found.append(ExtensionObject(EVENT_LIST, b"".join((_count(events), *event_parts))))
-        return tuple(found)
+            notifications.append(ExtensionObject(EVENT_LIST, b"".join((_count(events), *event_parts))))
+        return tuple(notifications)

@@ -1,4 +1,4 @@
-"""All subscriptions of a server: made, changed, handed to other sessions, and ended by their lifetime."""
+"""The registry of a server's subscriptions: creation, modification, transfer between sessions and expiry."""
 
 from __future__ import annotations
 
@@ -17,30 +17,35 @@ from drivers.opcua.subscriptions.subscription import Message, Settings, Subscrip
 from drivers.opcua.wire.status_codes import StatusCode
 
 KEEP_ALIVE_DEFAULT: Final = 10
-LIFETIME_FACTOR: Final = 3  # keep-alives in a lifetime, at least (5.14.2.2)
+LIFETIME_FACTOR: Final = 3  # minimum number of keep-alive periods per lifetime (5.14.2.2)
 COUNT_MAX: Final = 0xFFFF_FFFF
 HEAP_SPARE: Final = 100
 TICK_ITEMS: Final = 1000
-"""Once a turn has looked at so many items, it ends: some milliseconds."""
-FOLLOW_ITEMS: Final = 200  # the same after a reload
+"""Number of items after which `tick` returns to the event loop; this takes a few ms."""
+FOLLOW_ITEMS: Final = 200  # items moved to new sources per tick after a reload
 QUEUE_SHARES: Final = 200
-QUEUE_ALWAYS: Final = 10  # values that each queue can have, as long as there is any room
+QUEUE_ALWAYS: Final = 10  # queue size that every item can get while capacity remains
 END_ITEMS: Final = 1000
-"""Items of subscriptions that are gone, which leave their sources in one turn: some milliseconds."""
+"""Number of items of deleted subscriptions that are detached from their sources per tick; this takes a few
+ms.
+"""
 
 
 class MovedSources(Protocol):
-    """Where tags are sampled after a reload."""
+    """Moves monitored items to their new sources after a reload."""
 
     def follow(self, subscription: Subscription, item: MonitoredItem) -> None:
-        """Have one item sampled where its tag is now."""
+        """Move one item to the current source of its tag."""
 
     def end_reload(self) -> None:
-        """It was asked for all of them."""
+        """Finish the reload, after `follow` has been called for every item."""
 
 
 class Subscriptions:
-    """Sessions are known by any hashable thing. Nothing here waits or looks at a clock."""
+    """All subscriptions of a server.
+
+    A session can be any hashable object. No method blocks or reads a clock.
+    """
 
     def __init__(
         self,
@@ -50,30 +55,33 @@ class Subscriptions:
         is_connected: Callable[[Any], bool] = lambda _session: True,
         publish_at: Callable[[int], int] = lambda at_ns: at_ns,
     ) -> None:
-        """`first_id`: of the first subscription: after a restart another one, so that clients notice.
+        """Create an empty registry.
 
-        `is_connected(session)`: whether its client is there. `publish_at(at_ns)`: when the first cycle of a
-        subscription ends that would end then; the next ones follow at its interval.
+        `first_id` is the id of the first subscription; it should differ after a restart so that clients
+        notice. `is_connected(session)` returns whether a session's client is connected. `publish_at(at_ns)`
+        adjusts the end of a subscription's first cycle; later cycles follow at its publishing interval.
         """
         self.limits: Final = limits
         self._is_connected: Final = is_connected
         self._publish_at: Final = publish_at
-        self.items = 0  # of all
-        self.queued = 0  # values that their queues have room for, together
-        self.refused = 0  # subscriptions beyond the limits
+        self.items = 0  # monitored items across all subscriptions
+        self.queued = 0  # sum of the queue sizes of all items
+        self.refused = 0  # subscriptions rejected because of a limit
         self.refused_items = 0
-        self.expired = 0  # whose clients are gone
+        self.expired = 0  # subscriptions whose lifetime expired
         self.created = 0
         self._next_id = first_id
         self._next_item_id = 1
         self._all: Final[dict[int, Subscription]] = {}
-        self._owners: Final[dict[int, object]] = {}  # the session of each; those left behind have none
+        # session of each subscription; abandoned ones have no entry
+        self._owners: Final[dict[int, object]] = {}
         self._clients: Final[dict[object, Client]] = {}
-        self._abandoned: Final[dict[int, None]] = {}  # the one left behind first is first
-        self._heap: Final[list[tuple[int, int]]] = []  # when each is to be looked at
-        self._repeating: Final[deque[Subscription]] = deque()  # their values are prepared once more
-        self._ending: Final[deque[MonitoredItem]] = deque()  # their subscriptions are gone
-        self._moved: MovedSources | None = None  # while a reload has items sampled elsewhere
+        self._abandoned: Final[dict[int, None]] = {}  # subscriptions without a session, oldest first
+        self._heap: Final[list[tuple[int, int]]] = []  # due time of each subscription's next cycle
+        self._repeating: Final[deque[Subscription]] = deque()  # subscriptions that are resending their values
+        # items of deleted subscriptions, still to be detached
+        self._ending: Final[deque[MonitoredItem]] = deque()
+        self._moved: MovedSources | None = None  # set while items are being moved after a reload
         self._following: Iterator[tuple[Subscription, MonitoredItem]] = iter(())
 
     def __len__(self) -> int:
@@ -93,23 +101,26 @@ class Subscriptions:
         is_enabled: bool,
         now: BothClocks,
     ) -> Subscription:
-        """Raises `Refused`. One left behind gives way where there are too many."""
+        """Create a subscription.
+
+        At the server's limit, an abandoned one is deleted first. Raises `Refused` if there are too many.
+        """
         client = self._clients.setdefault(session, Client(self.limits))
         if len(client.subscriptions) >= self.limits.session_subscriptions_max:
             self._refuse(StatusCode.BadTooManySubscriptions)
         if len(self._all) >= self.limits.subscriptions_max and not self._remove_one_left_behind():
             self._refuse(StatusCode.BadTooManySubscriptions)
         settings = self._revised(interval_ms, lifetime_count, keep_alive_count, notifications_max, priority)
-        found = Subscription(
+        subscription = Subscription(
             self._next_id, settings, self.limits, is_enabled=is_enabled, now_ns=now.monotonic_ns
         )
-        found.next_ns = self._publish_at(found.next_ns)
+        subscription.next_ns = self._publish_at(subscription.next_ns)
         self._next_id = self._next_id % COUNT_MAX + 1
-        self._all[found.id] = client.subscriptions[found.id] = found
-        self._owners[found.id] = session
-        self._schedule(found)
+        self._all[subscription.id] = client.subscriptions[subscription.id] = subscription
+        self._owners[subscription.id] = session
+        self._schedule(subscription)
         self.created += 1
-        return found
+        return subscription
 
     def modify(
         self,
@@ -122,7 +133,7 @@ class Subscriptions:
         priority: int,
         now: BothClocks,
     ) -> Settings:
-        """New settings, from the next cycle on."""
+        """Revise and apply new settings, effective from the next cycle, and return them."""
         subscription.counts.modified += 1
         subscription.settings = settings = self._revised(
             interval_ms, lifetime_count, keep_alive_count, notifications_max, priority
@@ -133,16 +144,22 @@ class Subscriptions:
         return settings
 
     def find(self, session: object, id: int) -> Subscription:  # noqa: A002
-        """One of this session. Raises `Refused`."""
+        """Return a subscription of `session` and reset its lifetime counter.
+
+        Raises `Refused` if there is no such subscription.
+        """
         client = self._clients.get(session)
-        found = None if client is None else client.subscriptions.get(id)
-        if found is None:
+        subscription = None if client is None else client.subscriptions.get(id)
+        if subscription is None:
             raise Refused(StatusCode.BadSubscriptionIdInvalid)
-        found.touch()
-        return found
+        subscription.touch()
+        return subscription
 
     def delete(self, session: object, id: int, now: BothClocks) -> None:  # noqa: A002
-        """At the client's wish. Raises `Refused`."""
+        """Delete a subscription at the client's request.
+
+        Raises `Refused` if there is no such subscription.
+        """
         self.find(session, id)
         self._remove(id)
         self._clients[session].serve(now)
@@ -155,50 +172,53 @@ class Subscriptions:
         sends_values: bool,
         now: BothClocks,
     ) -> Subscription:
-        """To this session, from wherever it is. Whoever had it is told. Raises `Refused`.
+        """Transfer a subscription to `session` and notify the previous owner. Raises `Refused` on failure.
 
-        The caller checks whether the user may have it.
+        The caller must check that the user is allowed to take it over.
         """
-        found = self.known(id)
+        subscription = self.known(id)
         client = self._clients.setdefault(session, Client(self.limits))
         before = self._owners.get(id)
         if before != session:
             if len(client.subscriptions) >= self.limits.session_subscriptions_max:
                 self._refuse(StatusCode.BadTooManySubscriptions)
-            self._take_away(found, StatusCode.GoodSubscriptionTransferred, now)
+            self._take_away(subscription, StatusCode.GoodSubscriptionTransferred, now)
             self._abandoned.pop(id, None)
             self._owners[id] = session
-            client.subscriptions[id] = found
+            client.subscriptions[id] = subscription
         if before == session:
-            found.counts.transferred_to_same += 1
+            subscription.counts.transferred_to_same += 1
         else:
-            found.counts.transferred_to_other += 1
-        found.touch()
+            subscription.counts.transferred_to_other += 1
+        subscription.touch()
         if sends_values:
-            self.repeat_values(found, now)
-        return found
+            self.repeat_values(subscription, now)
+        return subscription
 
     def repeat_values(self, subscription: Subscription, now: BothClocks) -> None:
-        """Publish the current value of each item that reports once more."""
+        """Resend the current value of every reporting item of a subscription."""
         subscription.sample(now.monotonic_ns)
         subscription.repeat_values()
         if subscription.repeat_some() and subscription not in self._repeating:
             self._repeating.append(subscription)
 
     def known(self, id: int) -> Subscription:  # noqa: A002
-        """One of any session, or of none. Raises `Refused`."""
-        found = self._all.get(id)
-        if found is None:
+        """Return a subscription by id, regardless of its session. Raises `Refused` if it does not exist."""
+        subscription = self._all.get(id)
+        if subscription is None:
             raise Refused(StatusCode.BadSubscriptionIdInvalid)
-        return found
+        return subscription
 
     def owned(self) -> Iterator[tuple[object, Subscription]]:
-        """Each of them, with its session; None where it was left behind."""
-        for found in self._all.values():
-            yield self._owners.get(found.id), found
+        """Yield the session and subscription for every subscription.
+
+        The session is None if it was abandoned.
+        """
+        for subscription in self._all.values():
+            yield self._owners.get(subscription.id), subscription
 
     def requests(self, session: object) -> int:
-        """Publish requests of a session that wait."""
+        """Return the number of queued Publish requests of a session."""
         client = self._clients.get(session)
         return 0 if client is None else client.requests
 
@@ -208,27 +228,30 @@ class Subscriptions:
         self,
         session: object,
         acknowledgements: Iterable[tuple[int, int]],
-        answer: Answer,
+        respond: Answer,
         *,
         expires_ns: int = 0,
         size_max: int = 0,
         now: BothClocks,
     ) -> None:
-        """A Publish request. `acknowledgements`: (subscription, sequence number).
+        """Handle a Publish request.
 
-        `size_max`: octets that the client takes in a response; 0 for any number.
+        `acknowledgements` holds (subscription id, sequence number) pairs. `size_max` is the largest response
+        that the client accepts, in bytes; 0 means no limit.
         """
         client = self._clients.setdefault(session, Client(self.limits))
         results = []
         for id_, sequence in acknowledgements:
-            found = client.subscriptions.get(id_)
-            known = found.acknowledge(sequence) if found else StatusCode.BadSubscriptionIdInvalid
-            results.append(known)
-        client.ask(answer, results, expires_ns=expires_ns, size_max=size_max, now=now)
+            subscription = client.subscriptions.get(id_)
+            status = (
+                subscription.acknowledge(sequence) if subscription else StatusCode.BadSubscriptionIdInvalid
+            )
+            results.append(status)
+        client.ask(respond, results, expires_ns=expires_ns, size_max=size_max, now=now)
         self._forget_if_idle(session)
 
     def republish(self, session: object, id: int, sequence: int) -> Message:  # noqa: A002
-        """A message that the client missed. Raises `Refused`."""
+        """Return a message that the client missed. Raises `Refused` if it is not available."""
         message = self.find(session, id).again(sequence)
         if message is None:
             raise Refused(StatusCode.BadMessageNotAvailable)
@@ -237,13 +260,16 @@ class Subscriptions:
     # Items
 
     def next_item_id(self) -> int:
-        """Of a new monitored item: unique in the server."""
-        found = self._next_item_id
-        self._next_item_id = found % COUNT_MAX + 1
-        return found
+        """Allocate a monitored item id that is unique within the server."""
+        item_id = self._next_item_id
+        self._next_item_id = item_id % COUNT_MAX + 1
+        return item_id
 
     def check_room(self, subscription: Subscription) -> None:
-        """Raises `Refused` where another item would be too many. Those left behind give way."""
+        """Raise `Refused` if another item would exceed a limit.
+
+        Abandoned subscriptions are deleted first to free capacity.
+        """
         limits = self.limits
         is_full = len(subscription.items) >= limits.subscription_items_max
         while not is_full and self.items >= limits.items_max:
@@ -252,29 +278,30 @@ class Subscriptions:
             self.refused_items += 1
             raise Refused(StatusCode.BadTooManyMonitoredItems)
 
-    def revised_queue(self, asked: int, *, has: int = 0) -> int:
-        """The length that a queue may have: never less than 1. `has`: what the item has already.
+    def revised_queue(self, requested: int, *, has: int = 0) -> int:
+        """Return the revised queue size, at least 1. `has` is the item's current queue size.
 
-        Long ones get a share of what is left: a client that asks for all it can get leaves room for others.
+        A long queue gets only a share of the remaining capacity, so that a client that requests the maximum
+        leaves some for others.
         """
-        room = self.limits.queued_max - self.queued + has
-        share = max(room // QUEUE_SHARES, min(room, QUEUE_ALWAYS))
-        return max(1, min(asked, self.limits.queue_max, share))
+        available = self.limits.queued_max - self.queued + has
+        share = max(available // QUEUE_SHARES, min(available, QUEUE_ALWAYS))
+        return max(1, min(requested, self.limits.queue_max, share))
 
     def add(self, subscription: Subscription, item: MonitoredItem) -> None:
-        """A new one: its first value is queued at once."""
+        """Add a monitored item. Its first value is queued immediately."""
         subscription.add(item)
         self.items += 1
         self.queued += item.size
         item.begin()
 
     def follow_points(self, sources: MovedSources) -> None:
-        """After a reload: have each item sampled where its tag is now."""
+        """Start moving every item to the current source of its tag after a reload."""
         self._moved, self._following = sources, self._each_item()
         self._follow_some()
 
     def _each_item(self) -> Iterator[tuple[Subscription, MonitoredItem]]:
-        """Those of all clients, while some come and go."""
+        """Yield the items of all subscriptions. Items may be added or removed during iteration."""
         for subscription in list(self._all.values()):
             for item in list(subscription.items.values()):
                 if subscription.items.get(item.id) is item:
@@ -292,7 +319,7 @@ class Subscriptions:
             self._moved = None
 
     def remove(self, subscription: Subscription, item: MonitoredItem) -> None:
-        """With all that waits of it."""
+        """Remove a monitored item and discard its queued values."""
         subscription.remove(item)
         self.items -= 1
         self.queued -= item.size
@@ -300,7 +327,10 @@ class Subscriptions:
     # Sessions
 
     def session_closed(self, session: object, *, deletes: bool) -> None:
-        """It is over. Its subscriptions go with it, or live on until another session takes them."""
+        """Handle a closed session.
+
+        Its subscriptions are deleted if `deletes` is true, and otherwise kept for transfer.
+        """
         client = self._clients.pop(session, None)
         if client is None:
             return
@@ -315,15 +345,16 @@ class Subscriptions:
     # Time
 
     def next_ns(self) -> int | None:
-        """When `tick` is due (monotonic)."""
+        """Return the monotonic time at which `tick` is next due, or None."""
         if self._repeating or self._ending or self._moved is not None:
             return 0
         return self._heap[0][0] if self._heap else None
 
     def tick(self, now: BothClocks) -> None:
-        """Publishing cycles whose time has come: first they, then their clients are served by priority.
+        """Run the publishing cycles that are due, then respond to their clients in order of priority.
 
-        With many items some are left for the next call, which is due at once: devices are read in between.
+        With many items, some work is left for the next call, which is due immediately. This lets devices be
+        polled in between.
         """
         self._end_some()
         self._follow_some()
@@ -332,23 +363,23 @@ class Subscriptions:
         heap, served, items = self._heap, {}, 0
         while heap and heap[0][0] <= now.monotonic_ns and items < TICK_ITEMS:
             due_ns, id_ = heapq.heappop(heap)
-            found = self._all.get(id_)
-            if found is None or found.next_ns != due_ns:
-                continue  # gone, or changed meanwhile
-            items += len(found.items)
+            subscription = self._all.get(id_)
+            if subscription is None or subscription.next_ns != due_ns:
+                continue  # deleted or rescheduled in the meantime
+            items += len(subscription.items)
             session = self._owners.get(id_)
             client = self._clients.get(session) if session is not None else None
             is_alive = True
             try:
-                is_alive = found.cycle(
+                is_alive = subscription.cycle(
                     now.monotonic_ns, is_attended=client is not None and client.is_attended
                 )
-            finally:  # a fault is logged by the server, and the next cycle comes
+            finally:  # schedule the next cycle even after an exception, which the server logs
                 if is_alive:
-                    self._schedule(found)
+                    self._schedule(subscription)
             if not is_alive:
                 self.expired += 1
-                self._take_away(found, StatusCode.BadTimeout, now)
+                self._take_away(subscription, StatusCode.BadTimeout, now)
                 self._remove(id_)
             if client is not None:
                 served[session] = client
@@ -366,13 +397,15 @@ class Subscriptions:
 
     def _schedule(self, subscription: Subscription) -> None:
         heapq.heappush(self._heap, (subscription.next_ns, subscription.id))
-        if len(self._heap) > 2 * len(self._all) + HEAP_SPARE:  # most are of subscriptions that are gone
-            self._heap[:] = sorted((one.next_ns, one.id) for one in self._all.values())
+        if len(self._heap) > 2 * len(self._all) + HEAP_SPARE:  # most heap entries are obsolete
+            self._heap[:] = sorted(
+                (subscription.next_ns, subscription.id) for subscription in self._all.values()
+            )
 
-    # Ends
+    # Removal
 
     def _take_away(self, subscription: Subscription, status: StatusCode, now: BothClocks) -> None:
-        """From its session, which is told."""
+        """Detach a subscription from its session and notify the client with `status`."""
         client = self._clients.get(self._owners.pop(subscription.id, None))
         if client is not None:
             del client.subscriptions[subscription.id]
@@ -380,37 +413,40 @@ class Subscriptions:
             client.serve(now)
 
     def _remove(self, id_: int) -> None:
-        found = self._all.pop(id_)
+        subscription = self._all.pop(id_)
         client = self._clients.get(self._owners.pop(id_, None))
         if client is not None:
             client.subscriptions.pop(id_, None)
         self._abandoned.pop(id_, None)
-        items = list(found.items.values())
-        found.items.clear()
+        items = list(subscription.items.values())
+        subscription.items.clear()
         self.items -= len(items)
         self.queued -= sum([item.size for item in items])
         self._ending.extend(items)
         self._end_some()
 
     def _end_some(self) -> None:
-        """They are no longer sampled."""
+        """Stop sampling the next batch of items of deleted subscriptions."""
         ending = self._ending
         for _ in range(min(END_ITEMS, len(ending))):
             ending.popleft().end()
 
-    def _remove_one_left_behind(self, keep: Subscription | None = None) -> bool:
-        """Whether there was one: of a session that is over, else the one whose client is gone longest."""
+    def _remove_one_left_behind(self, exclude: Subscription | None = None) -> bool:
+        """Delete one abandoned subscription and return whether there was one.
+
+        Subscriptions of closed sessions go first, then the longest idle one of a disconnected client.
+        """
         if self._abandoned:
             self._remove(next(iter(self._abandoned)))
             return True
-        gone = [
+        disconnected = [
             self._all[id_]
             for id_, session in self._owners.items()
-            if self._all[id_] is not keep and not self._is_connected(session)
+            if self._all[id_] is not exclude and not self._is_connected(session)
         ]
-        if gone:
-            self._remove(max(gone, key=lambda one: one.idle_ns).id)
-        return bool(gone)
+        if disconnected:
+            self._remove(max(disconnected, key=lambda subscription: subscription.idle_ns).id)
+        return bool(disconnected)
 
     def _forget_if_idle(self, session: object) -> None:
         client = self._clients[session]
@@ -424,11 +460,11 @@ class Subscriptions:
     def _revised(
         self, interval_ms: float, lifetime: int, keep_alive: int, notifications_max: int, priority: int
     ) -> Settings:
-        """What cannot be had is revised, never refused (5.14.2.1)."""
+        """Return the revised settings. Out-of-range values are clamped, never rejected (5.14.2.1)."""
         limits = self.limits
         shortest, longest = limits.publishing_min_ns, limits.publishing_max_ns
-        asked_ns = interval_ms * 1e6 if math.isfinite(interval_ms) else 0.0
-        interval_ns = int(min(max(asked_ns, shortest), longest))
+        requested_ns = interval_ms * 1e6 if math.isfinite(interval_ms) else 0.0
+        interval_ns = int(min(max(requested_ns, shortest), longest))
         cycles_max = max(limits.lifetime_max_ns // interval_ns, LIFETIME_FACTOR)
         keep_alive = min(keep_alive or KEEP_ALIVE_DEFAULT, cycles_max // LIFETIME_FACTOR)
         lifetime = min(max(lifetime, keep_alive * LIFETIME_FACTOR), cycles_max)

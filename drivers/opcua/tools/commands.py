@@ -1,4 +1,6 @@
-"""`gateway opcua certificates|trust|renew`, `gateway probe opcua` and `gateway simulate opcua`."""
+"""The commands `gateway opcua certificates|trust|renew`, `gateway probe opcua` and `gateway
+simulate opcua`.
+"""
 
 from __future__ import annotations
 
@@ -27,9 +29,9 @@ _OPTIONS: Final = (
         "--folder",
         type=click.Path(path_type=Path, exists=True, file_okay=False),
         metavar="DIR",
-        help="Folder of the certificates, if the configuration names one.",
+        help="Certificate folder, if the configuration sets one.",
     ),
-    click.option("--link", metavar="LINK", help="The link, if several have certificates."),
+    click.option("--link", metavar="LINK", help="Link name, required if several links have certificates."),
     state_option(),
 )
 
@@ -42,88 +44,95 @@ def _options(command: Command) -> Command:
 
 @click.group()
 def opcua() -> None:
-    """Certificates of OPC UA servers and clients."""
+    """Manage OPC UA server and client certificates."""
 
 
 @opcua.command(short_help="List certificates.")
 @_options
 def certificates(**where: Any) -> None:
-    """List the gateway's certificate, and those of others: trusted, rejected."""
+    """List own, trusted, issuer and rejected certificates."""
     folders = _folders(**where)
     for folder in folders:
         if len(folders) > 1:
             echo(f"{folder.name}:")
-        for place in PLACES:
-            for path, certificate in _certificates(folder / place):
+        for subfolder in PLACES:
+            for path, certificate in _certificates(folder / subfolder):
                 until = f"{certificate.not_valid_after_utc:%Y-%m-%d}"
-                echo(f"{place:9} {path.name:50} until {until}  {_uri(certificate)}")
+                echo(f"{subfolder:9} {path.name:50} until {until}  {_uri(certificate)}")
 
 
-@opcua.command(short_help="Trust a client or server that was rejected.")
+@opcua.command(short_help="Trust a rejected client or server.")
 @click.argument("name")
 @_options
 def trust(name: str, **where: Any) -> None:
-    """Trust the client or server whose rejected certificate has NAME in its file name.
+    """Trust a rejected client or server.
 
-    No restart is needed: the next attempt to connect succeeds.
+    NAME is any part of the rejected certificate's file name. No restart is needed: the next connection
+    attempt succeeds.
     """
     folder = _folder(**where)
     rejected = [path for path, _ in _certificates(folder / "rejected")]
-    found = [path for path in rejected if name.lower() in path.name.lower()]
-    if len(found) != 1:
-        which = ", ".join(path.name for path in found or rejected) or "nobody was rejected"
-        said = f"{len(found)} rejected certificates have {name!r} in their names"
-        raise GatewayError(f"{said}, expected one: {which}")
+    matches = [path for path in rejected if name.lower() in path.name.lower()]
+    if len(matches) != 1:
+        which = ", ".join(path.name for path in matches or rejected) or "there are no rejected certificates"
+        summary = f"found {len(matches)} rejected certificates matching {name!r}"
+        raise GatewayError(f"{summary}, expected one: {which}")
     (folder / "trusted").mkdir(exist_ok=True)
-    found[0].rename(folder / "trusted" / found[0].name)
-    echo(f"{found[0].name} is trusted from the next attempt to connect on")
+    matches[0].rename(folder / "trusted" / matches[0].name)
+    echo(f"{matches[0].name} is trusted from the next connection attempt")
 
 
-@opcua.command(short_help="Give the server a new certificate.")
-@click.option("--yes", "is_sure", is_flag=True, help="Do not ask.")
+@opcua.command(short_help="Renew the server's certificate.")
+@click.option("--yes", "is_sure", is_flag=True, help="Do not ask for confirmation.")
 @_options
 def renew(is_sure: bool, **where: Any) -> None:  # noqa: FBT001 - click
-    """Give the server a new certificate at its next start. Every client has to trust it anew."""
+    """Renew the server's certificate at its next start.
+
+    Every client must then trust the new certificate.
+    """
     from drivers.opcua.certificates import CertificateFolder
 
     folder = _folder(**where)
     if not is_sure:
-        click.confirm("Clients that trust the old certificate are cut off. Go on?", abort=True)
+        click.confirm("Clients cannot connect until they trust the new certificate. Continue?", abort=True)
     CertificateFolder(folder).retire()
-    echo("the old certificate is put aside: restart the gateway, then trust the new one in every client")
+    echo("old certificate retired: restart the gateway, then trust the new certificate in every client")
 
 
-def _folder(**where: Any) -> Path:
-    found = _folders(**where)
-    if len(found) > 1:
-        names = ", ".join(path.name for path in found)
-        raise GatewayError(f"{found[0].parent} has those of several links ({names}): name one with --link")
-    return found[0]
+def _folder(**options: Any) -> Path:
+    folders = _folders(**options)
+    if len(folders) > 1:
+        names = ", ".join(path.name for path in folders)
+        raise GatewayError(
+            f"{folders[0].parent} contains certificates of several links ({names}): select one with --link"
+        )
+    return folders[0]
 
 
 def _folders(*, folder: Path | None, link: str | None, state: Path | None) -> list[Path]:
-    """Those of the links; at least one."""
+    """Return the certificate folders that the options select. Raises `GatewayError` if there are none."""
     from drivers.opcua.certificates import FOLDER
     from gateway.terminal.http_client import usual_state
 
     if folder is not None:
         return [folder]
-    home = (state or usual_state()) / FOLDER
-    found = sorted(path for path in home.iterdir() if path.is_dir()) if home.is_dir() else []
+    base_dir = (state or usual_state()) / FOLDER
+    folders = sorted(path for path in base_dir.iterdir() if path.is_dir()) if base_dir.is_dir() else []
     if link is not None:
-        found = [path for path in found if path.name == link]
-    if not found:
+        folders = [path for path in folders if path.name == link]
+    if not folders:
         raise GatewayError(
-            f"found no certificates{f' of {link}' if link else ''} in {home}: name their --folder"
+            f"found no certificates{f' of {link}' if link else ''} in {base_dir}: specify their folder with "
+            "--folder"
         )
-    return found
+    return folders
 
 
 def _certificates(folder: Path) -> Iterator[tuple[Path, x509.Certificate]]:
     from drivers.opcua.certificates import read_certificates
 
     return read_certificates(
-        folder, lambda file, reason: echo(f"{file} is no certificate: {reason}", err=True)
+        folder, lambda file, reason: echo(f"{file} is not a valid certificate: {reason}", err=True)
     )
 
 
@@ -134,7 +143,10 @@ def _uri(certificate: x509.Certificate) -> str:
 
 
 def url_of(text: str) -> str:
-    """`10.0.0.30`, `plc:4841` or `opc.tcp://plc:4841/path` as a whole URL. Raises `click.UsageError`."""
+    """Expand `10.0.0.30`, `plc:4841` or `opc.tcp://plc:4841/path` to a full URL.
+
+    Raises `click.UsageError` if it is invalid.
+    """
     from pydantic_core import PydanticCustomError
 
     from drivers.opcua.one_shot_client import PORT
@@ -142,7 +154,7 @@ def url_of(text: str) -> str:
 
     scheme, _, rest = text.rpartition("://")
     if scheme.lower() not in {"", "opc.tcp"}:
-        raise click.UsageError(f"URL: found {text!r}, expected one such as opc.tcp://10.0.0.30:{PORT}")
+        raise click.UsageError(f"URL: found {text!r}, expected a URL such as opc.tcp://10.0.0.30:{PORT}")
     host, _, path = rest.partition("/")
     try:
         return f"opc.tcp://{host_port(host, PORT)}/{path}"
@@ -153,27 +165,36 @@ def url_of(text: str) -> str:
 @click.command()
 @click.argument("arguments", metavar="URL ACTION [NODE …]", nargs=-1, required=True)
 @click.option(
-    "--security", type=click.Choice(("sign_encrypt", "sign", "none")), help="Default: the best offered."
+    "--security",
+    type=click.Choice(("sign_encrypt", "sign", "none")),
+    help="Security mode. Default: the most secure one offered.",
 )
-@click.option("--user", default="", help="Log in as this user. The password is asked for.")
+@click.option("--user", default="", help="Log in as this user. Prompts for the password.")
 @click.option(
-    "--depth", type=click.IntRange(1, 20), default=1, show_default=True, help="With browse: levels."
+    "--depth",
+    type=click.IntRange(1, 20),
+    default=1,
+    show_default=True,
+    help="For browse: number of levels to show.",
 )
 @click.option(
-    "--for", "for_ns", type=DURATION, default="10s", show_default=True, help="With subscribe: how long."
+    "--for",
+    "for_ns",
+    type=DURATION,
+    default="10s",
+    show_default=True,
+    help="For subscribe: how long to stay subscribed.",
 )
-@click.option(
-    "--timeout", type=DURATION, default="10s", show_default=True, help="Longest wait for an answer."
-)
+@click.option("--timeout", type=DURATION, default="10s", show_default=True, help="Response timeout.")
 @click.option(
     "--certificates",
     type=click.Path(path_type=Path, file_okay=False),
     default=Path("opcua-probe"),
     show_default=True,
     metavar="DIR",
-    help="Folder of this client's own certificate. It is made when it is first needed.",
+    help="Folder for this client's certificate, which is created on first use.",
 )
-@click.option("--yes", "is_sure", is_flag=True, help="Do not ask before something is written or called.")
+@click.option("--yes", "is_sure", is_flag=True, help="Write or call without asking for confirmation.")
 def probe(
     arguments: tuple[str, ...],
     security: str | None,
@@ -184,14 +205,14 @@ def probe(
     certificates: Path,
     is_sure: bool,  # noqa: FBT001 - click
 ) -> None:
-    """Ask an OPC UA server by hand.
+    """Browse, read and write an OPC UA server.
 
     \b
     ACTION: endpoints, browse [NODE], read NODE …, subscribe NODE …, write NODE VALUE,
             call OBJECT METHOD [VALUE …]
     NODE:   i=85, "ns=2;s=Temp", "nsu=urn:acme:press;s=Temp" or a path: /Press/Temperature
-    VALUE:  of a method also an array, "1, 2, 3", or with its type, int32:5.
-            Write -- in front of a negative number
+    VALUE:  a method argument may also be an array, "1, 2, 3", or have a type, int32:5.
+            Put -- before a negative number
     \b
       gateway probe opcua 10.0.0.30 endpoints
       gateway probe opcua opc.tcp://10.0.0.30:4840 browse --depth 3
@@ -204,11 +225,11 @@ def probe(
 
     url, action, *nodes = (*arguments, "", "")[: max(2, len(arguments))]
     needed = {"read": 1, "subscribe": 1, "write": 2, "call": 2}.get(action, 0)
-    most = {"endpoints": 0, "browse": 1, "write": 2}.get(action, 1000)
+    count_max = {"endpoints": 0, "browse": 1, "write": 2}.get(action, 1000)
     if action not in ACTIONS:
         raise click.UsageError(f"ACTION: found {action!r}, expected {', '.join(ACTIONS)}")
-    if not needed <= len(nodes) <= most:
-        raise click.UsageError(f"{action}: found {' '.join(nodes) or 'nothing'} behind it: see --help")
+    if not needed <= len(nodes) <= count_max:
+        raise click.UsageError(f"{action}: found {' '.join(nodes) or 'nothing'} as arguments: see --help")
     login = Login(user, ask_password(user) if user else "")
     options = Options(
         url=url_of(url),

@@ -1,6 +1,6 @@
-"""`gateway import opcua URL`: browses a server, and writes a configuration that reads its variables.
+"""`gateway import opcua URL`: browse a server and write a configuration that reads its variables.
 
-Machines of one type get one device map, in which addresses are paths from the machine on.
+Machines of the same type share one device map, whose addresses are browse paths relative to the machine.
 """
 
 from __future__ import annotations
@@ -54,7 +54,10 @@ def read_server(
     security: str | None = None,
     default_type: str = "float",
 ) -> Draft:
-    """What fits `match`. Raises `ConfigError` where the server cannot be asked."""
+    """Return a draft configuration for the variables selected by `match`.
+
+    Raises `ConfigError` if the server cannot be browsed.
+    """
     from drivers.opcua.tools.commands import url_of
     from gateway.aio.loop import run
     from gateway.terminal.password import ask_password
@@ -78,7 +81,7 @@ def read_server(
 FORMATS: Final = (
     ImportFormat(
         name="opcua",
-        note="FILE is the address of a server, which is browsed",
+        note="FILE is the URL of the server to browse",
         read=read_server,
         asks_device=True,
         options=[
@@ -86,7 +89,7 @@ FORMATS: Final = (
             click.Option(
                 ["--security"],
                 type=click.Choice(("sign_encrypt", "sign", "none")),
-                help="For opcua: the security mode. Default: the best offered.",
+                help="For opcua: security mode. Default: the most secure one offered.",
             ),
             click.Option(
                 ["--default-type"],
@@ -96,7 +99,8 @@ FORMATS: Final = (
             click.Option(
                 ["--match"],
                 metavar="PATH",
-                help="For opcua: only these variables: '/Press*/Temperature'; ** stands for several names.",
+                help="For opcua: import only matching variables, such as '/Press*/Temperature'; ** matches "
+                "several levels.",
             ),
         ],
     ),
@@ -109,7 +113,8 @@ async def _asking(
 ) -> AsyncIterator[tuple[OneShotClient, SecurityMode]]:
     clock = SystemClock()
     offered = await endpoints(url, clock=clock, within_s=TIMEOUT_S)
-    folder = CertificateFolder(Path("opcua-probe"))  # as `gateway probe`: the server trusts it once
+    # shared with `gateway probe`, so the server has to trust only one certificate
+    folder = CertificateFolder(Path("opcua-probe"))
     identity = await asyncio.to_thread(folder.open_identity, APPLICATION_URI, ["localhost"], clock.wall_ns())
     security = choose(offered, identity, mode=mode)
     async with probe_session(
@@ -126,49 +131,60 @@ async def draft_of(
     mode: SecurityMode | None = None,
     default_type: str = "float",
 ) -> Draft:
-    """Browse a server, by default in the best security mode that it offers. Raises `GatewayError`."""
+    """Browse a server and return a draft configuration. Raises `GatewayError` on failure.
+
+    By default, the most secure mode that the server offers is used.
+    """
     async with _asking(url, login, mode) as (client, mode):
         source = ProbedNodes(client)
-        found = await browse_all(source, glob or PathGlob(EVERYTHING))
-        answers = await ask_about(source, found.variables)
-        types = await _type_names(source, found)
-        answers = await _with_abstract_types(source, answers._replace(default_type=default_type))
+        browsed = await browse_all(source, glob or PathGlob(EVERYTHING))
+        details = await ask_about(source, browsed.variables)
+        types = await _type_names(source, browsed)
+        details = await _with_abstract_types(source, details._replace(default_type=default_type))
     keys: dict[str, Any] = {"driver": "opcua", "url": url.rstrip("/"), "security": _MODES[mode]}
     if login.user:
         keys |= {"username": login.user, "password_file": "password.txt"}
     draft = Draft(source=url, links={LINK: keys})
-    machines, others = machines_of(found, types)
+    machines, others = machines_of(browsed, types)
     for machine in machines:
-        _add_machine(draft, machine, answers)
-    for one in others:
-        device = name_of_path(one.names[:1] if len(one.names) > 1 else [LINK])
+        _add_machine(draft, machine, details)
+    for variable in others:
+        device = name_of_path(variable.names[:1] if len(variable.names) > 1 else [LINK])
         tags = draft.devices.setdefault(device, DraftDevice(device, {"link": LINK})).tags
-        _add_tag(tags, one.names[1:] or one.names, address_text(one.node, answers.uris), one, answers)
+        _add_tag(
+            tags,
+            variable.names[1:] or variable.names,
+            address_text(variable.node, details.uris),
+            variable,
+            details,
+        )
     for owner in (*draft.templates.values(), *draft.devices.values()):
         for tag in owner.tags.values():
             if tag.guessed:
-                text = f"{owner.name}/{tag.name}: guessed the type: {tag.comment}"
+                text = f"{owner.name}/{tag.name}: type guessed: {tag.comment}"
                 draft.remarks.append(Remark(FilePosition(url, 1, 1), text))
     if login.user:
-        draft.remarks.append(Remark(FilePosition(url, 1, 1), "put the user's password into password.txt"))
+        draft.remarks.append(Remark(FilePosition(url, 1, 1), "save the user's password in password.txt"))
     return draft
 
 
-async def _with_abstract_types(source: ProbedNodes, answers: Answers) -> Answers:
-    """Return `answers` with the variables whose next value can have another type than the current one."""
-    nodes, types, untyped = list(answers.types), dict(answers.types), set()
+async def _with_abstract_types(source: ProbedNodes, details: Answers) -> Answers:
+    """Return `details` updated for variables with an abstract data type, whose next value may have a
+    different type.
+    """
+    nodes, types, untyped = list(details.types), dict(details.types), set()
     for node, data in zip(nodes, await source.read(nodes, attribute=DATA_TYPE), strict=True):
         data_type = None if data.value is None else data.value.value
         if data_type == _NUMBER and types[node] == "int":
             types[node] = "float"
         elif data_type == _BASE_DATA_TYPE:
             untyped.add(node)
-    return answers._replace(types=types, untyped=frozenset(untyped))
+    return details._replace(types=types, untyped=frozenset(untyped))
 
 
-async def _type_names(source: ProbedNodes, found: Browsed) -> dict[NodeId, str]:
-    """Of the types that are not the standard's."""
-    nodes = [*{one.type: None for one in found.objects.values() if one.type.namespace}]
+async def _type_names(source: ProbedNodes, browsed: Browsed) -> dict[NodeId, str]:
+    """Return the browse names of the server's non-standard object types, by NodeId."""
+    nodes = [*{branch.type: None for branch in browsed.objects.values() if branch.type.namespace}]
     names: dict[NodeId, str] = {}
     for node, data in zip(nodes, await source.read(nodes, attribute=BROWSE_NAME), strict=True):
         value = None if data.value is None else data.value.value
@@ -177,35 +193,41 @@ async def _type_names(source: ProbedNodes, found: Browsed) -> dict[NodeId, str]:
     return names
 
 
-def _add_machine(draft: Draft, machine: Machine, answers: Answers) -> None:
-    """A device that uses the map of its type, or one of its own where it differs."""
+def _add_machine(draft: Draft, machine: Machine, details: Answers) -> None:
+    """Add a device for a machine.
+
+    It uses the device map of its type, or a separate map if its tags differ.
+    """
     tags: dict[str, DraftTag] = {}
-    for one in machine.variables:
-        names = one.names[len(machine.names) :]
-        _add_tag(tags, names, path_text(names), one, answers)
+    for variable in machine.variables:
+        names = variable.names[len(machine.names) :]
+        _add_tag(tags, names, path_text(names), variable, details)
     template = _map_name(draft, machine.type, tags)
     draft.templates.setdefault(template, DraftDevice(template, {}, tags, comment=machine.type))
     device = free_name(name_of_path(machine.names[-1:]), draft.devices)
-    root = address_text(machine.node, answers.uris)
+    root = address_text(machine.node, details.uris)
     draft.devices[device] = DraftDevice(device, {"link": LINK, "root": root, "use": template})
 
 
 def _map_name(draft: Draft, kind: str, tags: dict[str, DraftTag]) -> str:
-    """Of a map with exactly these tags, which may be there already."""
-    wanted = name = name_of_path([kind])
+    """Return the name of an existing device map with exactly these tags, or else an unused name."""
+    base_name = name = name_of_path([kind])
     count = 1
     while name in draft.templates and draft.templates[name].tags != tags:
         count += 1
-        name = f"{wanted}-{count}"
+        name = f"{base_name}-{count}"
     return name
 
 
 def _add_tag(
-    tags: dict[str, DraftTag], names: Iterable[str], at: str, one: Variable, answers: Answers
+    tags: dict[str, DraftTag], names: Iterable[str], at: str, variable: Variable, details: Answers
 ) -> None:
     name = free_name(name_of_path(names), tags)
-    tag = tags[name] = DraftTag(name, {"at": at, **keys_of(one, answers)})
-    if one.node not in answers.types:
-        tag.comment, tag.guessed = "it has no value now: check its type", ("type",)
-    elif one.node in answers.untyped:
-        tag.comment, tag.guessed = "the server allows any type; this is that of its current value", ("type",)
+    tag = tags[name] = DraftTag(name, {"at": at, **keys_of(variable, details)})
+    if variable.node not in details.types:
+        tag.comment, tag.guessed = "the variable has no current value: check its type", ("type",)
+    elif variable.node in details.untyped:
+        tag.comment, tag.guessed = (
+            "the server allows any type; this is the type of the current value",
+            ("type",),
+        )

@@ -1,4 +1,6 @@
-"""Which objects of a server are machines: those of a type that is not the standard's, and siblings alike."""
+"""Detection of machines among a server's objects: objects of a non-standard type, and siblings with identical
+variables.
+"""
 
 from __future__ import annotations
 
@@ -11,57 +13,64 @@ from drivers.opcua.client.variables import Browsed, Variable
 from drivers.opcua.wire.values import NodeId
 
 Path: TypeAlias = tuple[str, ...]
-TAGS_MIN: Final = 2  # that objects have in common before they are taken for machines of a kind
+TAGS_MIN: Final = 2  # minimum number of variables that siblings must share to count as machines of one type
 
 
 class Machine(NamedTuple):
-    """One of them, with the variables below it."""
+    """An object identified as a machine, with the variables below it."""
 
     node: NodeId
     names: Path
-    type: str  # of the server, or what its siblings have in common
+    type: str  # the server's type name, or the common prefix of the siblings' names
     variables: list[Variable]
 
 
-def machines_of(found: Browsed, types: Mapping[NodeId, str]) -> tuple[list[Machine], list[Variable]]:
-    """The machines, and the variables that belong to none. `types`: names of those that are not standard."""
+def machines_of(browsed: Browsed, types: Mapping[NodeId, str]) -> tuple[list[Machine], list[Variable]]:
+    """Return the machines and the variables outside any machine.
+
+    `types` holds the names of non-standard types.
+    """
     below: dict[Path, list[Variable]] = defaultdict(list)
-    for one in found.variables:
-        for length in range(1, len(one.names)):
-            below[one.names[:length]].append(one)
-    kinds = {path: types.get(branch.type, "") for path, branch in found.objects.items()}
-    alike = _alike(found, below, kinds)
+    for variable in browsed.variables:
+        for length in range(1, len(variable.names)):
+            below[variable.names[:length]].append(variable)
+    kinds = {path: types.get(branch.type, "") for path, branch in browsed.objects.items()}
+    alike = _alike(browsed, below, kinds)
     machines: dict[Path, Machine] = {}
-    for path in sorted(found.objects, key=len):
+    for path in sorted(browsed.objects, key=len):
         if not any(path[:length] in machines for length in range(1, len(path))):
-            kind, own = kinds[path] or alike.get(path, ""), below.get(path, [])
-            if kind and own and _has_paths(own):
-                machines[path] = Machine(found.objects[path].node, path, kind, own)
+            kind, variables = kinds[path] or alike.get(path, ""), below.get(path, [])
+            if kind and variables and _has_paths(variables):
+                machines[path] = Machine(browsed.objects[path].node, path, kind, variables)
     others = [
-        one for one in found.variables if not any(one.names[:n] in machines for n in range(1, len(one.names)))
+        variable
+        for variable in browsed.variables
+        if not any(variable.names[:n] in machines for n in range(1, len(variable.names)))
     ]
     return [*machines.values()], others
 
 
 def _alike(
-    found: Browsed, below: Mapping[Path, list[Variable]], kinds: Mapping[Path, str]
+    browsed: Browsed, below: Mapping[Path, list[Variable]], kinds: Mapping[Path, str]
 ) -> dict[Path, str]:
-    """Objects of no special type, next to others with the same variables: `press-1` and `press-2`."""
+    """Return a type name for each untyped object that has siblings with the same variables, such as `press-1`
+    and `press-2`.
+    """
     groups: dict[tuple[Path, frozenset[Path]], list[Path]] = defaultdict(list)
-    for path in found.objects:
-        own = frozenset(one.names[len(path) :] for one in below.get(path, ()))
-        if len(own) >= TAGS_MIN and not kinds[path]:
-            groups[path[:-1], own].append(path)
+    for path in browsed.objects:
+        relative_paths = frozenset(variable.names[len(path) :] for variable in below.get(path, ()))
+        if len(relative_paths) >= TAGS_MIN and not kinds[path]:
+            groups[path[:-1], relative_paths].append(path)
     return {path: _common_name(paths) for paths in groups.values() if len(paths) > 1 for path in paths}
 
 
 def _common_name(paths: list[Path]) -> str:
-    """What their names begin with."""
+    """Return the common prefix of the objects' names, without trailing digits or punctuation."""
     first, *others = [path[-1] for path in paths]
-    size = next((n for n in range(len(first), 0, -1) if all(one[:n] == first[:n] for one in others)), 0)
+    size = next((n for n in range(len(first), 0, -1) if all(name[:n] == first[:n] for name in others)), 0)
     return re.sub(r"[\W\d_]+$", "", first[:size]) or first
 
 
 def _has_paths(variables: list[Variable]) -> bool:
-    """Whether each can be found by its path."""
-    return len({one.names for one in variables}) == len(variables)
+    """Return whether every variable has a unique browse path."""
+    return len({variable.names for variable in variables}) == len(variables)

@@ -1,4 +1,6 @@
-"""`gateway probe opcua URL call`: a method with its arguments, each in the type that the server wants."""
+"""`gateway probe opcua URL call`: call a method, converting each argument to the type that the server
+declares.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,7 @@ HAS_PROPERTY: Final = NodeId(0, 46)
 
 
 class Argument(NamedTuple):
-    """As a method describes it."""
+    """A method argument as declared by the server."""
 
     name: str
     kind: BuiltInType | StructureType  # VARIANT: any type
@@ -40,13 +42,20 @@ class Argument(NamedTuple):
 
     @property
     def is_array(self) -> bool:
-        """Whether it is one of one dimension (Part 3, 5.6.2)."""
+        """Whether the argument is a one-dimensional array (Part 3, 5.6.2)."""
         return self.rank in {0, 1}
 
     def parse(self, text: str) -> Variant:
-        """Raises `click.UsageError`, or `GatewayError` for what cannot be typed."""
+        """Parse command-line text as a value of this argument.
+
+        Raises `click.UsageError` for invalid text, or `GatewayError` for a type that cannot be entered on the
+        command line.
+        """
         if self.rank > 1 or self.kind in {BuiltInType.EXTENSION_OBJECT, BuiltInType.DATA_VALUE}:
-            raise GatewayError(f"{self.name} is a matrix or any structure, which cannot be typed here")
+            raise GatewayError(
+                f"{self.name} is a matrix or a structure of unspecified type, which cannot be entered on the "
+                "command line"
+            )
         try:
             if isinstance(self.kind, StructureType):
                 return variant_of(self.kind, json.loads(text), is_array=self.is_array)
@@ -68,33 +77,33 @@ async def call(
     is_sure: bool,
     echo: Callable[[str], None],
 ) -> int:
-    """Call a method of the object `owner`, and print what it returns; 0 where it was done."""
-    wanted, returned = await _describe(client, method)
-    if len(texts) != len(wanted):
-        expected = ", ".join(map(str, wanted)) or "none"
+    """Call a method of the object `owner` and print its outputs. Return the exit code, 0 on success."""
+    inputs, returned = await _describe(client, method)
+    if len(texts) != len(inputs):
+        expected = ", ".join(map(str, inputs)) or "none"
         count = counted(len(texts), "argument")
         raise click.UsageError(f"{words(method)}: found {count}, expected {expected}")
-    values = [one.parse(text) for one, text in zip(wanted, texts, strict=True)]
-    given = ", ".join(f"{one.name}={text}" for one, text in zip(wanted, texts, strict=True))
-    if not is_meant(f"call {words(method)} with {given or 'no arguments'}", is_sure=is_sure):
+    values = [argument.parse(text) for argument, text in zip(inputs, texts, strict=True)]
+    summary = ", ".join(f"{argument.name}={text}" for argument, text in zip(inputs, texts, strict=True))
+    if not is_meant(f"call {words(method)} with {summary or 'no arguments'}", is_sure=is_sure):
         return 1
-    asked = structures.CallMethodRequest(object_id=owner, method_id=method, input_arguments=values)
-    (result,) = (await client.ask(structures.CallRequest(methods_to_call=[asked]))).results
+    method_request = structures.CallMethodRequest(object_id=owner, method_id=method, input_arguments=values)
+    (result,) = (await client.ask(structures.CallRequest(methods_to_call=[method_request]))).results
     echo(name_of(result.status_code))
-    for one, status in zip(wanted, result.input_argument_results, strict=False):
+    for argument, status in zip(inputs, result.input_argument_results, strict=False):
         if status >> 30:
-            echo(f"  {one.name}: {name_of(status)}")
-    names = [one.name for one in returned]
-    answers = [DataValue(value) for value in result.output_arguments]
-    types = await types_in(client, answers)
-    for place, value in enumerate(answers):
-        name = names[place] if place < len(names) else str(place + 1)
+            echo(f"  {argument.name}: {name_of(status)}")
+    names = [argument.name for argument in returned]
+    outputs = [DataValue(value) for value in result.output_arguments]
+    types = await types_in(client, outputs)
+    for index, value in enumerate(outputs):
+        name = names[index] if index < len(names) else str(index + 1)
         echo(f"  {name}  {shown(value, types)}")
     return int(bool(result.status_code >> 30))
 
 
 async def _describe(client: OneShotClient, method: NodeId) -> tuple[list[Argument], list[Argument]]:
-    """What it takes and returns. One without a description has none."""
+    """Return a method's input and output arguments. A missing argument property means no arguments."""
     paths = [
         structures.BrowsePath(
             starting_node=method,
@@ -118,16 +127,16 @@ async def _describe(client: OneShotClient, method: NodeId) -> tuple[list[Argumen
 async def _arguments(client: OneShotClient, targets: Sequence[Any]) -> list[Argument]:
     if not targets:
         return []
-    asked = structures.ReadValueId(node_id=targets[0].target_id.node_id, attribute_id=VALUE)
-    (found,) = (await client.ask(structures.ReadRequest(nodes_to_read=[asked]))).results
-    listed = [] if found.value is None else found.value.value or []
-    described: list[Any] = [structures.decode_extension(one) for one in listed]
+    read_id = structures.ReadValueId(node_id=targets[0].target_id.node_id, attribute_id=VALUE)
+    (result,) = (await client.ask(structures.ReadRequest(nodes_to_read=[read_id]))).results
+    listed = [] if result.value is None else result.value.value or []
+    described: list[Any] = [structures.decode_extension(encoded) for encoded in listed]
     finder = TypeFinder(ProbedNodes(client), {})
     try:
-        kinds = [await finder.kind_of(one.data_type) for one in described]
+        kinds = [await finder.kind_of(argument.data_type) for argument in described]
     except ValueError as error:
         raise GatewayError(str(error)) from None
     return [
-        Argument(one.name or str(place), kind, one.value_rank)
-        for place, (one, kind) in enumerate(zip(described, kinds, strict=True), 1)
+        Argument(argument.name or str(index), kind, argument.value_rank)
+        for index, (argument, kind) in enumerate(zip(described, kinds, strict=True), 1)
     ]

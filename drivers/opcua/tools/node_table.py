@@ -1,10 +1,11 @@
-"""Makes `nodes/standard_nodes.jsonl` of the OPC Foundation's node set.
+"""Generate `nodes/standard_nodes.jsonl` from the OPC Foundation's node set.
 
-git clone https://github.com/OPCFoundation/UA-Nodeset
-python -m drivers.opcua.tools.node_table UA-Nodeset/Schema
+    git clone https://github.com/OPCFoundation/UA-Nodeset
+    python -m drivers.opcua.tools.node_table UA-Nodeset/Schema
 
-A line for each node, in the order of their numbers: `[number, class, name, references, more]`. References are
-pairs of type and target; the type is negative where the reference leads here. `more` is a `StandardNode`'s.
+The table has one line per node, sorted by numeric identifier: `[number, class, name, references, more]`.
+References are pairs of type and target; the type is negative for an inverse reference. `more` holds the
+optional attributes (see `StandardNode`).
 """
 
 from __future__ import annotations
@@ -32,12 +33,14 @@ CLASSES: Final = {
 }
 HIERARCHICAL: Final = {35, 36, 45, 46, 47, 48, 49}
 ONE_WAY: Final = {37, 40}
-"""HasModellingRule and HasTypeDefinition: nobody asks a rule or a type for all of its nodes."""
+"""HasModellingRule and HasTypeDefinition, stored without inverse references because clients do not browse
+those.
+"""
 
 NOT_SERVED: Final = {
-    7617: "type dictionary of before version 1.04",
-    8252: "the same in XML",
-    12637: "ServerConfiguration: certificates are changed on the gateway",
+    7617: "type dictionary used before version 1.04",
+    8252: "XML type dictionary used before version 1.04",
+    12637: "ServerConfiguration: certificates are managed on the gateway",
     12749: "SetSubscriptionDurable",
     12885: "EstimatedReturnTime",
     12886: "RequestServerStateChange",
@@ -57,19 +60,21 @@ NOT_SERVED: Final = {
     32637: "DefaultHAConfiguration",
     32754: "DefaultHEConfiguration",
 }
-"""Objects of the server that the gateway has nothing for. They are left out with all below them."""
+"""Server nodes that the gateway does not implement. They are omitted together with all nodes below them."""
 
 BUILT_IN: Final = {"Boolean": 1, "Int32": 6, "UInt32": 7, "String": 12, "DateTime": 13, "LocalizedText": 21}
 
 
 class NodeSet:
-    """The file, and how its nodes refer to each other."""
+    """The nodes of a node set XML file and the references between them."""
 
     def __init__(self, path: Path) -> None:
-        root = parse(path).getroot()  # noqa: S314 - a file that we chose
-        self._aliases: Final = {one.get("Alias"): one.text or "" for one in root.iter(f"{SCHEMA}Alias")}
+        root = parse(path).getroot()  # noqa: S314 - trusted input chosen by the developer
+        self._aliases: Final = {alias.get("Alias"): alias.text or "" for alias in root.iter(f"{SCHEMA}Alias")}
         self.nodes: Final = {
-            self.number(one.get("NodeId")): one for one in root if one.tag.removeprefix(SCHEMA) in CLASSES
+            self.number(element.get("NodeId")): element
+            for element in root
+            if element.tag.removeprefix(SCHEMA) in CLASSES
         }
         self.references: Final[dict[int, set[tuple[int, int]]]] = {number: set() for number in self.nodes}
         for number, node in self.nodes.items():
@@ -83,7 +88,7 @@ class NodeSet:
             self._remove(number)
 
     def number(self, text: str | None) -> int:
-        """Of a NodeId or its alias."""
+        """Return the numeric identifier for a NodeId string or alias."""
         return int(self._aliases.get(text, text or "i=0").removeprefix("i="))
 
     def _remove(self, number: int) -> None:
@@ -93,70 +98,82 @@ class NodeSet:
         self.nodes.pop(number, None)
 
     def lines(self) -> Iterator[list[Any]]:
-        """Every node."""
+        """Yield the table row of each node, sorted by numeric identifier."""
         for number, node in sorted(self.nodes.items()):
-            references = sorted(one for one in self.references[number] if one[1] in self.nodes)
+            references = sorted(
+                reference for reference in self.references[number] if reference[1] in self.nodes
+            )
             name = (node.get("BrowseName") or "").removeprefix("0:")
             flat = [part for reference in references for part in reference]
             yield [number, CLASSES[node.tag.removeprefix(SCHEMA)], name, flat, self._more(node, name)]
 
     def _more(self, node: Element, name: str) -> dict[str, Any]:
         display = _text(node, "DisplayName")
-        found = {
+        attributes = {
             "display": "" if display == name else display,
             "description": _text(node, "Description"),
             "inverse": _text(node, "InverseName"),
             "abstract": node.get("IsAbstract") == "true",
             "symmetric": node.get("Symmetric") == "true",
             "type": self.number(node.get("DataType")) if "DataType" in node.attrib else 0,
-            "rank": int(node.get("ValueRank", "-1")) + 1,  # 0: a scalar
+            "rank": int(node.get("ValueRank", "-1")) + 1,  # 0 means scalar
             "notifier": int(node.get("EventNotifier", "0")),
             "value": self._value(node.find(f"{SCHEMA}Value")),
             "fields": self._definition(node.find(f"{SCHEMA}Definition")),
         }
-        return {key: value for key, value in found.items() if value}
+        return {key: value for key, value in attributes.items() if value}
 
     def _value(self, node: Element | None) -> list[Any] | None:
-        """`[type, value]`; a structure is its name and its fields."""
+        """Convert a Value element to `[type, value]`. A structure becomes its name followed by its fields."""
         if node is None:
             return None
         kind = node[0].tag.removeprefix(TYPES)
         single = kind.removeprefix("ListOf")
         if single == "ExtensionObject":
-            structures = [self._structure(one) for one in node.iter(f"{TYPES}Body")]
+            structures = [self._structure(body) for body in node.iter(f"{TYPES}Body")]
             return [22, structures] if all(structures) and single != kind else None
         if single not in BUILT_IN:
             return None
-        values = [_scalar(one, single) for one in (node[0] if single != kind else [node[0]])]
+        values = [_scalar(element, single) for element in (node[0] if single != kind else [node[0]])]
         return [BUILT_IN[single], values if single != kind else values[0]]
 
     def _structure(self, body: Element) -> list[Any] | None:
-        own = body[0]
-        kind = own.tag.removeprefix(TYPES)
+        element = body[0]
+        kind = element.tag.removeprefix(TYPES)
         if kind == "EnumValueType":
-            texts = [_plain(own, f"{part}/{TYPES}Text") for part in ("DisplayName", "Description")]
-            return [kind, int(_plain(own, "Value")), *texts]
+            texts = [_plain(element, f"{part}/{TYPES}Text") for part in ("DisplayName", "Description")]
+            return [kind, int(_plain(element, "Value")), *texts]
         if kind == "Argument":
-            data_type = self.number(_plain(own, f"DataType/{TYPES}Identifier"))
-            rank = int(_plain(own, "ValueRank") or "-1")
-            return [kind, _plain(own, "Name"), data_type, rank, _plain(own, f"Description/{TYPES}Text")]
+            data_type = self.number(_plain(element, f"DataType/{TYPES}Identifier"))
+            rank = int(_plain(element, "ValueRank") or "-1")
+            return [
+                kind,
+                _plain(element, "Name"),
+                data_type,
+                rank,
+                _plain(element, f"Description/{TYPES}Text"),
+            ]
         return None
 
     def _definition(self, node: Element | None) -> list[Any] | None:
-        """Name and value of each member; name, type, rank and absence of each field of a structure."""
+        """Convert a Definition element to a list.
+
+        An enum member becomes name and value; a structure field becomes name, type, rank and whether it is
+        optional.
+        """
         if node is None:
             return None
         fields = node.findall(f"{SCHEMA}Field")
-        if any("Value" in one.attrib for one in fields):
-            return [[one.get("Name"), int(one.get("Value", "0"))] for one in fields]
+        if any("Value" in field.attrib for field in fields):
+            return [[field.get("Name"), int(field.get("Value", "0"))] for field in fields]
         return [
             [
-                one.get("Name"),
-                self.number(one.get("DataType", "i=24")),
-                int(one.get("ValueRank", "-1")),
-                one.get("IsOptional") == "true",
+                field.get("Name"),
+                self.number(field.get("DataType", "i=24")),
+                int(field.get("ValueRank", "-1")),
+                field.get("IsOptional") == "true",
             ]
-            for one in fields
+            for field in fields
         ]
 
 
@@ -180,7 +197,7 @@ def _scalar(node: Element, kind: str) -> bool | int | str:
 
 
 def main(folder: Path) -> None:
-    """Write the table."""
+    """Generate the table from the node set in `folder`."""
     lines = NodeSet(folder / "Opc.Ua.NodeSet2.xml").lines()
     text = "".join(json.dumps(line, ensure_ascii=False, separators=(",", ":")) + "\n" for line in lines)
     OUTPUT.write_text(text, encoding="utf-8")

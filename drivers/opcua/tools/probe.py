@@ -1,4 +1,4 @@
-"""`gateway probe opcua`: what a server offers, its nodes and their values, by hand."""
+"""`gateway probe opcua`: inspect a server's endpoints, nodes and values from the command line."""
 
 from __future__ import annotations
 
@@ -31,7 +31,8 @@ from gateway.client.probe.links import is_meant
 from gateway.core.errors import GatewayError
 
 ACTIONS: Final = ("endpoints", "browse", "read", "write", "subscribe", "call")
-LOOKS: Final = 20  # 100 ms apart, after a write: many servers show a value once their device has said it
+# read-backs after a write, 100 ms apart: many servers update a value only once the device reports it
+LOOKS: Final = 20
 MODES: Final = {
     "none": SecurityMode.NONE,
     "sign": SecurityMode.SIGN,
@@ -40,7 +41,7 @@ MODES: Final = {
 
 
 class Options(NamedTuple):
-    """How to ask."""
+    """The connection and command-line options of a probe."""
 
     url: str
     mode: SecurityMode | None
@@ -55,7 +56,10 @@ class Options(NamedTuple):
 async def probe(
     action: str, arguments: tuple[str, ...], options: Options, echo: Callable[[str], None] = click.echo
 ) -> int:
-    """Ask and print; 0 for good answers. Raises `GatewayError`, `click.UsageError`."""
+    """Run a probe action and print the results. Return the exit code, 0 on success.
+
+    Raises `GatewayError` or `click.UsageError`.
+    """
     clock = SystemClock()
     offered = await endpoints(options.url, clock=clock, within_s=options.within_s)
     if action == "endpoints":
@@ -65,8 +69,8 @@ async def probe(
     folder = CertificateFolder(options.certificates)
     identity = await asyncio.to_thread(folder.open_identity, APPLICATION_URI, ["localhost"], clock.wall_ns())
     security = choose(offered, identity, mode=options.mode)
-    how = security.policy_uri.rpartition("#")[2]
-    echo(f"{options.url}  {how}, {security.mode.name.lower()}")
+    policy = security.policy_uri.rpartition("#")[2]
+    echo(f"{options.url}  {policy}, {security.mode.name.lower()}")
     async with probe_session(
         options.url,
         security,
@@ -89,50 +93,50 @@ async def probe(
 
 
 def _endpoint_lines(offered: list[structures.EndpointDescription]) -> Iterator[str]:
-    for one in offered:
-        policy = (one.security_policy_uri or "").rpartition("#")[2]
+    for endpoint in offered:
+        policy = (endpoint.security_policy_uri or "").rpartition("#")[2]
         users = {
-            structures.UserTokenType(token.token_type).name.lower() for token in one.user_identity_tokens
+            structures.UserTokenType(token.token_type).name.lower() for token in endpoint.user_identity_tokens
         }
-        mode = SecurityMode(one.security_mode).name.lower()
-        yield f"{one.endpoint_url}  {policy}, {mode}; users: {', '.join(sorted(users)) or 'none'}"
+        mode = SecurityMode(endpoint.security_mode).name.lower()
+        yield f"{endpoint.endpoint_url}  {policy}, {mode}; users: {', '.join(sorted(users)) or 'none'}"
 
 
 async def _nodes(client: OneShotClient, texts: tuple[str, ...]) -> list[NodeId]:
-    """As the `at` of a tag has them."""
+    """Resolve node addresses, written as in a tag's `at`, to NodeIds."""
     if not texts:
         return []
     finder = await NodeFinder.open(ProbedNodes(client))
-    found = []
+    nodes = []
     for text in texts:
         try:
-            found.append(await finder.find(parse_address(text)))
+            nodes.append(await finder.find(parse_address(text)))
         except (ValueError, UnknownNode) as error:
             expected = "a node such as i=85, ns=2;s=Temp, nsu=urn:acme:press;s=Temp or /Press/Temperature"
             raise click.UsageError(f"found {text!r}: {error}; expected {expected}") from None
-    return found
+    return nodes
 
 
 async def _values(client: OneShotClient, nodes: list[NodeId]) -> list[Any]:
-    asked = [structures.ReadValueId(node_id=node, attribute_id=VALUE) for node in nodes]
-    both = structures.TimestampsToReturn.BOTH
-    request = structures.ReadRequest(nodes_to_read=asked, timestamps_to_return=both)
+    read_ids = [structures.ReadValueId(node_id=node, attribute_id=VALUE) for node in nodes]
+    timestamps = structures.TimestampsToReturn.BOTH
+    request = structures.ReadRequest(nodes_to_read=read_ids, timestamps_to_return=timestamps)
     return list((await client.ask(request)).results)
 
 
 async def _browse(client: OneShotClient, start: NodeId, depth: int, echo: Callable[[str], None]) -> int:
-    seen = {start, SERVER}  # which has more to tell of itself than most machines of theirs
+    seen = {start, SERVER}  # skip the Server object: it often has more nodes than the machines do
 
     async def below(node: NodeId, level: int) -> None:
-        for one in await references(client, node):
-            found = one.node_id.node_id
-            kind = structures.NodeClass(one.node_class).name.replace("_", " ").lower()
-            name, shown = one.browse_name.name, one.display_name.text
-            also = f" ({shown})" if shown not in {name, None} else ""
-            echo(f"{'  ' * level}{name}{also}  {node_text(found)}  {kind}")
-            if level < depth and found not in seen:
-                seen.add(found)
-                await below(found, level + 1)
+        for reference in await references(client, node):
+            child = reference.node_id.node_id
+            kind = structures.NodeClass(reference.node_class).name.replace("_", " ").lower()
+            name, display_name = reference.browse_name.name, reference.display_name.text
+            also = f" ({display_name})" if display_name not in {name, None} else ""
+            echo(f"{'  ' * level}{name}{also}  {node_text(child)}  {kind}")
+            if level < depth and child not in seen:
+                seen.add(child)
+                await below(child, level + 1)
 
     await below(start, 1)
     return 0
@@ -149,17 +153,22 @@ async def _read(client: OneShotClient, nodes: dict[str, NodeId], echo: Callable[
 async def write_value(
     client: OneShotClient, node: NodeId, text: str, options: Options, echo: Callable[[str], None]
 ) -> int:
-    """In the type that the node has now; 0 where the server took it."""
+    """Write a value, parsed as the type of the node's current value.
+
+    Return the exit code, 0 if the server accepted it.
+    """
     (now,) = await _values(client, [node])
     if now.value is None or now.value.is_array:
-        raise GatewayError(f"{words(node)} has no single value now, so its type is unknown: {shown(now)}")
+        raise GatewayError(
+            f"{words(node)} has no scalar value at present, so its type is unknown: {shown(now)}"
+        )
     value = Variant(now.value.type, parse_value(now.value.type, text))
     if not is_meant(
         f"{options.url}: write {text} to {words(node)}, now {words(now)}", is_sure=options.is_sure
     ):
         return 1
-    asked = structures.WriteValue(node_id=node, attribute_id=VALUE, value=DataValue(value))
-    (status,) = (await client.ask(structures.WriteRequest(nodes_to_write=[asked]))).results
+    write = structures.WriteValue(node_id=node, attribute_id=VALUE, value=DataValue(value))
+    (status,) = (await client.ask(structures.WriteRequest(nodes_to_write=[write]))).results
     (after,) = await _values(client, [node])
     for _ in range(0 if status >> 30 or now.value == value else LOOKS):
         if after.value != now.value:
@@ -173,7 +182,8 @@ async def write_value(
 async def _subscribe(
     client: OneShotClient, nodes: dict[str, NodeId], for_s: float, echo: Callable[[str], None]
 ) -> int:
-    keep_alive = max(1, int(client.within_s * 2))  # publishing intervals of 250 ms: half of what we wait
+    # in publishing intervals of 250 ms: half the response timeout
+    keep_alive = max(1, int(client.within_s * 2))
     created = await client.ask(
         structures.CreateSubscriptionRequest(
             requested_publishing_interval=250.0,
@@ -187,10 +197,10 @@ async def _subscribe(
             item_to_monitor=structures.ReadValueId(node_id=node, attribute_id=VALUE),
             monitoring_mode=structures.MonitoringMode.REPORTING,
             requested_parameters=structures.MonitoringParameters(
-                client_handle=place, sampling_interval=100.0, queue_size=100, discard_oldest=True
+                client_handle=index, sampling_interval=100.0, queue_size=100, discard_oldest=True
             ),
         )
-        for place, node in enumerate(nodes.values())
+        for index, node in enumerate(nodes.values())
     ]
     request = structures.CreateMonitoredItemsRequest(
         subscription_id=created.subscription_id,
@@ -205,16 +215,16 @@ async def _subscribe(
     end_s = time.monotonic() + for_s
     acknowledged: list[structures.SubscriptionAcknowledgement] = []
     while time.monotonic() < end_s:
-        answer = await client.ask(structures.PublishRequest(subscription_acknowledgements=acknowledged))
-        message = answer.notification_message
+        response = await client.ask(structures.PublishRequest(subscription_acknowledgements=acknowledged))
+        message = response.notification_message
         for data in message.notification_data:
-            told = getattr(data, "monitored_items", ())
-            types = await types_in(client, [item.value for item in told])
-            for item in told:
+            notifications = getattr(data, "monitored_items", ())
+            types = await types_in(client, [item.value for item in notifications])
+            for item in notifications:
                 echo(f"{names[item.client_handle]}  {shown(item.value, types)}")
         acknowledged = [
             structures.SubscriptionAcknowledgement(
-                subscription_id=answer.subscription_id, sequence_number=message.sequence_number
+                subscription_id=response.subscription_id, sequence_number=message.sequence_number
             )
         ] * bool(message.notification_data)
     return int(any(result.status_code >> 30 for result in results))

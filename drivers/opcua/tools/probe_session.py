@@ -14,7 +14,8 @@ from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 
 APPLICATION_URI: Final = "urn:edge-gateway:probe"
-# Servers reject an unknown certificate with one of these, in an ERR message or a response, or they hang up.
+# Servers reject an unknown certificate with one of these, in an ERR message or a response, or they close the
+# connection.
 _DISTRUST: Final = ("BadSecurityChecksFailed", "BadCertificate", CLOSED)
 
 
@@ -22,7 +23,10 @@ _DISTRUST: Final = ("BadSecurityChecksFailed", "BadCertificate", CLOSED)
 async def probe_session(
     url: str, security: Security, login: Login, *, certificates: Path, clock: Clock, within_s: float
 ) -> AsyncIterator[OneShotClient]:
-    """Connect and log in. Raises `GatewayError`, which names the file to trust if that may be the cause."""
+    """Connect and log in.
+
+    Raises `GatewayError`; if the server may distrust the client, the message names the certificate to trust.
+    """
     async with AsyncExitStack() as stack:
         try:
             client = await stack.enter_async_context(connected(url, security, clock=clock, within_s=within_s))
@@ -37,8 +41,8 @@ async def probe_session(
 def _advice(error: GatewayError, certificates: Path) -> str:
     file = (certificates / "own" / "certificate.der").absolute()
     return (
-        f"the server probably does not trust this client yet: add {file} to its trusted certificates "
-        "and retry, or use --security none if the server offers it. `gateway run` has another certificate, "
-        "opcua/LINK/own/certificate.der in the state directory, which the server must trust too. "
+        f"the server probably does not trust this client yet: add {file} to its trusted certificates and "
+        "retry, or use --security none if the server offers it. `gateway run` uses a different certificate, "
+        "opcua/LINK/own/certificate.der in the state directory, which the server must also trust. "
         f"Cause: {error}"
     )

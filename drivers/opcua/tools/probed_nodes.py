@@ -1,4 +1,4 @@
-"""Nodes and values of a server that is asked by hand, with structures of its own types."""
+"""Browsing and reading for `gateway probe opcua`, including values of the server's custom structure types."""
 
 from __future__ import annotations
 
@@ -18,22 +18,22 @@ from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId
 
 HIERARCHICAL: Final = NodeId(0, 33)
 VALUE: Final = ATTRIBUTES.index("Value")
-BATCH: Final = 100  # nodes of one request: few servers take fewer
+BATCH: Final = 100  # nodes per request; few servers have a lower limit
 
 
 async def references(
     client: OneShotClient, node: NodeId, *, reference: NodeId = HIERARCHICAL, inverse: bool = False
 ) -> list[Any]:
-    """Of one node. Raises `Refused`."""
-    asked = _references(node, reference, inverse=inverse)
-    (result,) = (await client.ask(structures.BrowseRequest(nodes_to_browse=[asked]))).results
-    found = []
+    """Return all references of a node, following continuation points. Raises `Refused` on a bad status."""
+    description = _references(node, reference, inverse=inverse)
+    (result,) = (await client.ask(structures.BrowseRequest(nodes_to_browse=[description]))).results
+    results = []
     while True:
         if result.status_code >> 30:
             raise Refused(f"browse {words(node)}", result.status_code)
-        found += result.references
+        results += result.references
         if not result.continuation_point:
-            return found
+            return results
         more = structures.BrowseNextRequest(continuation_points=[result.continuation_point])
         (result,) = (await client.ask(more)).results
 
@@ -49,57 +49,65 @@ def _references(node: NodeId, reference: NodeId = HIERARCHICAL, *, inverse: bool
 
 
 class ProbedNodes:
-    """A `NodeSource` and `ManyNodes`."""
+    """Implements `NodeSource` and `ManyNodes` on top of a one-shot client."""
 
     def __init__(self, client: OneShotClient) -> None:
         self._client: Final = client
 
     async def read(self, nodes: Sequence[NodeId], *, attribute: int = VALUE) -> list[DataValue]:
-        """As `NodeSource.read`."""
-        asked = [structures.ReadValueId(node_id=node, attribute_id=attribute) for node in nodes]
-        return await self._ask_all(asked, lambda part: structures.ReadRequest(nodes_to_read=part))
+        """Read one attribute of each node (see `NodeSource.read`)."""
+        read_ids = [structures.ReadValueId(node_id=node, attribute_id=attribute) for node in nodes]
+        return await self._ask_all(read_ids, lambda part: structures.ReadRequest(nodes_to_read=part))
 
     async def browse_many(self, nodes: Sequence[NodeId]) -> list[Any]:
-        """As `ManyNodes.browse_many`."""
-        asked = [_references(node) for node in nodes]
-        return await self._ask_all(asked, lambda part: structures.BrowseRequest(nodes_to_browse=part))
+        """Browse the hierarchical references of several nodes (see `ManyNodes.browse_many`)."""
+        descriptions = [_references(node) for node in nodes]
+        return await self._ask_all(descriptions, lambda part: structures.BrowseRequest(nodes_to_browse=part))
 
     async def browse_next(self, point: bytes) -> Any:
-        """As `ManyNodes.browse_next`."""
+        """Continue browsing from a continuation point (see `ManyNodes.browse_next`)."""
         request = structures.BrowseNextRequest(continuation_points=[point])
         (result,) = (await self._client.ask(request)).results
         return result
 
-    async def _ask_all(self, asked: Sequence[Any], request: Callable[[Sequence[Any]], Any]) -> list[Any]:
-        """A result for each, in requests that the server takes."""
-        found: list[Any] = []
+    async def _ask_all(self, operations: Sequence[Any], request: Callable[[Sequence[Any]], Any]) -> list[Any]:
+        """Send the operations in batches and return a result for each.
+
+        The batch size is halved on BadTooManyOperations.
+        """
+        results: list[Any] = []
         size = BATCH
-        while len(found) < len(asked):
+        while len(results) < len(operations):
             try:
-                found += (await self._client.ask(request(asked[len(found) : len(found) + size]))).results
-            except Refused as refused:
-                if refused.status != StatusCode.BadTooManyOperations or size == 1:
+                results += (
+                    await self._client.ask(request(operations[len(results) : len(results) + size]))
+                ).results
+            except Refused as error:
+                if error.status != StatusCode.BadTooManyOperations or size == 1:
                     raise
                 size //= 2
-        return found
+        return results
 
     async def browse(self, node: NodeId, *, reference: int, inverse: bool = False) -> list[Any]:
-        """As `NodeSource.browse`."""
+        """Return a node's references of one type (see `NodeSource.browse`)."""
         try:
             return await references(self._client, node, reference=NodeId(0, reference), inverse=inverse)
-        except Refused as refused:
-            raise UnknownNode(name_of(refused.status)) from refused
+        except Refused as error:
+            raise UnknownNode(name_of(error.status)) from error
 
 
 async def types_in(client: OneShotClient, values: Iterable[DataValue], nodes: Iterable[NodeId] = ()) -> Types:
-    """Look up the custom structures in these values. `nodes`: their variables, if known."""
+    """Look up the custom structure types used in `values`.
+
+    `nodes` are the variables that they were read from, if known.
+    """
     finder = TypeFinder(ProbedNodes(client), {})
     await finder.learn_variables(zip(chain(nodes, repeat(None)), values, strict=False))
     return finder.types
 
 
 def shown(value: DataValue, types: Types = NO_TYPES) -> str:
-    """A value with its type, on a line."""
+    """Format a value and its type as one line."""
     variant = value.value
     if variant is None or not variant.type:
         return words(value._replace(value=None))

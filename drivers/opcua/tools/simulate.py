@@ -1,4 +1,4 @@
-"""Simulated machines with an OPC UA server: those of a site's links, each link with a server of its own."""
+"""Simulated OPC UA machines: one server for each OPC UA link of a site."""
 
 from __future__ import annotations
 
@@ -34,7 +34,10 @@ from gateway.core.clock import Clock
 from gateway.core.point import Layout, Point, ValueType
 
 FOLDER: Final = Path("opcua-simulator")
-"""Of the servers' certificates. They stay, so that a gateway goes on trusting them."""
+"""Folder for the servers' certificates.
+
+They are kept between runs so that a gateway continues to trust them.
+"""
 
 _TEXT_MAX: Final = 100
 _ROOMS: Final = {
@@ -46,21 +49,21 @@ _ROOMS: Final = {
 
 
 class Anybody:
-    """As `Users`: every user may log in, with any password, and write."""
+    """A `Users` implementation that lets any user log in with any password and write."""
 
     def __init__(self) -> None:
         self._seen: Final[dict[str, Role]] = {}
 
     def roles(self) -> Mapping[str, Role]:
-        """Of those who were here."""
+        """Return the roles of the users who have logged in so far."""
         return self._seen
 
     def role_by_password(self, name: str, password: str) -> Role:  # noqa: ARG002 - any
-        """A simulated machine has nothing to protect."""
+        """Accept any password as an operator: a simulated machine has nothing to protect."""
         return self._seen.setdefault(plain_name(name), Role.OPERATOR)
 
     def user_by_certificate(self, der: bytes) -> tuple[str, Role]:  # noqa: ARG002 - any
-        """As with passwords."""
+        """Accept any certificate as an operator."""
         return "certificate", self._seen.setdefault("certificate", Role.OPERATOR)
 
 
@@ -74,7 +77,10 @@ def make(
     clock: Clock,
     folder: Path = FOLDER,
 ) -> tuple[OpcUaServer, MovingValues, str]:
-    """The server of one link, what is behind it, and which devices it has."""
+    """Build the server for one link.
+
+    Return it with its simulated values and a comma-separated list of its devices.
+    """
     devices = site.devices_of(spec.name)
     nodes, layouts = _place(devices)
     motions = {
@@ -125,14 +131,14 @@ def make(
 
 
 async def simulate_site(plant: SimulatedSite) -> None:
-    """A `SiteSimulator`."""
+    """Run a simulated server for each OPC UA link of the site. This is a `SiteSimulator`."""
     make_here = partial(make, folder=plant.directory / FOLDER)
     await serve_stations(plant, "opcua", make_here, has_events=False)
 
 
 def _place(devices: list[DeviceSpec]) -> tuple[SimulatedNodes, list[Layout]]:
-    """Every tag at its address. Structures, methods and what the standard has are left out."""
-    roots = {one.name: one.model.root for one in devices if isinstance(one.model, OpcUaDevice)}
+    """Create a node at the address of each tag. Structures, methods and standard nodes are skipped."""
+    roots = {device.name: device.model.root for device in devices if isinstance(device.model, OpcUaDevice)}
     tags = [
         (device, spec.point, spec.model)
         for device in devices
@@ -144,10 +150,10 @@ def _place(devices: list[DeviceSpec]) -> tuple[SimulatedNodes, list[Layout]]:
     nodes = SimulatedNodes([*(root for root in roots.values() if root), *(tag.at for _, _, tag in tags)])
     starts = {name: nodes.root(root, name) for name, root in roots.items()}
     points: dict[str, list[Point]] = {name: [] for name in roots}
-    # Where several tags have the same node, it is that of the one that is written.
-    for device, point, tag in sorted(tags, key=lambda one: (not one[2].at.path, not one[1].writable)):
+    # If several tags share a node, the writable tag supplies its value.
+    for device, point, tag in sorted(tags, key=lambda entry: (not entry[2].at.path, not entry[1].writable)):
         if nodes.place(tag.at, starts[device.name], device=device.name, tag=point.tag):
-            # The machine has the value from which an expression makes the tag's.
+            # The machine holds the raw value, before the tag's expression is applied.
             points[device.name].append(msgspec.structs.replace(point, type=tag.value_type()))
     return nodes, [
         Layout(device=device.name, scan="", points=points[device.name], attributes=device.attributes)
@@ -163,7 +169,10 @@ def _shown(layout: Layout) -> ShownColumns:
 
 
 def _motion(point: Point, *, seed: int, start_ns: int) -> Motion:
-    """As a value of this type, unit and name moves; what can be written stands still until it is."""
+    """Return a value generator that suits the point's type, unit and name.
+
+    Writable points change only when written.
+    """
     if point.type is ValueType.BYTES:
         return lambda _second: b"SIM"
     return motion_of(point, _ROOMS[point.type], seed=seed, start_ns=start_ns)

@@ -1,7 +1,7 @@
-"""The nodes of a simulated machine: each tag's variable is where its configuration looks for it.
+"""The nodes of a simulated machine. Each tag has a variable at its configured address.
 
-A path leads through folders that are made for it. A tag with a NodeId lies in the folder of its device.
-Nodes of the standard, such as the server's time, are the server's own.
+Folders are created along browse paths as needed. A tag addressed by NodeId goes into its device's folder.
+Standard nodes, such as the server time, are left to the server.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _HIERARCHICAL: Final = 33
 
 
 class _Placed(msgspec.Struct):
-    """A node. `tag`: the `device/tag` whose value it has; empty: a folder."""
+    """A simulated node. `tag` is the `device/tag` that supplies its value, or empty for a folder."""
 
     name: str
     parent: NodeId
@@ -33,31 +33,31 @@ class _Placed(msgspec.Struct):
 
 
 class SimulatedNodes:
-    """As `MachineNodes`. Nodes are placed first, then `show` says which points are behind them."""
+    """An implementation of `MachineNodes`. Add all nodes first, then call `show` to attach the points."""
 
     def __init__(self, addresses: Iterable[NodeAddress]) -> None:
-        """`addresses`: all of them, by which namespaces get their numbers."""
+        """Assign namespace indices for `addresses`, which must include every address that will be added."""
         self._standard: Final = StandardNodes({}, ())
         self._placed: Final[dict[NodeId, _Placed]] = {}
-        self._children: Final[dict[NodeId, dict[str, NodeId]]] = {}  # by name
+        self._children: Final[dict[NodeId, dict[str, NodeId]]] = {}  # children of each node, by name
         self._points: ServedPoints
-        known = [*addresses]
-        numbers = {one.namespace for one in known if not one.path and one.uri is None}
+        all_addresses = [*addresses]
+        numbers = {address.namespace for address in all_addresses if not address.path and address.uri is None}
         self._numbers: Final = {STANDARD_URI: 0}
-        for uri in dict.fromkeys([*(one.uri for one in known if one.uri), FOLDERS_URI]):
+        for uri in dict.fromkeys([*(address.uri for address in all_addresses if address.uri), FOLDERS_URI]):
             if uri not in self._numbers:
-                taken = {*self._numbers.values(), *numbers, 1}
-                self._numbers[uri] = next(number for number in range(2, 1 << 17) if number not in taken)
+                used = {*self._numbers.values(), *numbers, 1}
+                self._numbers[uri] = next(number for number in range(2, 1 << 17) if number not in used)
         uris = {number: uri for uri, number in self._numbers.items()}
         last = max(*uris, *numbers)
         self.more_namespaces: Final = [
             uris.get(number, f"urn:edge-gateway:simulated:{number}") for number in range(2, last + 1)
         ]
 
-    # To build them
+    # Construction
 
     def root(self, address: NodeAddress | None, device: str) -> NodeId:
-        """Where the paths of a device begin."""
+        """Return the node from which a device's browse paths start, creating it if necessary."""
         if address is None:
             return OBJECTS
         if address.path:
@@ -66,9 +66,9 @@ class SimulatedNodes:
         return node if node.namespace == 0 else self._place(node, OBJECTS, device)
 
     def place(self, address: NodeAddress, root: NodeId, *, device: str, tag: str) -> bool:
-        """A tag's variable. Paths come before NodeIds.
+        """Create the variable for a tag. Add tags addressed by path before those addressed by NodeId.
 
-        False where the standard has that node, or another tag.
+        Return False if the node is a standard node or already belongs to another tag.
         """
         if address.path:
             node = self._follow(root, address.path)
@@ -83,7 +83,7 @@ class SimulatedNodes:
         return True
 
     def show(self, points: ServedPoints) -> None:
-        """What is behind them."""
+        """Attach the points that supply the variables' values."""
         self._points = points
 
     def _node_id(self, address: NodeAddress) -> NodeId:
@@ -92,21 +92,24 @@ class SimulatedNodes:
 
     def _follow(self, node: NodeId, path: Iterable[str]) -> NodeId:
         for name in path:
-            found = self._children_of(node).get(name)
-            if found is None:
+            child = self._children_of(node).get(name)
+            if child is None:
                 folder = NodeId(self._numbers[FOLDERS_URI], self._path(node, name))
-                found = self._place(folder, node, name)
-            node = found
+                child = self._place(folder, node, name)
+            node = child
         return node
 
     def _path(self, parent: NodeId, name: str) -> str:
-        """Of names, from a node of the standard on."""
+        """Return the path of a child of `parent`, starting from the nearest standard node."""
         placed = self._placed.get(parent)
         above = f"{parent.identifier!s}:" if placed is None else self._path(placed.parent, placed.name)
         return f"{above}/{name}"
 
     def _place(self, node: NodeId, parent: NodeId, name: str) -> NodeId:
-        """Where it is not there yet. Names are unique in a folder, so that paths lead to one node."""
+        """Add `node` below `parent` unless it exists.
+
+        Its name is made unique in the folder so that paths are unambiguous.
+        """
         if node not in self._placed:
             names = self._children_of(parent)
             while name in names:
@@ -116,25 +119,25 @@ class SimulatedNodes:
         return node
 
     def _children_of(self, node: NodeId) -> dict[str, NodeId]:
-        found = self._children.get(node)
-        if found is None:
-            found = self._children[node] = {}
-            for one in self._standard.references(node.identifier) if node.namespace == 0 else ():
-                target = self._standard.find(one.target.identifier)
-                is_child = one.is_forward and self._standard.is_subtype(one.type, _HIERARCHICAL)
+        children = self._children.get(node)
+        if children is None:
+            children = self._children[node] = {}
+            for reference in self._standard.references(node.identifier) if node.namespace == 0 else ():
+                target = self._standard.find(reference.target.identifier)
+                is_child = reference.is_forward and self._standard.is_subtype(reference.type, _HIERARCHICAL)
                 if is_child and target is not None:
-                    found[target.name.name or ""] = one.target
-        return found
+                    children[target.name.name or ""] = reference.target
+        return children
 
-    # As `MachineNodes`
+    # `MachineNodes` protocol
 
     def name_of(self, node_id: NodeId) -> str | None:
-        """The tag `device/tag` whose value a node has."""
+        """Return the `device/tag` that supplies a node's value, or None."""
         placed = self._placed.get(node_id)
         return None if placed is None else placed.tag or None
 
     def find(self, node_id: NodeId) -> Node | None:
-        """One of them."""
+        """Return the simulated node with this NodeId, or None."""
         placed = self._placed.get(node_id)
         if placed is None:
             return None
@@ -161,7 +164,7 @@ class SimulatedNodes:
         )
 
     def references(self, node_id: NodeId) -> Iterator[Reference]:
-        """Of one of them, and from a node of the standard to them."""
+        """Yield the references of a simulated node, or those from a standard node to simulated nodes."""
         placed = self._placed.get(node_id)
         if placed is not None:
             kind = NodeId(0, BASE_DATA_VARIABLE) if placed.tag else FOLDER_TYPE

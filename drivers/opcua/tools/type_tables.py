@@ -1,4 +1,4 @@
-"""Makes `wire/structure_table.py` and `structures.pyi` of the OPC Foundation's schema.
+"""Generate `wire/structure_table.py` and `structures.pyi` from the OPC Foundation's schema.
 
 git clone https://github.com/OPCFoundation/UA-Nodeset
 python -m drivers.opcua.tools.type_tables UA-Nodeset/Schema
@@ -22,7 +22,7 @@ BUILT_IN: Final = {"CharArray": "String"}
 
 NUMBERS: Final = ("SByte", "Byte", "Int16", "UInt16", "Int32", "UInt32", "Int64", "UInt64", "StatusCode")
 
-# As mypy sees the fields of each built-in type.
+# The type annotation for a field of each built-in type.
 ANNOTATIONS: Final = {
     "Boolean": "bool",
     "Float": "float",
@@ -54,16 +54,16 @@ Copyright (c) 2005-2024 The OPC Foundation, Inc., MIT licence: OPC-FOUNDATION-LI
 
 
 def snake_case(name: str) -> str:
-    """`NodesToRead` → `nodes_to_read`, `ServerURI` → `server_uri`."""
-    words = re.sub(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_", name).lower()
-    return f"{words}_" if keyword.iskeyword(words) else words
+    """Convert a name to snake case: `NodesToRead` → `nodes_to_read`, `ServerURI` → `server_uri`."""
+    converted = re.sub(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_", name).lower()
+    return f"{converted}_" if keyword.iskeyword(converted) else converted
 
 
 class Schema:
-    """What the type dictionary says, in the words of the table."""
+    """The structures and enumerations of the OPC UA type dictionary."""
 
     def __init__(self, folder: Path) -> None:
-        root = ElementTree.parse(folder / "Opc.Ua.Types.bsd").getroot()  # noqa: S314 - a file that we chose
+        root = ElementTree.parse(folder / "Opc.Ua.Types.bsd").getroot()  # noqa: S314 - trusted input
         with (folder / "NodeIds.csv").open(newline="") as file:
             self._ids: Final = {row[0]: row[1] for row in csv.reader(file)}
         self.enumerations: Final = {
@@ -79,7 +79,7 @@ class Schema:
         return self._ids[f"{structure}_Encoding_DefaultBinary"]
 
     def fields(self, structure: str) -> Iterator[tuple[str, str, bool]]:
-        """Name, type, whether it is an array."""
+        """Yield the name, type and array flag of each field of a structure."""
         fields = self.structures[structure].findall(f"{OPC}Field")
         lengths = {field.get("LengthField") for field in fields}
         for field in fields:
@@ -89,7 +89,7 @@ class Schema:
                 yield name, BUILT_IN.get(kind, kind), field.get("LengthField") is not None
 
     def number_of(self, enumeration: str) -> str:
-        """The built-in type in which an enumeration travels (Part 6, 5.2.4; Part 3, 8.40)."""
+        """Return the built-in type in which an enumeration is encoded (Part 6, 5.2.4; Part 3, 8.40)."""
         kind = self.enumerations[enumeration]
         unsigned = {"8": "Byte", "16": "UInt16", "32": "UInt32", "64": "UInt64"}
         return unsigned[kind.get("LengthInBits", "")] if kind.get("IsOptionSet") else "Int32"
@@ -101,14 +101,14 @@ class Schema:
 
 
 def structure_table(schema: Schema) -> str:
-    """A line for each type: the number of its encoding, its name, its fields."""
+    """Return the source of `structure_table.py`: one line per type, with its encoding id, name and fields."""
     lines = []
     for name in schema.structures:
-        said = [f"{schema.id_of(name)} {name}"]
+        parts = [f"{schema.id_of(name)} {name}"]
         for field, kind, is_array in schema.fields(name):
             kind = schema.number_of(kind) if kind in schema.enumerations else kind
-            said.append(f"{field}:{'*' if is_array else ''}{kind}")
-        lines.append(" ".join(said))
+            parts.append(f"{field}:{'*' if is_array else ''}{kind}")
+        lines.append(" ".join(parts))
     names = [
         " ".join([f"{'|' if kind.get('IsOptionSet') else '='} {name}", *map("=".join, schema.values(name))])
         for name, kind in schema.enumerations.items()
@@ -130,7 +130,7 @@ TABLE: Final = """
 
 
 def stub(schema: Schema) -> str:
-    """What mypy knows of the structures."""
+    """Return the source of the type stub `structures.pyi`."""
     out = [
         textwrap.indent(CREDIT.format(file="Opc.Ua.Types.bsd"), "# ", lambda _line: True),
         "from collections.abc import Sequence",
@@ -152,9 +152,9 @@ def stub(schema: Schema) -> str:
         fields = list(schema.fields(name))
         out.append(f"class {name}(Structure):{'' if fields else ' ...'}")
         for field, kind, is_array in fields:
-            said = "int" if kind in schema.enumerations else ANNOTATIONS.get(kind, kind)
-            said = f"Sequence[{said}]" if is_array else said
-            out.append(f"    {field}: {said} = ...")
+            annotation = "int" if kind in schema.enumerations else ANNOTATIONS.get(kind, kind)
+            annotation = f"Sequence[{annotation}]" if is_array else annotation
+            out.append(f"    {field}: {annotation} = ...")
         out.append("")
     return "\n".join(out)
 

@@ -1,4 +1,4 @@
-"""Values as people type them, in the type that a server wants."""
+"""Parsing of command-line values into OPC UA built-in types."""
 
 from __future__ import annotations
 
@@ -10,13 +10,14 @@ import click
 from drivers.opcua.client.encodable import encodable
 from drivers.opcua.wire.values import BuiltInType, LocalizedText, Variant
 
-_WHOLE: Final = range(BuiltInType.SBYTE, BuiltInType.FLOAT)  # signed and unsigned in turn, each twice as long
+# integer types, in signed/unsigned pairs of doubling width
+_WHOLE: Final = range(BuiltInType.SBYTE, BuiltInType.FLOAT)
 _TRUE: Final = {"true": True, "1": True, "on": True, "false": False, "0": False, "off": False}
 _FLOAT_MAX: Final = 3.4028234663852886e38
 
 
 def parse_value(kind: BuiltInType, text: str) -> object:
-    """Raises `click.UsageError`."""
+    """Parse `text` as a value of type `kind`. Raises `click.UsageError` if it is invalid."""
     try:
         if kind == BuiltInType.BOOLEAN:
             return _TRUE[text.lower()]
@@ -43,9 +44,12 @@ def parse_value(kind: BuiltInType, text: str) -> object:
 
 
 def parse_variant(kind: BuiltInType, text: str, *, is_array: bool = False) -> Variant:
-    """`1, 2, 3` for an array. VARIANT is any type: `int32:5`, else a switch, a number or a text.
+    """Parse `text` as a Variant.
 
-    Raises `click.UsageError`.
+    Arrays are comma-separated: `1, 2, 3`. Raises `click.UsageError` if it is invalid.
+
+    If `kind` is VARIANT, the text may name its type (`int32:5`); otherwise it is read as a boolean, a number
+    or a string.
     """
     if kind == BuiltInType.VARIANT:
         name, colon, rest = text.partition(":")
@@ -67,8 +71,8 @@ def _whole(kind: BuiltInType, value: int) -> int:
 
 
 def _ends(kind: BuiltInType) -> tuple[int, int]:
-    place, is_unsigned = divmod(kind - BuiltInType.SBYTE, 2)
-    bits = 8 << place
+    width_index, is_unsigned = divmod(kind - BuiltInType.SBYTE, 2)
+    bits = 8 << width_index
     return (0, (1 << bits) - 1) if is_unsigned else (-(1 << bits - 1), (1 << bits - 1) - 1)
 
 

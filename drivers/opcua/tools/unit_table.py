@@ -1,4 +1,4 @@
-"""Makes `nodes/units.tsv` of the OPC Foundation's list of units.
+"""Generate `nodes/units.tsv` from the OPC Foundation's list of units.
 
 git clone https://github.com/OPCFoundation/UA-Nodeset
 python -m drivers.opcua.tools.unit_table UA-Nodeset/Schema
@@ -23,19 +23,19 @@ SYMBOLS: Final = {
     "C81": "rad",
     "P1": "%",
 }
-"""Where several units have one symbol in the list, or a wrong one: whose it is."""
+"""The symbol to use for each unit code whose symbol in the list is ambiguous or wrong."""
 
 
 def main(folder: Path) -> None:
-    """Write the table: a line for each symbol, with code and name."""
+    """Write the table: one line per unit symbol, with its code and name."""
     with (folder / "UNECE_to_OPCUA.csv").open(encoding="utf-8-sig", newline="") as file:
         rows = [(row["UNECECode"], row["DisplayName"], row["Description"]) for row in csv.DictReader(file)]
     names = {code: name for code, _, name in rows}
-    found = {unit_key(symbol): code for code, symbol in SYMBOLS.items()}
+    codes = {unit_key(symbol): code for code, symbol in SYMBOLS.items()}
     for code, symbol, name in rows:
         if symbol != name and code not in SYMBOLS:
-            found.setdefault(unit_key(symbol), code)
-    lines = [f"{symbol}\t{code}\t{names[code]}\n" for symbol, code in sorted(found.items())]
+            codes.setdefault(unit_key(symbol), code)
+    lines = [f"{symbol}\t{code}\t{names[code]}\n" for symbol, code in sorted(codes.items())]
     TABLE.write_text("\n" + "".join(lines), encoding="utf-8")
 
 

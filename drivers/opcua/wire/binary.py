@@ -1,8 +1,8 @@
-"""The built-in types as octets (Part 6, 5.2.2).
+"""Binary encoding of the OPC UA built-in types (Part 6, 5.2.2).
 
-`read_…(data, at, depth)` gives the value and where the next one begins. `write_…(value, out)` hands octets to
-`out`. `depth` counts values within values. What is broken raises one of `BROKEN`; whoever reads or writes a
-whole message turns that into `RemoteProtocolError` or `LocalProtocolError`.
+`read_…(data, at, depth)` returns the value and the offset of the next one. `write_…(value, out)` passes the
+encoded bytes to `out`. `depth` is the nesting level. Invalid data raises one of the exceptions in `BROKEN`,
+which the code that reads or writes a whole message converts to `RemoteProtocolError` or `LocalProtocolError`.
 """
 
 from __future__ import annotations
@@ -41,14 +41,14 @@ BROKEN: Final = (
     OverflowError,
     RecursionError,
 )
-# Limit (OPC UA): Levels of nesting in a value.
-# Beyond: The message is refused as undecodable.
-DEPTH_MAX: Final = 100  # levels that each decoder must know (Part 6, 5.2.2.12 and 5.2.2.16)
+# Limit (OPC UA): Nesting depth of a value.
+# Beyond: The message is rejected as undecodable.
+DEPTH_MAX: Final = 100  # nesting depth that every decoder must support (Part 6, 5.2.2.12 and 5.2.2.16)
 
-EPOCH_TICKS: Final = 116_444_736_000_000_000  # 100 ns from 1601 to 1970
+EPOCH_TICKS: Final = 116_444_736_000_000_000  # 100 ns ticks from 1601 to 1970
 TICKS_MAX: Final = (1 << 63) - 1
 
-# By the built-in types that have one size: Boolean to Double, DateTime, StatusCode.
+# The `struct` format code of each fixed-size built-in type: Boolean to Double, DateTime, StatusCode.
 CODES: Final = dict(zip(range(1, 12), "?bBhHiIqQfd", strict=True)) | {13: "q", 19: "I"}
 _STRUCTS: Final = {code: struct.Struct(f"<{code}") for code in "?bBhHiIqQfd"}
 _SCALARS: Final = {kind: struct.Struct(f"<B{code}") for kind, code in CODES.items() if kind != 13}
@@ -65,7 +65,7 @@ _uint32: Final = _STRUCTS["I"].pack
 _int64: Final = _STRUCTS["q"].pack
 
 _read_name_start: Final = struct.Struct("<Hi").unpack_from
-_new: Final = tuple.__new__  # a named tuple without the call of its own constructor
+_new: Final = tuple.__new__  # creates a named tuple without the overhead of its constructor
 
 _NULL_LENGTH: Final = _int32(-1)
 _NULL_TEXT: Final = LocalizedText(None)
@@ -76,7 +76,10 @@ _STANDARD_IDS: Final = tuple(NodeId(0, number) for number in range(256))
 
 
 class DimensionsError(ValueError):
-    """The dimensions of an array contradict its length. The Variant, at level `depth`, ends at `end`."""
+    """An array's dimensions do not match its length.
+
+    `depth` is the Variant's nesting level and `end` its end offset.
+    """
 
     def __init__(self, message: str, *, end: int, depth: int) -> None:
         super().__init__(message)
@@ -85,27 +88,27 @@ class DimensionsError(ValueError):
 
 
 def check_depth(depth: int) -> None:
-    """Refuse values within values within values."""
+    """Raise ValueError if values are nested too deeply."""
     if depth > DEPTH_MAX:
-        raise ValueError(f"more than {DEPTH_MAX} values within each other")
+        raise ValueError(f"values nested more than {DEPTH_MAX} levels deep")
 
 
 # Times
 
 
 def ticks(time_ns: int | None) -> int:
-    """Nanoseconds since 1970 as 100 ns since 1601. 0 is no time; what is beyond the ends is the end."""
+    """Convert ns since 1970 to 100 ns ticks since 1601, clamped to the valid range. None becomes 0."""
     if time_ns is None:
         return 0
     return min(max(time_ns // 100 + EPOCH_TICKS, 0), TICKS_MAX)
 
 
 def time_of(count: int) -> int | None:
-    """The reverse. A time before 1601 is none."""
+    """Convert 100 ns ticks since 1601 to ns since 1970. Return None for a count of 0 or less."""
     return (count - EPOCH_TICKS) * 100 if count > 0 else None
 
 
-def read_date_time(data: bytes, at: int, depth: int) -> tuple[int | None, int]:  # noqa: ARG001 - as all
+def read_date_time(data: bytes, at: int, depth: int) -> tuple[int | None, int]:  # noqa: ARG001 - reader API
     return time_of(_read_int64(data, at)[0]), at + 8
 
 
@@ -113,7 +116,7 @@ def write_date_time(value: int | None, out: Out) -> None:
     out(_int64(ticks(value)))
 
 
-# Texts
+# Strings
 
 
 def read_byte_string(data: bytes, at: int, depth: int) -> tuple[bytes | None, int]:  # noqa: ARG001
@@ -123,7 +126,7 @@ def read_byte_string(data: bytes, at: int, depth: int) -> tuple[bytes | None, in
         return None, at
     end = at + size
     if end > len(data):
-        raise ValueError(f"{size} octets announced, {len(data) - at} there")
+        raise ValueError(f"declared length is {size} bytes, but only {len(data) - at} remain")
     return data[at:end], end
 
 
@@ -142,7 +145,7 @@ def read_string(data: bytes, at: int, depth: int) -> tuple[str | None, int]:  # 
         return None, at
     end = at + size
     if end > len(data):
-        raise ValueError(f"{size} octets announced, {len(data) - at} there")
+        raise ValueError(f"declared length is {size} bytes, but only {len(data) - at} remain")
     return data[at:end].decode(errors="replace"), end
 
 
@@ -167,12 +170,12 @@ def write_guid(value: Guid, out: Out) -> None:
 
 
 def read_node_id(data: bytes, at: int, depth: int) -> tuple[NodeId, int]:
-    if data[at] == 3:  # a name: nearly all of those that clients send many of
+    if data[at] == 3:  # fast path for string identifiers, which dominate large requests
         namespace, size = _read_name_start(data, at + 1)
         at += 7
         end = at + max(size, 0)
         if end > len(data):
-            raise ValueError(f"{size} octets announced, {len(data) - at} there")
+            raise ValueError(f"declared length is {size} bytes, but only {len(data) - at} remain")
         return _new(NodeId, (namespace, data[at:end].decode(errors="replace"))), end
     return _read_node_id(data[at], data, at, depth)
 
@@ -194,7 +197,7 @@ def _read_node_id(kind: int, data: bytes, at: int, depth: int) -> tuple[NodeId, 
     if kind == 5:
         octets, at = read_byte_string(data, at + 3, depth)
         return NodeId(namespace, octets or b""), at
-    raise ValueError(f"a NodeId of type {kind:#x}")
+    raise ValueError(f"unknown NodeId encoding {kind:#x}")
 
 
 def write_node_id(value: NodeId, out: Out) -> None:
@@ -202,7 +205,7 @@ def write_node_id(value: NodeId, out: Out) -> None:
 
 
 def encoded_node_id(value: NodeId, flags: int = 0) -> bytes:
-    """In its shortest form."""
+    """Encode a NodeId in its shortest form."""
     namespace, identifier = value
     if isinstance(identifier, int):
         if identifier < 256 and namespace == 0:
@@ -230,7 +233,7 @@ def read_expanded_node_id(data: bytes, at: int, depth: int) -> tuple[ExpandedNod
 
 
 def write_expanded_node_id(value: ExpandedNodeId | NodeId, out: Out) -> None:
-    """A plain NodeId will do."""
+    """Write an ExpandedNodeId. A plain NodeId is also accepted."""
     if isinstance(value, NodeId):
         return write_node_id(value, out)
     node_id, uri, server = value
@@ -277,16 +280,16 @@ def write_localized_text(value: LocalizedText, out: Out) -> None:
         write_string(text, out)
 
 
-# Values within values
+# Nested values
 
 
 def read_extension_object(data: bytes, at: int, depth: int) -> tuple[ExtensionObject | None, int]:
-    """As it came; None where there is nothing."""
+    """Read an ExtensionObject without decoding its body. A null object is returned as None."""
     type_id, at = read_node_id(data, at, depth)
     encoding = data[at]
     at += 1
     if encoding > 2:
-        raise ValueError(f"an extension object with encoding {encoding}")
+        raise ValueError(f"unknown ExtensionObject encoding {encoding}")
     body = None
     if encoding:
         body, at = read_byte_string(data, at, depth)
@@ -296,7 +299,7 @@ def read_extension_object(data: bytes, at: int, depth: int) -> tuple[ExtensionOb
 
 
 def write_extension_object(value: Any, out: Out) -> None:
-    """A structure too: it knows its type."""
+    """Write an ExtensionObject, or a structure as an ExtensionObject."""
     if value is None:
         out(b"\0\0\0")
     elif isinstance(value, ExtensionObject):
@@ -368,14 +371,14 @@ def read_data_value(data: bytes, at: int, depth: int) -> tuple[DataValue, int]:
         status, at = status or _read_uint32(data, at)[0], at + 4
     if flags & 4:
         source_time, at = time_of(_read_int64(data, at)[0]), at + 8
-    if flags & 16:  # picoseconds, finer than our nanoseconds where they are filled at all
+    if flags & 16:  # skip the picoseconds: rarely set, and finer than the gateway needs
         at += 2
     if flags & 8:
         server_time, at = time_of(_read_int64(data, at)[0]), at + 8
     if flags & 32:
         at += 2
     if at > len(data):
-        raise ValueError("a DataValue longer than its message")
+        raise ValueError("DataValue extends beyond the end of the message")
     return _new(DataValue, (value, status, source_time, server_time)), at
 
 
@@ -404,19 +407,23 @@ def read_variant(data: bytes, at: int, depth: int) -> tuple[Variant, int]:
     kind = _kind_of(flags & 0x3F)
     if not flags & 0x80:
         if kind is BuiltInType.VARIANT:
-            raise ValueError("a Variant that is a Variant")  # only arrays of them are allowed
+            raise ValueError("Variant directly contains a Variant")  # only arrays of Variants are allowed
         if flags & 0x40:
-            raise ValueError("dimensions without an array")
+            raise ValueError("Variant has dimensions but is not an array")
         value, at = READERS[kind](data, at, depth + 1)
         return Variant(kind, value), at
     values, at = read_array(kind, data, at, depth + 1)
     if not flags & 0x40:
         return Variant(kind, values), at
     dimensions, at = read_array(BuiltInType.INT32, data, at, depth)
-    if not dimensions:  # the flag is set, but there are none
+    if not dimensions:  # the flag is set, but the list of dimensions is empty
         return Variant(kind, values), at
     if element_count(dimensions, len(values)) != len(values):
-        raise DimensionsError(f"{len(values)} values in an array of {dimensions[:8]}", end=at, depth=depth)
+        raise DimensionsError(
+            f"array of {len(values)} values does not match its dimensions {dimensions[:8]}",
+            end=at,
+            depth=depth,
+        )
     return Variant(kind, values, tuple(dimensions)), at
 
 
@@ -434,9 +441,10 @@ def element_count(dimensions: Sequence[int], limit: int) -> int:
 
 def _kind_of(number: int) -> BuiltInType:
     if 26 <= number <= 31:
-        return BuiltInType.BYTE_STRING  # what later versions may add looks like one (5.2.2.16)
+        # type ids reserved for later versions are read as ByteString (5.2.2.16)
+        return BuiltInType.BYTE_STRING
     if number == BuiltInType.NULL:
-        raise ValueError("an array of nothing")
+        raise ValueError("array of type Null")
     return BuiltInType(number)
 
 
@@ -461,16 +469,19 @@ def write_variant(value: Variant | None, out: Out) -> None:
 
 
 def read_count(data: bytes, at: int) -> tuple[int, int]:
-    """How many elements follow; none where there is no array. Never more than there are octets."""
+    """Read an array length; a null array has length 0.
+
+    Raises ValueError if it exceeds the number of remaining bytes.
+    """
     count = _read_int32(data, at)[0]
     at += 4
     if count > len(data) - at:
-        raise ValueError(f"an array of {count} in {len(data) - at} octets")
+        raise ValueError(f"array of {count} elements, but only {len(data) - at} bytes remain")
     return max(count, 0), at
 
 
 def read_array(kind: int, data: bytes, at: int, depth: int) -> tuple[list[Any], int]:
-    """Of a built-in type."""
+    """Read an array of a built-in type."""
     count, at = read_count(data, at)
     code = CODES.get(kind)
     if code is None:
@@ -481,7 +492,7 @@ def read_array(kind: int, data: bytes, at: int, depth: int) -> tuple[list[Any], 
 
 
 def read_each(read: Read[T], count: int, data: bytes, at: int, depth: int) -> tuple[list[T], int]:
-    """So many, one after the other."""
+    """Read `count` consecutive values with `read`."""
     values = []
     for _ in range(count):
         value, at = read(data, at, depth)
@@ -490,7 +501,7 @@ def read_each(read: Read[T], count: int, data: bytes, at: int, depth: int) -> tu
 
 
 def write_array(kind: int, values: Sequence[Any] | None, out: Out) -> None:
-    """Of a built-in type."""
+    """Write an array of a built-in type."""
     if values is None:
         out(_NULL_LENGTH)
         return
@@ -503,7 +514,7 @@ def write_array(kind: int, values: Sequence[Any] | None, out: Out) -> None:
 
 
 def write_each(write: Write, values: Sequence[Any] | None, out: Out) -> None:
-    """Their number, and one after the other."""
+    """Write the array length, followed by each element using `write`."""
     if values is None:
         out(_NULL_LENGTH)
     elif isinstance(values, EncodedArray):
@@ -516,8 +527,8 @@ def write_each(write: Write, values: Sequence[Any] | None, out: Out) -> None:
 
 
 def _reader_of(code: str) -> Read[Any]:
-    one = _STRUCTS[code]
-    size, unpack = one.size, one.unpack_from
+    packer = _STRUCTS[code]
+    size, unpack = packer.size, packer.unpack_from
     return lambda data, at, _depth: (unpack(data, at)[0], at + size)
 
 
@@ -526,7 +537,7 @@ def _writer_of(code: str) -> Write:
     return lambda value, out: out(pack(value))
 
 
-# By the number of the built-in type.
+# The readers and writers, by built-in type id.
 READERS: Final[dict[int, Read[Any]]] = {kind: _reader_of(code) for kind, code in CODES.items()} | {
     12: read_string,
     13: read_date_time,

@@ -1,4 +1,4 @@
-"""Chunks on a TCP connection, and the messages that open it (Part 6, 6.7.2 and 7.1.2)."""
+"""Chunk framing on a TCP connection, and the handshake messages (Part 6, 6.7.2 and 7.1.2)."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ OPEN: Final = b"OPN"
 CLOSE: Final = b"CLO"
 MESSAGE: Final = b"MSG"
 
-HEADER: Final = struct.Struct("<3scI")  # type, whether it is final, size
-CHUNK_SIZE_MIN: Final = 8192  # what each side must take (7.1.2.3)
+HEADER: Final = struct.Struct("<3scI")  # message type, final flag, size
+CHUNK_SIZE_MIN: Final = 8192  # smallest buffer that each side must support (7.1.2.3)
 URL_SIZE_MAX: Final = 4096
 REASON_SIZE_MAX: Final = 4096
 _SIZES: Final = struct.Struct("<5I")
 
 
 class ChannelError(RemoteProtocolError):
-    """The peer cannot stay. `status` is what it is told."""
+    """A fatal error on a channel. `status` is sent to the peer before the connection is closed."""
 
     def __init__(self, status: StatusCode, reason: str) -> None:
         super().__init__(f"{reason} ({status.name})")
@@ -33,7 +33,9 @@ class ChannelError(RemoteProtocolError):
 
 
 class Sizes(NamedTuple):
-    """What one side takes and sends, in octets and chunks. 0 is no limit, not for buffers."""
+    """One side's buffer sizes and message limits, in bytes and chunks. 0 means no limit,
+    except for buffers.
+    """
 
     receive_buffer: int
     send_buffer: int
@@ -42,7 +44,7 @@ class Sizes(NamedTuple):
 
 
 class Hello(NamedTuple):
-    """The client's first message: HEL."""
+    """The client's first message (HEL)."""
 
     sizes: Sizes
     endpoint_url: str
@@ -59,16 +61,16 @@ class Hello(NamedTuple):
             version, *sizes = _SIZES.unpack_from(chunk, HEADER.size)
             url, at = binary.read_string(chunk, HEADER.size + _SIZES.size, 0)
         except binary.BROKEN as error:
-            raise ChannelError(StatusCode.BadDecodingError, f"a broken Hello: {error}") from error
+            raise ChannelError(StatusCode.BadDecodingError, f"malformed Hello message: {error}") from error
         if at != len(chunk):
-            raise ChannelError(StatusCode.BadDecodingError, "a Hello longer than it should be")
+            raise ChannelError(StatusCode.BadDecodingError, "Hello message has trailing bytes")
         if len(chunk) - HEADER.size - _SIZES.size - 4 > URL_SIZE_MAX:
-            raise ChannelError(StatusCode.BadTcpEndpointUrlInvalid, "an endpoint URL without end")
+            raise ChannelError(StatusCode.BadTcpEndpointUrlInvalid, "endpoint URL too long")
         return cls(Sizes(*sizes), url or "", version)
 
 
 class Acknowledge(NamedTuple):
-    """The server's answer: ACK."""
+    """The server's response to Hello (ACK)."""
 
     sizes: Sizes
     version: int = 0
@@ -81,17 +83,19 @@ class Acknowledge(NamedTuple):
         try:
             version, *sizes = _SIZES.unpack_from(chunk, HEADER.size)
         except struct.error as error:
-            raise ChannelError(StatusCode.BadDecodingError, f"a broken Acknowledge: {error}") from error
+            raise ChannelError(
+                StatusCode.BadDecodingError, f"malformed Acknowledge message: {error}"
+            ) from error
         return cls(Sizes(*sizes), version)
 
 
 def framed(kind: bytes, body: bytes) -> bytes:
-    """A message of the connection protocol: one chunk."""
+    """Frame a connection protocol message as a single chunk."""
     return HEADER.pack(kind, b"F", HEADER.size + len(body)) + body
 
 
 def error_message(status: int, reason: str) -> bytes:
-    """ERR: the last one before the connection is closed."""
+    """Encode an ERR message, which is sent just before the connection is closed."""
     octets = reason.encode(errors="replace")[:REASON_SIZE_MAX]
     parts: list[bytes] = [struct.pack("<I", status)]
     binary.write_string(octets.decode(errors="ignore"), parts.append)
@@ -99,17 +103,20 @@ def error_message(status: int, reason: str) -> bytes:
 
 
 def error_of(data: bytes, at: int = HEADER.size) -> str:
-    """An ERR in a line, or what a peer says that gives up a message (Part 6, 6.7.3)."""
+    """Format the status and reason of an ERR message or an abort chunk as one line (Part 6, 6.7.3)."""
     try:
         (status,) = struct.unpack_from("<I", data, at)
         reason, _ = binary.read_string(data, at + 4, 0)
     except binary.BROKEN:
-        return "an error that cannot be read"
+        return "malformed error message"
     return f"{name_of(status)}: {reason}" if reason else name_of(status)
 
 
 class ChunkReader:
-    """Cuts a stream into chunks. It never holds more than one, of at most `size_max` octets."""
+    """Splits a byte stream into chunks.
+
+    It buffers at most one incomplete chunk, of up to `size_max` bytes.
+    """
 
     def __init__(self, size_max: int) -> None:
         self.size_max = size_max
@@ -117,31 +124,37 @@ class ChunkReader:
 
     @property
     def is_inside(self) -> bool:
-        """Whether a chunk is incomplete."""
+        """Whether part of a chunk is buffered."""
         return bool(self._held)
 
     def take(self, data: bytes) -> list[bytes]:
-        """Whole chunks. Raises ChannelError for one that is too long, or none at all."""
-        held = self._held
-        held += data
+        """Add received data and return the complete chunks.
+
+        Raises ChannelError for an oversized chunk or an invalid header.
+        """
+        buffer = self._held
+        buffer += data
         chunks = []
         start = 0
-        while len(held) - start >= HEADER.size:
-            kind, final, size = HEADER.unpack_from(held, start)
+        while len(buffer) - start >= HEADER.size:
+            kind, final, size = HEADER.unpack_from(buffer, start)
             self._check(kind, final, size)
-            if len(held) - start < size:
+            if len(buffer) - start < size:
                 break
-            chunks.append(bytes(held[start : start + size]))
+            chunks.append(bytes(buffer[start : start + size]))
             start += size
-        del held[:start]
+        del buffer[:start]
         return chunks
 
     def _check(self, kind: bytes, final: bytes, size: int) -> None:
         if kind not in {MESSAGE, OPEN, CLOSE, HELLO, ACKNOWLEDGE, ERROR} or final not in b"FCA":
-            raise ChannelError(StatusCode.BadTcpMessageTypeInvalid, f"no OPC UA: {(kind + final).hex(' ')}")
+            raise ChannelError(
+                StatusCode.BadTcpMessageTypeInvalid, f"not an OPC UA message: {(kind + final).hex(' ')}"
+            )
         if size < HEADER.size:
-            raise ChannelError(StatusCode.BadDecodingError, f"a chunk of {size} octets")
+            raise ChannelError(StatusCode.BadDecodingError, f"chunk too short: {size} bytes")
         if size > self.size_max:
             raise ChannelError(
-                StatusCode.BadTcpMessageTooLarge, f"a chunk of {size} octets, {self.size_max} are allowed"
+                StatusCode.BadTcpMessageTooLarge,
+                f"chunk too large: {size} bytes, the limit is {self.size_max}",
             )

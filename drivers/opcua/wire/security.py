@@ -1,6 +1,6 @@
-"""What a secure conversation needs of cryptography. The ciphers themselves come from outside.
+"""The cryptographic interfaces that Secure Conversation needs. The ciphers are implemented elsewhere.
 
-Part 6, 6.7.5 derives the keys; Part 7, 6.6 says which algorithms a policy has.
+Part 6, 6.7.5 defines key derivation; Part 7, 6.6 lists the algorithms of each security policy.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from typing import Protocol
 
 
 class SecurityMode(IntEnum):
-    """What is done to each message (Part 4, 7.20)."""
+    """Whether messages are signed and encrypted (Part 4, 7.20)."""
 
     NONE = 1
     SIGN = 2
@@ -18,54 +18,57 @@ class SecurityMode(IntEnum):
 
 
 class Keys(Protocol):
-    """Those of one direction, for messages."""
+    """The symmetric keys for one direction of a channel."""
 
     @property
     def signature_size(self) -> int:
-        """Octets of a signature."""
+        """The size of a signature in bytes."""
 
     @property
     def block_size(self) -> int:
-        """Octets that are encrypted together."""
+        """The cipher's block size in bytes."""
 
     def sign(self, data: bytes) -> bytes:
-        """The signature of all this."""
+        """Return the signature of `data`."""
 
     def verify(self, data: bytes, signature: bytes) -> bool:
-        """Whether it is the signature of all this."""
+        """Return whether `signature` is valid for `data`."""
 
     def encrypt(self, data: bytes) -> bytes:
-        """Whole blocks, as long as they were."""
+        """Encrypt whole blocks. The result has the same length."""
 
     def decrypt(self, data: bytes) -> bytes:
-        """Whole blocks, as long as they were."""
+        """Decrypt whole blocks. The result has the same length."""
 
 
 class Envelope(Protocol):
-    """Certificates of both sides, to open and renew a channel."""
+    """Asymmetric cryptography with both sides' certificates, used to open and renew a channel."""
 
     policy_uri: str
     own_certificate: bytes
     peer_thumbprint: bytes
 
-    # To the peer
+    # Sending
     signature_size: int
     plain_block_size: int
     cipher_block_size: int
     has_extra_padding: bool  # for keys of more than 2048 bits
 
-    # From the peer
+    # Receiving
     peer_signature_size: int
-    peer_has_extra_padding: bool  # what it encrypts for us
+    peer_has_extra_padding: bool  # whether messages from the peer have the extra padding byte
 
     def sign(self, data: bytes) -> bytes:
-        """With our key."""
+        """Sign `data` with the local private key."""
 
     def verify(self, data: bytes, signature: bytes) -> bool:
-        """With the peer's certificate."""
+        """Return whether `signature` is valid for `data` under the peer's certificate."""
 
     def encrypt(self, data: bytes) -> bytes:
-        """For the peer: whole plain blocks."""
+        """Encrypt whole plaintext blocks with the peer's public key."""
 
     def decrypt(self, data: bytes) -> bytes:
-        """With our key. Raises ValueError for what was not meant for us."""
+        """Decrypt `data` with the local private key.
+
+        Raises ValueError if it was not encrypted for that key.
+        """

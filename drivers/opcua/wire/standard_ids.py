@@ -1,4 +1,4 @@
-"""Nodes of the standard that more than one module names (Part 6, A.3)."""
+"""Identifiers of standard nodes that several modules use (Part 6, A.3)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from drivers.opcua.wire.values import NodeId
 SERVER: Final = NodeId(0, 2253)
 OBJECTS: Final = NodeId(0, 85)
 
-# Reference types, by their numbers in namespace 0
+# Reference types, as numeric identifiers in namespace 0
 HIERARCHICAL: Final = 33
 ORGANIZES: Final = 35
 HAS_MODELLING_RULE: Final = 37

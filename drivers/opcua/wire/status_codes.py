@@ -1,6 +1,7 @@
-"""The status codes of OPC UA (Part 6, A.2, of version 1.05), named as the standard names them.
+"""The OPC UA status codes, with their standard names (Part 6, A.2, version 1.05).
 
-The two highest bits say how good something is: 0 good, 1 uncertain, 2 bad. The low half has flags of a value.
+The two highest bits are the severity: 0 good, 1 uncertain, 2 bad. The low 16 bits are flags that describe a
+value.
 """
 
 from __future__ import annotations
@@ -12,11 +13,11 @@ SEVERITY_MASK: Final = 0xC000_0000
 UNCERTAIN: Final = 0x4000_0000
 BAD: Final = 0x8000_0000
 CODE_MASK: Final = 0xFFFF_0000
-"""Without the flags of a value: limits, overflow, changed semantics."""
+"""Mask that removes the value flags: limits, overflow and changed semantics."""
 
 
 class StatusCode(IntEnum):
-    """Every code that has a name."""
+    """All status codes that the standard defines."""
 
     Good = 0x00000000
     Uncertain = 0x40000000
@@ -292,6 +293,9 @@ class StatusCode(IntEnum):
 
 
 def name_of(status: int) -> str:
-    """`BadNodeIdUnknown` for its number, whatever its flags; the number itself where it has no name."""
+    """Return the name of a status code, such as `BadNodeIdUnknown`, ignoring its flags.
+
+    An unknown code is formatted in hex.
+    """
     code = status & CODE_MASK
     return StatusCode(code).name if code in StatusCode._value2member_map_ else f"0x{status:08X}"

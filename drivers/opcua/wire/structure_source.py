@@ -1,4 +1,6 @@
-"""Source text of the functions that read and write a structure, made of the table when it is first used."""
+"""Generation of Python source for a structure's read and write functions, from the structure table on first
+use.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +48,7 @@ _NAMES: Final = {
     "DataValue": "data_value",
     "Variant": "variant",
     "DiagnosticInfo": "diagnostic_info",
-    "ExtensionObject": "extension",  # decoded where its type is known
+    "ExtensionObject": "extension",  # decoded if its type is known
 }
 _DEFAULTS: Final[dict[str, object]] = {
     "Boolean": False,
@@ -72,22 +74,22 @@ class Field(NamedTuple):
 
     @property
     def is_structure(self) -> bool:
-        """Whether its type is another one of the table."""
+        """Whether the field's type is another structure from the table."""
         return self.type not in _NUMBERS and self.type not in _NAMES
 
     @property
     def code(self) -> str | None:
-        """Its letter for `struct`, if one will do."""
+        """The field's `struct` format code, or None if it does not have a fixed size."""
         return None if self.is_array or self.type not in _NUMBERS else CODES[_NUMBERS[self.type]]
 
     @property
     def default(self) -> object:
-        """What a field has that nobody filled."""
+        """The field's default value."""
         return _DEFAULTS.get(self.type, 0 if self.type in _NUMBERS else None)
 
 
 class Definition(NamedTuple):
-    """A structure as the table has it."""
+    """The name, encoding id and fields of a structure in the table."""
 
     name: str
     encoding_id: int
@@ -96,18 +98,18 @@ class Definition(NamedTuple):
 
 @cache
 def _lines() -> dict[str, str]:
-    """The table by the names of its types."""
+    """Return the lines of the table, by type name."""
     return {line.split(" ", 2)[1]: line for line in TABLE.replace("\n  ", " ").strip().split("\n")}
 
 
 @cache
 def names_by_encoding() -> dict[int, str]:
-    """Which structure has which encoding: the number of its NodeId in the standard's namespace."""
+    """Return the structure names, by the numeric NodeId of their binary encoding in namespace 0."""
     return {int(line.split(" ", 1)[0]): name for name, line in _lines().items() if line[0].isdigit()}
 
 
 def find_definition(name: str) -> Definition | None:
-    """A structure by its name in the standard."""
+    """Return the definition of the structure with this standard name, or None."""
     line = _lines().get(name, "")
     if not line[:1].isdigit():
         return None
@@ -119,7 +121,10 @@ def find_definition(name: str) -> Definition | None:
 
 
 def find_members(name: str) -> tuple[bool, dict[str, int]] | None:
-    """An enumeration by its name: whether it is a set of bits, and its members."""
+    """Return whether the named enumeration is an option set, and its members.
+
+    Return None if there is no such enumeration.
+    """
     line = _lines().get(name, " ")
     if line[0] not in "=|":
         return None
@@ -128,7 +133,10 @@ def find_members(name: str) -> tuple[bool, dict[str, int]] | None:
 
 
 def source_of(definition: Definition) -> str:
-    """`read_NAME` and `write_NAME`. They need those of `binary` and of their fields' structures."""
+    """Return the source of `read_NAME` and `write_NAME`.
+
+    The code calls the functions of `binary` and those generated for nested structures.
+    """
     name = definition.name
     arguments = ", ".join(f"f_{field.name}" for field in definition.fields)
     return "\n".join(
@@ -145,7 +153,10 @@ def source_of(definition: Definition) -> str:
 
 
 def _runs(fields: tuple[Field, ...]) -> Iterator[tuple[str, list[Field]]]:
-    """Fields of fixed size that stand side by side go through `struct` together."""
+    """Group adjacent fixed-size fields so that one `struct` call handles them.
+
+    Yield the format and fields of each group.
+    """
     for is_fixed, run in groupby(fields, lambda field: field.code is not None):
         if is_fixed:
             together = list(run)

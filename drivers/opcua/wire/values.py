@@ -1,6 +1,6 @@
-"""The built-in types of OPC UA that Python has no type of its own for (Part 6, 5.1 and 5.2.2).
+"""The OPC UA built-in types that have no Python equivalent (Part 6, 5.1 and 5.2.2).
 
-Times are nanoseconds since 1970, as everywhere in the gateway. The wire has ticks of 100 ns since 1601.
+Times are in ns since 1970, as everywhere in the gateway. On the wire they are 100 ns ticks since 1601.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ Identifier: TypeAlias = int | str | Guid | bytes
 
 
 class BuiltInType(IntEnum):
-    """Part 6, table 1. What a `Variant` says of its value."""
+    """The built-in type ids, which identify the type of a `Variant`'s value (Part 6, table 1)."""
 
     NULL = 0
     BOOLEAN = 1
@@ -46,14 +46,14 @@ class BuiltInType(IntEnum):
 
 
 class NodeId(NamedTuple):
-    """Names a node of one server."""
+    """The identifier of a node within one server."""
 
     namespace: int
     identifier: Identifier
 
 
 class ExpandedNodeId(NamedTuple):
-    """Names a node by the URI of its namespace too, and perhaps of another server."""
+    """A NodeId with an optional namespace URI and an optional index of another server."""
 
     node_id: NodeId
     namespace_uri: str | None = None
@@ -68,14 +68,17 @@ class QualifiedName(NamedTuple):
 
 
 class LocalizedText(NamedTuple):
-    """A text for people, in the language of its locale."""
+    """Human-readable text with an optional locale."""
 
     text: str | None
     locale: str | None = None
 
 
 class Variant(NamedTuple):
-    """A value with its type. An array is a list; with `dimensions` it has several."""
+    """A value with its type.
+
+    An array is a flat list; `dimensions` gives the shape of a multi-dimensional array.
+    """
 
     type: BuiltInType
     value: Any
@@ -83,12 +86,12 @@ class Variant(NamedTuple):
 
     @property
     def is_array(self) -> bool:
-        """A NodeId is a tuple too, and none."""
+        """Whether the value is an array. Named tuples such as NodeId do not count."""
         return isinstance(self.value, list) or type(self.value) is tuple
 
 
 class DataValue(NamedTuple):
-    """A value as it is read and reported. `status` is a status code; 0 is good."""
+    """A value with its status code (0 is Good) and timestamps."""
 
     value: Variant | None
     status: int = 0
@@ -97,9 +100,9 @@ class DataValue(NamedTuple):
 
 
 class ExtensionObject(NamedTuple):
-    """A structure as it came, with the identifier of its encoding: `structures.decode_extension` reads it.
+    """An undecoded structure with its encoding id. `structures.decode_extension` decodes it.
 
-    Whoever sends a structure puts it where an extension object belongs, as it is.
+    To send a structure, use it directly wherever an ExtensionObject is expected.
     """
 
     type_id: NodeId
@@ -108,7 +111,7 @@ class ExtensionObject(NamedTuple):
 
 
 class DiagnosticInfo(NamedTuple):
-    """More about a fault. Numbers are places in the header's table of strings."""
+    """Details of an error. The numeric fields are indices into the response header's string table."""
 
     symbolic_id: int | None = None
     namespace_uri: int | None = None
@@ -120,7 +123,7 @@ class DiagnosticInfo(NamedTuple):
 
 
 class EncodedArray(Sequence[Any]):
-    """Elements that were encoded before: they can stand for any array of structures or DataValues."""
+    """A pre-encoded array that can be sent in place of any array of structures or DataValues."""
 
     __slots__ = ("_size", "data")
 
@@ -131,8 +134,8 @@ class EncodedArray(Sequence[Any]):
     def __len__(self) -> int:
         return self._size
 
-    def __getitem__(self, place: Any) -> Any:
-        raise TypeError("an encoded array is only there to be sent")
+    def __getitem__(self, index: Any) -> Any:
+        raise TypeError("a pre-encoded array can only be sent, not indexed")
 
 
 NULL_NODE_ID = NodeId(0, 0)

@@ -1,4 +1,4 @@
-"""What `gateway probe rtos` can ask a board, and how the answers are printed."""
+"""The actions of `gateway probe rtos` that use standard SMP, and the formatting of their output."""
 
 from __future__ import annotations
 
@@ -28,16 +28,16 @@ TRIAL_S: Final = 60.0
 
 
 async def info(board: Board) -> Iterable[str]:
-    """What the board is."""
+    """Describe the board's system and maximum message size, and warn if it is unprotected."""
     rows = list((await standard.read_system(board)).items())
-    rows.append(("longest message", f"{await board.buffer_bytes()} bytes"))
+    rows.append(("max message size", f"{await board.buffer_bytes()} bytes"))
     if not await _is_guarded(board):
-        rows.append(("open", "whoever reaches this board can change it, its firmware too"))
+        rows.append(("open", "anyone who can reach this board can change it, including its firmware"))
     return table(rows)
 
 
 async def _is_guarded(board: Board) -> bool:
-    """Changes have to be signed."""
+    """Return whether the board requires changes to be signed."""
     try:
         return (await AgentClient(board).about()).signed
     except NoAgent:
@@ -45,53 +45,56 @@ async def _is_guarded(board: Board) -> bool:
 
 
 async def tasks(board: Board) -> Iterable[str]:
-    """The most urgent one first."""
+    """List the board's tasks, highest priority first."""
     agent = AgentClient(board)
     firmware = Firmware("board", board, agent, SystemClock())
     await firmware.look()
-    found = await firmware.tasks()
-    lines = table([("task", "rank", "priority", "state", "stack free", "of"), *map(_task, found)])
+    board_tasks = await firmware.tasks()
+    lines = table([("task", "rank", "priority", "state", "stack free", "of"), *map(_task, board_tasks)])
     return [*lines, *filter(None, [agent.task_overflow])]
 
 
 async def pools(board: Board) -> Iterable[str]:
-    """Memory in blocks."""
+    """List the board's memory pools."""
     rows = [
-        (one.name, str(one.free), str(one.blocks), _shown(one.lowest_free), f"{one.block_bytes} B")
-        for one in await standard.read_pools(board)
+        (pool.name, str(pool.free), str(pool.blocks), _shown(pool.lowest_free), f"{pool.block_bytes} B")
+        for pool in await standard.read_pools(board)
     ]
     return table([("pool", "free", "of", "lowest free", "each"), *rows])
 
 
 async def statistics(board: Board, groups: Sequence[str]) -> Iterable[str]:
-    """List the counters of some groups, or of all. A refused group is named, and does not hide the others."""
-    rows, refusals = [], []
+    """List the counters of the given groups, or of all groups.
+
+    A rejected group is reported without hiding the others.
+    """
+    rows, errors = [], []
     for group in groups or await standard.list_statistics(board):
         try:
             counters = await standard.read_statistics(board, group)
-        except BoardRefusal as refusal:
-            if refusal.is_not_supported:
+        except BoardRefusal as error:
+            if error.is_not_supported:
                 raise
-            refusals.append(f"group {group}: {refusal}" + f". {LARGER_BUFFER}" * refusal.is_too_long)
+            errors.append(f"group {group}: {error}" + f". {LARGER_BUFFER}" * error.is_too_long)
         else:
             rows += [(f"{group}.{name}", str(number)) for name, number in counters.items()]
-    lines = [*(table(rows) if rows else ()), *refusals]
-    if refusals and (groups or not rows):
+    lines = [*(table(rows) if rows else ()), *errors]
+    if errors and (groups or not rows):
         raise GatewayError("\n".join(lines))
     return lines or ["no statistics"]
 
 
 async def shell(board: Board, words: Sequence[str]) -> Iterable[str]:
-    """What a command of the board's shell prints."""
-    found = await standard.run_shell(board, words)
+    """Run a command in the board's shell and return its output."""
+    result = await standard.run_shell(board, words)
     return [
-        *found.output.strip("\r\n").splitlines(),
-        *([f"it ended with {found.code}"] if found.code else []),
+        *result.output.strip("\r\n").splitlines(),
+        *([f"exit code {result.code}"] if result.code else []),
     ]
 
 
 async def read_file(board: Board, name: str, path: Path) -> Iterable[str]:
-    """Copy a file of the board."""
+    """Copy a file from the board."""
     data = await files.read_file(board, name)
     await asyncio.to_thread(path.write_bytes, data)
     return [f"{path}: {len(data)} bytes"]
@@ -105,106 +108,111 @@ async def write_file(board: Board, path: Path, name: str) -> Iterable[str]:
 
 
 async def setting(board: Board, words: Sequence[str]) -> Iterable[str]:
-    """Show a setting of the firmware, or set it. Texts are as typed, other bytes as 0x…."""
+    """Show or change a firmware setting.
+
+    A value is either plain text or hexadecimal bytes with the prefix 0x.
+    """
     name, *value = words
     if value:
         is_hex = value[0].startswith("0x")
         try:
             data = bytes.fromhex(value[0][2:]) if is_hex else value[0].encode()
         except ValueError:
-            raise GatewayError(
-                f"found {value[0]!r}, expected pairs of hexadecimal digits behind 0x"
-            ) from None
+            raise GatewayError(f"found {value[0]!r}, expected pairs of hexadecimal digits after 0x") from None
         await files.write_setting(board, name, data)
-    found = await files.read_setting(board, name)
-    text = found.decode(errors="replace")
-    return [f"{name} = {text if text.isprintable() else '0x' + found.hex()}"]
+    stored = await files.read_setting(board, name)
+    text = stored.decode(errors="replace")
+    return [f"{name} = {text if text.isprintable() else '0x' + stored.hex()}"]
 
 
 async def slots(board: Board) -> Iterable[str]:
-    """The images on the board."""
+    """List the board's image slots."""
     return _slots(await images.read_slots(board))
 
 
 async def upload(board: Board, image: Image) -> Iterable[str]:
-    """Send an image, and say how far it is where somebody looks."""
-    is_watched = sys.stderr.isatty()
+    """Upload an image, showing progress if stderr is a terminal."""
+    is_terminal = sys.stderr.isatty()
 
-    def tell(sent: int) -> None:
-        if is_watched:
+    def show_progress(sent: int) -> None:
+        if is_terminal:
             print(f"\r{100 * sent // len(image.data):3} %", end="", file=sys.stderr, flush=True)
 
-    await images.upload(board, image, progress=tell)
-    if is_watched:
+    await images.upload(board, image, progress=show_progress)
+    if is_terminal:
         print(file=sys.stderr)
-    return [f"version {image.version} is on the board. Next: try {image.version}, then reset, then confirm"]
+    return [f"version {image.version} uploaded. Next: try {image.version}, then reset, then confirm"]
 
 
 async def update(board: Board, image: Image, *, group: int, key: bytes | None) -> Iterable[str]:
-    """Send an image, start it, and keep it if it is healthy."""
+    """Upload an image, boot it, and confirm it if the board stays healthy."""
     if not await can_return(board):
         raise GatewayError(
-            "the board's bootloader cannot bring the image before back if this one fails. If it is meant all "
-            "the same: upload, try, reset"
+            "the board's bootloader cannot roll back to the previous image if this one fails. To update "
+            "anyway: upload, try, reset"
         )
     agent = AgentClient(board, group=group, key=key)
     if warning := await read_trial_warning(agent):
         print(warning, file=sys.stderr)
     health = HealthCheck(agent, Firmware("board", board, agent, SystemClock()))
-    is_watched = sys.stderr.isatty()
+    is_terminal = sys.stderr.isatty()
 
-    def tell(text: str) -> None:
-        if is_watched or not text.endswith("%"):
+    def show_progress(text: str) -> None:
+        if is_terminal or not text.endswith("%"):
             print(f"\r{text}", end="" if text.endswith("%") else "\n", file=sys.stderr, flush=True)
 
     async def restart() -> None:
         await allow_changes(agent)
-        with contextlib.suppress(OutcomeUnknown):  # what runs next tells it
+        with contextlib.suppress(OutcomeUnknown):  # the next running image shows the outcome
             await standard.reset(board)
 
     allow = partial(allow_changes, agent)
     await Update(
-        board, image, allow=allow, restart=restart, look=health.look, trial_s=TRIAL_S, tell=tell
+        board, image, allow=allow, restart=restart, look=health.look, trial_s=TRIAL_S, tell=show_progress
     ).run()
     await shut_changes(agent)
-    return [f"version {image.version} runs, and stays"]
+    return [f"version {image.version} is running and confirmed"]
 
 
 async def set_for_test(board: Board, version: str) -> Iterable[str]:
-    """Choose by version what people see in the list."""
+    """Mark the inactive image with this version to be booted once, as a test."""
     idle = [slot for slot in await images.read_slots(board) if not slot.is_active]
-    found = [slot for slot in idle if slot.version == version.replace("+", ".")]
-    if len(found) != 1:
-        raise GatewayError(f"found {len(found)} images of version {version} that do not run, expected one")
-    return _slots(await images.set_for_test(board, found[0].hash))
+    matches = [slot for slot in idle if slot.version == version.replace("+", ".")]
+    if len(matches) != 1:
+        raise GatewayError(f"found {len(matches)} inactive images of version {version}, expected one")
+    return _slots(await images.set_for_test(board, matches[0].hash))
 
 
 async def confirm(board: Board) -> Iterable[str]:
-    """Keep what runs. Raises where somebody may mean an image that did not run yet."""
-    found = await images.read_slots(board)
-    active = next((slot for slot in found if slot.is_active), None)
-    waiting = next((slot.version for slot in found if not slot.is_active), "")
+    """Confirm the running image.
+
+    Raises `GatewayError` if it is already confirmed and there is another image, which the operator probably
+    meant.
+    """
+    image_slots = await images.read_slots(board)
+    active = next((slot for slot in image_slots if slot.is_active), None)
+    waiting = next((slot.version for slot in image_slots if not slot.is_active), "")
     if active is not None and active.is_confirmed and waiting:
         raise GatewayError(
-            f"version {active.version} runs and stays already. Version {waiting} did not run yet: "
+            f"version {active.version} is running and already confirmed. Version {waiting} has not run yet: "
             f"try {waiting}, reset, then confirm"
         )
     return _slots(await images.confirm(board))
 
 
 async def erase(board: Board) -> Iterable[str]:
-    """Empty the free slot."""
+    """Erase the inactive image slot."""
     await images.erase(board)
-    return ["the free slot is empty"]
+    return ["inactive slot erased"]
 
 
 async def reset(board: Board) -> Iterable[str]:
-    """Start the board anew."""
+    """Restart the board."""
     try:
         await standard.reset(board)
-    except BoardRefusal as refusal:
-        raise GatewayError(f"the board does not start anew: {refusal}") from refusal
-    return ["the board starts anew"]
+    except BoardRefusal as error:
+        raise GatewayError(f"the board rejected the restart: {error}") from error
+    return ["the board is restarting"]
 
 
 def _task(task: Task) -> tuple[str, ...]:
@@ -212,14 +220,17 @@ def _task(task: Task) -> tuple[str, ...]:
     return task.name, rank, priority, task.state, _shown(task.stack_free_bytes), _shown(task.stack_bytes)
 
 
-def _slots(found: Sequence[Slot]) -> Iterable[str]:
-    rows = [(f"{one.image}/{one.slot}", one.version, _state(one), one.hash.hex()[:16]) for one in found]
+def _slots(image_slots: Sequence[Slot]) -> Iterable[str]:
+    rows = [
+        (f"{slot.image}/{slot.slot}", slot.version, _state(slot), slot.hash.hex()[:16])
+        for slot in image_slots
+    ]
     return table([("slot", "version", "state", "hash"), *rows])
 
 
 def _state(slot: Slot) -> str:
-    words = [("runs", slot.is_active), ("stays", slot.is_confirmed), ("starts next", slot.is_pending)]
-    return ", ".join(word for word, is_so in words if is_so) or "waits"
+    flags = [("runs", slot.is_active), ("stays", slot.is_confirmed), ("starts next", slot.is_pending)]
+    return ", ".join(label for label, is_set in flags if is_set) or "waits"
 
 
 def _shown(number: int | None) -> str:

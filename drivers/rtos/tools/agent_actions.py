@@ -1,4 +1,4 @@
-"""What `gateway probe rtos` can ask the agent in a board's firmware, and have it change."""
+"""The actions of `gateway probe rtos` that query or control a board through the agent in its firmware."""
 
 from __future__ import annotations
 
@@ -18,57 +18,75 @@ FILE_BYTES_MAX: Final = 1 << 20
 AgentQuestion: TypeAlias = Callable[[AgentClient, Sequence[str]], Awaitable[Iterable[str]]]
 
 
-async def _agent(agent: AgentClient, _words: Sequence[str]) -> Iterable[str]:
+async def _agent(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
     about = await agent.about()
-    watchdog = f"{about.watchdog} ms, fed after {about.unfed} ms at most" if about.watchdog else "none"
-    trial = f"given up after {about.trial / 1000:g} s without a confirmation" if about.trial else "kept"
+    watchdog = (
+        f"{about.watchdog} ms, longest time between feeds {about.unfed} ms" if about.watchdog else "none"
+    )
+    probation = f"rolled back if not confirmed within {about.trial / 1000:g} s" if about.trial else "kept"
     started = ", ".join(filter(None, [f"{about.uptime / 1000:g} s ago", about.reset]))
     return table(
         [
             ("firmware", about.name), ("system", about.system), ("started", started),
-            ("starts", str(about.boot or "-")), ("watchdog", watchdog), ("new images", trial),
+            ("starts", str(about.boot or "-")), ("watchdog", watchdog), ("new images", probation),
             ("buffers", f"{about.buffer} bytes each" if about.buffer else "none"),
-            ("changes", "signed" if about.signed else "by everybody who reaches it"),
+            ("changes", "signed" if about.signed else "unsigned: open to anyone who can reach the board"),
         ]
     )  # fmt: skip
 
 
-async def _memory(agent: AgentClient, _words: Sequence[str]) -> Iterable[str]:
+async def _memory(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
     heaps = [
-        (one.name, _shown(one.free_bytes), _shown(one.size_bytes), _shown(one.lowest_free_bytes),
-         _shown(one.largest_free_bytes))
-        for one in await agent.heaps()
+        (heap.name, _shown(heap.free_bytes), _shown(heap.size_bytes), _shown(heap.lowest_free_bytes),
+         _shown(heap.largest_free_bytes))
+        for heap in await agent.heaps()
     ]  # fmt: skip
     pools = [
-        (one.name, f"{one.free} of {one.blocks}", f"{one.block_bytes} B each", _shown(one.lowest_free), "")
-        for one in await agent.pools()
+        (
+            pool.name,
+            f"{pool.free} of {pool.blocks}",
+            f"{pool.block_bytes} B each",
+            _shown(pool.lowest_free),
+            "",
+        )
+        for pool in await agent.pools()
     ]
-    return table([("memory", "free", "size", "lowest free", "largest piece"), *heaps, *pools])
+    return table([("memory", "free", "size", "lowest free", "largest free block"), *heaps, *pools])
 
 
-async def _interrupts(agent: AgentClient, _words: Sequence[str]) -> Iterable[str]:
+async def _interrupts(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
     rows = [
-        (str(one.number), one.name, _shown(one.count), _ms(one.longest_us), "yes" if one.is_masked else "")
-        for one in await agent.interrupts()
+        (
+            str(interrupt.number),
+            interrupt.name,
+            _shown(interrupt.count),
+            _ms(interrupt.longest_us),
+            "yes" if interrupt.is_masked else "",
+        )
+        for interrupt in await agent.interrupts()
     ]
     return table([("interrupt", "name", "count", "longest ms", "masked"), *rows])
 
 
-async def _timers(agent: AgentClient, _words: Sequence[str]) -> Iterable[str]:
+async def _timers(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
     rows = [
-        (one.name, _shown(one.period_ms or None), "stands still" if one.left_ms is None else str(one.left_ms))
-        for one in await agent.timers()
+        (
+            timer.name,
+            _shown(timer.period_ms or None),
+            "stopped" if timer.left_ms is None else str(timer.left_ms),
+        )
+        for timer in await agent.timers()
     ]
-    return table([("timer", "every ms", "left ms"), *rows])
+    return table([("timer", "period ms", "remaining ms"), *rows])
 
 
-async def _jobs(agent: AgentClient, _words: Sequence[str]) -> Iterable[str]:
+async def _jobs(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
     jobs = await agent.jobs()
     worst = worst_cases(jobs, await agent.listed_tasks(), await agent.locks())
     rows = []
     for job in jobs:
         case = worst[job.name]
-        verdict = {None: case.reason or "no deadline", True: "CAN BE LATE", False: "in time"}[
+        verdict = {None: case.reason or "no deadline", True: "CAN BE LATE", False: "on time"}[
             case.is_late(job)
         ]
         rows.append(
@@ -77,44 +95,46 @@ async def _jobs(agent: AgentClient, _words: Sequence[str]) -> Iterable[str]:
                 _ms(job.longest_us), _ms(job.latest_start_us), _ms(case.worst_us), verdict,
             )
         )  # fmt: skip
-    header = ("job", "every ms", "deadline", "runs", "missed", "longest", "latest start", "worst case", "")
+    header = ("job", "period ms", "deadline", "runs", "missed", "longest", "latest start", "worst case", "")
     return table([header, *rows])
 
 
-async def _locks(agent: AgentClient, _words: Sequence[str]) -> Iterable[str]:
+async def _locks(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
     names = {task.number: task.name for task in await agent.listed_tasks()}
     rows = [
         (
-            one.name, "" if one.owner is None else names.get(one.owner, f"#{one.owner}"), str(one.waiting),
-            str(one.inversions), _ms(one.longest_wait_us),
+            lock.name, "" if lock.owner is None else names.get(lock.owner, f"#{lock.owner}"), str(lock.waiting),
+            str(lock.inversions), _ms(lock.longest_wait_us),
         )
-        for one in await agent.locks()
+        for lock in await agent.locks()
     ]  # fmt: skip
     return table([("lock", "held by", "waiting", "inversions", "longest wait ms"), *rows])
 
 
-async def _points(agent: AgentClient, _words: Sequence[str]) -> Iterable[str]:
-    values = {one.number: one for one in (await agent.values(0)).values}
+async def _points(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
+    values = {reading.number: reading for reading in (await agent.values(0)).values}
     rows = []
     for point in await agent.points():
         now = values.get(point.number)
-        value = "none now" if now is None or now.value is None else f"{now.value} {point.unit}".strip()
-        rows.append((point.name, value, "can be written" if point.is_writable else ""))
+        value = "no value" if now is None or now.value is None else f"{now.value} {point.unit}".strip()
+        rows.append((point.name, value, "writable" if point.is_writable else ""))
     return table([("point", "value", ""), *rows])
 
 
-async def _log(agent: AgentClient, _words: Sequence[str]) -> Iterable[str]:
-    found = await agent.log(0)
-    rows = [(f"{one.age_ms / 1000:g} s ago", one.text, str(one.number)) for one in found.lines]
-    lost = [f"{found.lost} lines before are lost"] if found.lost else []
-    return [*lost, *(table(rows) if rows else ["nothing in the log"])]
+async def _log(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
+    page = await agent.log(0)
+    rows = [(f"{line.age_ms / 1000:g} s ago", line.text, str(line.number)) for line in page.lines]
+    lost = [f"{page.lost} earlier lines were lost"] if page.lost else []
+    return [*lost, *(table(rows) if rows else ["the log is empty"])]
 
 
-async def _events(agent: AgentClient, _words: Sequence[str]) -> Iterable[str]:
-    found = await agent.events(0)
+async def _events(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
+    page = await agent.events(0)
     jobs, locks = [job.name for job in await agent.jobs()], [lock.name for lock in await agent.locks()]
-    rows = [(f"{one.age_ms / 1000:g} s ago", one.kind, _what(one, jobs, locks)) for one in found.events]
-    lost = [f"{found.lost} events before are lost"] if found.lost else []
+    rows = [
+        (f"{event.age_ms / 1000:g} s ago", event.kind, _what(event, jobs, locks)) for event in page.events
+    ]
+    lost = [f"{page.lost} earlier events were lost"] if page.lost else []
     return [*lost, *(table(rows) if rows else ["no events"])]
 
 
@@ -137,80 +157,84 @@ async def _control(
     agent: AgentClient, control: Control, name: str, for_ms: int, value: int = 0
 ) -> Iterable[str]:
     if control == "mask":
-        targets = {one.name: one.number for one in await agent.interrupts()}
+        targets = {interrupt.name: interrupt.number for interrupt in await agent.interrupts()}
     else:
         targets = {task.name: task.number for task in await agent.tasks()}
     await agent.control(control, _number_of(name, targets), for_ms=for_ms, value=value)
-    return [f"{name}: done, for {for_ms / 1000:g} s" if for_ms else f"{name}: given back"]
+    return [f"{name}: applied for {for_ms / 1000:g} s" if for_ms else f"{name}: released"]
 
 
-async def _suspend(agent: AgentClient, words: Sequence[str]) -> Iterable[str]:
-    return await _control(agent, "suspend", words[0], _lease_ms(words[1:]))
+async def _suspend(agent: AgentClient, args: Sequence[str]) -> Iterable[str]:
+    return await _control(agent, "suspend", args[0], _lease_ms(args[1:]))
 
 
-async def _resume(agent: AgentClient, words: Sequence[str]) -> Iterable[str]:
-    return await _control(agent, "suspend", words[0], 0)
+async def _resume(agent: AgentClient, args: Sequence[str]) -> Iterable[str]:
+    return await _control(agent, "suspend", args[0], 0)
 
 
-async def _priority(agent: AgentClient, words: Sequence[str]) -> Iterable[str]:
-    if not words[1].lstrip("-").isdecimal():
-        raise GatewayError(f"found {words[1]!r}, expected a priority as the system has it, such as 5")
-    return await _control(agent, "priority", words[0], _lease_ms(words[2:]), int(words[1]))
+async def _priority(agent: AgentClient, args: Sequence[str]) -> Iterable[str]:
+    if not args[1].lstrip("-").isdecimal():
+        raise GatewayError(
+            f"found {args[1]!r}, expected a priority number of the operating system, such as 5"
+        )
+    return await _control(agent, "priority", args[0], _lease_ms(args[2:]), int(args[1]))
 
 
-async def _mask(agent: AgentClient, words: Sequence[str]) -> Iterable[str]:
-    return await _control(agent, "mask", words[0], _lease_ms(words[1:]))
+async def _mask(agent: AgentClient, args: Sequence[str]) -> Iterable[str]:
+    return await _control(agent, "mask", args[0], _lease_ms(args[1:]))
 
 
-async def _unmask(agent: AgentClient, words: Sequence[str]) -> Iterable[str]:
-    return await _control(agent, "mask", words[0], 0)
+async def _unmask(agent: AgentClient, args: Sequence[str]) -> Iterable[str]:
+    return await _control(agent, "mask", args[0], 0)
 
 
-async def _start(agent: AgentClient, words: Sequence[str]) -> Iterable[str]:
+async def _start(agent: AgentClient, args: Sequence[str]) -> Iterable[str]:
     jobs = {job.name: number for number, job in enumerate(await agent.jobs())}
-    await agent.start_job(_number_of(words[0], jobs))
-    return [f"{words[0]} is started"]
+    await agent.start_job(_number_of(args[0], jobs))
+    return [f"{args[0]} started"]
 
 
-async def _write(agent: AgentClient, words: Sequence[str]) -> Iterable[str]:
-    value = read_value(words[1])
+async def _write(agent: AgentClient, args: Sequence[str]) -> Iterable[str]:
+    value = read_value(args[1])
     if not isinstance(value, bool | int | float):
         raise GatewayError(f"found {value!r}, expected a number, true or false")
     points = {point.name: point.number for point in await agent.points()}
-    await agent.set_point(_number_of(words[0], points), value)
-    return [f"{words[0]} = {words[1]}"]
+    await agent.set_point(_number_of(args[0], points), value)
+    return [f"{args[0]} = {args[1]}"]
 
 
-async def _buffer(agent: AgentClient, words: Sequence[str]) -> Iterable[str]:
-    data, for_ms = read_whole(Path(words[0]), FILE_BYTES_MAX), _lease_ms(words[1:])
+async def _buffer(agent: AgentClient, args: Sequence[str]) -> Iterable[str]:
+    data, for_ms = read_whole(Path(args[0]), FILE_BYTES_MAX), _lease_ms(args[1:])
     handle = await agent.fill_buffer(data, for_ms=for_ms)
-    return [f"{len(data)} bytes are in the buffer {handle}, for {for_ms / 1000:g} s"]
+    return [f"{len(data)} bytes stored in buffer {handle} for {for_ms / 1000:g} s"]
 
 
 AGENT_ACTIONS: Final[Mapping[str, tuple[AgentQuestion, Sequence[int], str]]] = {
     "agent": (_agent, (0,), ""), "memory": (_memory, (0,), ""), "interrupts": (_interrupts, (0,), ""),
     "timers": (_timers, (0,), ""), "jobs": (_jobs, (0,), ""), "locks": (_locks, (0,), ""),
     "points": (_points, (0,), ""), "log": (_log, (0,), ""), "events": (_events, (0,), ""),
-    "suspend": (_suspend, (1, 2), "the task stands still for some time"),
-    "resume": (_resume, (1,), "the task goes on"),
-    "priority": (_priority, (2, 3), "the task is more or less urgent for some time"),
-    "mask": (_mask, (1, 2), "the board does not hear this interrupt for some time"),
-    "unmask": (_unmask, (1,), "the board hears this interrupt again"),
-    "start": (_start, (1,), "the board carries out this job now"),
-    "write": (_write, (2,), "the board's application gets this value"),
-    "buffer": (_buffer, (1, 2), "it takes memory of the board for some time"),
+    "suspend": (_suspend, (1, 2), "the task is suspended temporarily"),
+    "resume": (_resume, (1,), "the task resumes"),
+    "priority": (_priority, (2, 3), "the task's priority changes temporarily"),
+    "mask": (_mask, (1, 2), "the interrupt is masked temporarily"),
+    "unmask": (_unmask, (1,), "the interrupt is enabled again"),
+    "start": (_start, (1,), "the board runs this job now"),
+    "write": (_write, (2,), "the value is written to the board's application"),
+    "buffer": (_buffer, (1, 2), "it occupies memory on the board temporarily"),
 }  # fmt: skip
-"""What answers, how many words are behind it, and what it changes."""
+"""For each action: its handler, the allowed numbers of arguments, and its effect for the
+confirmation prompt.
+"""
 
 
-def _lease_ms(words: Sequence[str]) -> int:
-    return duration_ns(words[0]) // 1_000_000 if words else 60_000
+def _lease_ms(args: Sequence[str]) -> int:
+    return duration_ns(args[0]) // 1_000_000 if args else 60_000
 
 
-def _number_of(name: str, known: Mapping[str, int]) -> int:
-    if name not in known:
-        raise GatewayError(f"found {name!r}, expected {', '.join(known) or 'nothing: the board has none'}")
-    return known[name]
+def _number_of(name: str, numbers: Mapping[str, int]) -> int:
+    if name not in numbers:
+        raise GatewayError(f"found {name!r}, expected {', '.join(numbers) or 'nothing: the board has none'}")
+    return numbers[name]
 
 
 def _shown(number: int | None) -> str:

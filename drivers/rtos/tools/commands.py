@@ -1,4 +1,4 @@
-"""`gateway probe rtos` and `gateway simulate rtos`."""
+"""The commands `gateway probe rtos` and `gateway simulate rtos`."""
 
 from __future__ import annotations
 
@@ -10,33 +10,35 @@ import click
 from gateway.terminal.options import DURATION, FILE, address
 
 _KEY: Final = click.option(
-    "--key", "key_file", type=FILE, metavar="FILE", help="File with the key that changes are signed with."
+    "--key", "key_file", type=FILE, metavar="FILE", help="File with the key for signing changes."
 )
 
 
 @click.command()
 @click.argument("arguments", metavar="[DIR LINK] ACTION [ARGUMENT…]", nargs=-1, required=True)
 @click.option("--host", metavar="HOST[:PORT]", help="Address of the board, instead of DIR LINK.")
-@click.option("--port", type=FILE, metavar="PORT", help="Its serial port, instead of DIR LINK.")
-@click.option("--line", "serial", metavar="LINE", help="How the serial port is set. Default: 115200-8N1.")
+@click.option("--port", type=FILE, metavar="PORT", help="Serial port of the board, instead of DIR LINK.")
+@click.option("--line", "serial", metavar="LINE", help="Serial port settings. Default: 115200-8N1.")
 @click.option(
     "--transport",
     type=click.Choice(("udp", "serial", "serial_over_tcp")),
-    help="Default: udp, with --port serial.",
+    help="Default: udp, or serial with --port.",
 )
-@click.option("--timeout", metavar="DURATION", help="Longest wait for an answer. Default: 2s.")
+@click.option("--timeout", metavar="DURATION", help="Response timeout. Default: 2s.")
 @_KEY
-@click.option("--image-key", type=FILE, metavar="FILE", help="Public key that signed the image of an update.")
-@click.option("--yes", "is_sure", is_flag=True, help="Do not ask before something is changed.")
+@click.option(
+    "--image-key", type=FILE, metavar="FILE", help="Public key for verifying the image of an update."
+)
+@click.option("--yes", "is_sure", is_flag=True, help="Make changes without asking for confirmation.")
 def probe(arguments: tuple[str, ...], *, is_sure: bool, **wire: Any) -> None:
-    """Ask a board with a real-time operating system by hand, by SMP ("mcumgr").
+    """Query or control an RTOS board over SMP (mcumgr).
 
     \b
-    ACTION, with all boards:
+    ACTION, for all boards:
             info, tasks, pools, statistics [GROUP], shell WORD…, selftest,
             read-file NAME FILE, write-file FILE NAME, setting NAME [VALUE],
             images, update FILE, upload FILE, try VERSION, confirm, erase, reset
-    with the gateway's agent in the firmware also:
+    and if the firmware includes the gateway's agent:
             agent, memory, interrupts, timers, jobs, locks, points, log, events,
             suspend TASK [TIME], resume TASK, priority TASK NUMBER [TIME],
             mask INTERRUPT [TIME], unmask INTERRUPT, start JOB,
@@ -64,39 +66,46 @@ def probe(arguments: tuple[str, ...], *, is_sure: bool, **wire: Any) -> None:
             wire["transport"] = "serial"
         link, _ = link_of_options("rtos", wire, RtosLink, _no_tls)
         rest = list(arguments)
-    action, *behind = rest
+    action, *action_args = rest
     needed = ACTIONS.get(action)
     if needed is None:
         raise click.UsageError(f"ACTION: found {action!r}, expected {', '.join(ACTIONS)}")
-    if len(behind) not in needed:
-        raise click.UsageError(f"{action}: found {' '.join(behind) or 'nothing'} behind it")
+    if len(action_args) not in needed:
+        raise click.UsageError(
+            f"{action}: found {' '.join(action_args) or 'nothing'} as arguments: see --help"
+        )
     try:
         key = None if link.key_file is None else read_key(link.key_file)
     except ValueError as error:
         raise click.UsageError(f"{link.key_file}: found {error}, expected 64 hexadecimal digits") from None
-    raise SystemExit(run(link, key, action, behind, is_sure=is_sure, keys=keys))
+    raise SystemExit(run(link, key, action, action_args, is_sure=is_sure, keys=keys))
 
 
 @click.command(short_help="Simulate a board with a real-time operating system.")
 @click.argument("source", metavar="[DIR]", required=False, type=click.Path(path_type=Path, exists=True))
-@click.option("--link", metavar="NAME", help="The board of this link, where DIR has several.")
+@click.option("--link", metavar="NAME", help="Link whose board to simulate, if DIR has several.")
 @click.option(
-    "--listen", type=address(1337), default="127.0.0.1:1337", show_default=True, help="Where it answers, UDP."
+    "--listen",
+    type=address(1337),
+    default="127.0.0.1:1337",
+    show_default=True,
+    help="UDP address to listen on.",
 )
 @_KEY
-@click.option("--for", "for_ns", type=DURATION, help="End after this time, such as 20s.")
+@click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
 def simulate(
     source: Path | None, link: str | None, listen: Any, key_file: Path | None, for_ns: int | None
 ) -> None:
-    """Simulate a boiler's board: its tasks, memory, timing, values, files and images.
+    """Simulate a board with a real-time operating system.
 
-    With DIR it is the board that the tags of this configuration expect.
+    By default it is a boiler controller with tasks, memory, timing, values, files and images. With DIR, it is
+    the board that the tags of that configuration describe.
 
     While it runs, it accepts these lines on standard input:
 
     \b
       fault overrun      a job misses its deadline; also: inversion, hang, silent
-      clear              all faults are gone
+      clear              clear all faults
     """
     from drivers.rtos.key import read_key
     from drivers.rtos.tools.simulate import make_board

@@ -1,4 +1,4 @@
-"""One question to a board by hand, over a connection of its own."""
+"""Runs one `gateway probe rtos` action against a board, over a dedicated connection."""
 
 from __future__ import annotations
 
@@ -35,17 +35,17 @@ ACTIONS: Final = {
     "shell": range(1, 33), "selftest": (0,), "read-file": (2,), "write-file": (2,), "setting": (1, 2),
     **{name: numbers for name, (_, numbers, _) in AGENT_ACTIONS.items()},
 }  # fmt: skip
-"""With how many arguments."""
+"""The allowed numbers of arguments for each action."""
 _EFFECTS: Final = {
-    "update": "the board starts anew with this image, which stays if it is healthy for a minute",
-    "upload": "it writes the free slot of the board",
-    "try": "the board starts this image next, once",
-    "confirm": "the image that runs now stays",
-    "erase": "it empties the free slot of the board",
-    "shell": "the board carries out this command of its shell",
-    "reset": "the board starts anew, and what it controls stops meanwhile",
+    "update": "the board restarts with this image, which is confirmed if it stays healthy for a minute",
+    "upload": "it overwrites the board's inactive slot",
+    "try": "the board boots this image once, at its next restart",
+    "confirm": "the running image becomes permanent",
+    "erase": "it erases the board's inactive slot",
+    "shell": "the board runs this shell command",
+    "reset": "the board restarts, which interrupts whatever it controls",
     "write-file": "it replaces a file on the board",
-    "setting": "it changes a setting of the firmware",
+    "setting": "it changes a firmware setting",
     **{name: effect for name, (_, _, effect) in AGENT_ACTIONS.items()},
 }
 Question: TypeAlias = Callable[[Board], Awaitable[Iterable[str]]]
@@ -59,25 +59,29 @@ _GUARDED: Final = frozenset({
     "images", "upload", "try", "confirm", "erase", "reset", "shell", "read-file", "write-file", "setting",
     "selftest",
 })  # fmt: skip
-"""What a board with a key does only for those who have it, see `allow_changes`."""
+"""The actions that a board with a key permits only to clients that have the key (see `allow_changes`)."""
 _OPEN_S: Final = 5.0
 
 
 def firmware_keys_of(directory: Path, name: str) -> FirmwareKeys | None:
-    """What the configuration says of the images for the board of a link."""
+    """Return the firmware update settings of the board on link `name`, or None."""
     models = [device.model for device in load(directory, kinds()).devices_of(name)]
-    return next((one.firmware for one in models if isinstance(one, RtosDevice)), None)
+    return next((model.firmware for model in models if isinstance(model, RtosDevice)), None)
 
 
 def _read_checked(path: Path, link: RtosLink, keys: FirmwareKeys | None, *, is_signed: bool) -> Image:
-    """Raises `ImageFault` and `OSError`. `is_signed`: nobody looks at each step, so that its maker counts."""
+    """Read and verify an image. Raises `ImageFault` or `OSError`.
+
+    If `is_signed` is true, a key for checking the signature is required, because the steps of the update run
+    unattended.
+    """
     image = read_image(read_whole(path, IMAGE_BYTES_MAX))
     if link.image_key is not None:
         check_signature(image, read_whole(Path(link.image_key), SECRET_BYTES_MAX))
     elif is_signed:
         raise ImageFault(
-            "found no key to check who signed it, expected --image-key FILE, or image_key at the link. "
-            "Without a key: upload, try, reset, confirm"
+            "found no key to verify the signature, expected --image-key FILE, or image_key on the link. To "
+            "update without a key: upload, try, reset, confirm"
         )
     if keys is not None:
         check_board(image, vendor=keys.vendor, model=keys.model)
@@ -88,96 +92,99 @@ def run(
     link: RtosLink,
     key: bytes | None,
     action: str,
-    behind: Sequence[str],
+    args: Sequence[str],
     *,
     is_sure: bool,
     keys: FirmwareKeys | None = None,
 ) -> int:
-    """Ask, and print the answer. The exit code: 0, 1 for a refusal or no answer.
+    """Run an action and print its output.
 
-    `keys`: what the configuration says of images for this board.
+    Return the exit code: 0 on success, 1 for a rejection or no response.
+
+    `keys` holds the board's firmware update settings from the configuration.
     """
-    question: Question
+    handler: Question
     if action in RESTARTS and keys is not None and keys.when is not None:
         echo(
-            f"{action}: this board may only start anew while `{keys.when}`, which the running gateway knows: "
-            "write the version to the tag at firmware:version. Without this condition: --host or --port",
+            f"{action}: this board may restart only while `{keys.when}`, which only the running gateway can "
+            "check: write the version to the tag at firmware:version. To ignore the condition, use --host "
+            "or --port",
             err=True,
         )
         return 1
     if action in IMAGE_ACTIONS:
         try:
-            image = _read_checked(Path(behind[0]), link, keys, is_signed=action == "update")
+            image = _read_checked(Path(args[0]), link, keys, is_signed=action == "update")
         except (ImageFault, OSError) as error:
-            echo(f"{behind[0]}: {error}", err=True)
+            echo(f"{args[0]}: {error}", err=True)
             return 1
-        echo(f"{behind[0]}: version {image.version}, {size(len(image.data))}")
-        question = partial(actions.upload, image=image)
+        echo(f"{args[0]}: version {image.version}, {size(len(image.data))}")
+        handler = partial(actions.upload, image=image)
         if action == "update":
-            question = partial(actions.update, image=image, group=link.agent_group, key=key)
+            handler = partial(actions.update, image=image, group=link.agent_group, key=key)
     elif action == "statistics":
-        question = partial(actions.statistics, groups=behind)
+        handler = partial(actions.statistics, groups=args)
     elif action == "shell":
-        question = partial(actions.shell, words=behind)
+        handler = partial(actions.shell, words=args)
     elif action == "read-file":
-        question = partial(actions.read_file, name=behind[0], path=Path(behind[1]))
+        handler = partial(actions.read_file, name=args[0], path=Path(args[1]))
     elif action == "write-file":
-        question = partial(actions.write_file, path=Path(behind[0]), name=behind[1])
+        handler = partial(actions.write_file, path=Path(args[0]), name=args[1])
     elif action == "setting":
-        question = partial(actions.setting, words=behind)
+        handler = partial(actions.setting, words=args)
     elif action in AGENT_ACTIONS:
-        question = partial(_ask_agent, action, behind, group=link.agent_group, key=key)
+        handler = partial(_ask_agent, action, args, group=link.agent_group, key=key)
     elif action == "try":
-        question = partial(actions.set_for_test, version=behind[0])
+        handler = partial(actions.set_for_test, version=args[0])
     else:
-        question = _PLAIN[action]
-    is_question = action == "setting" and len(behind) == 1
+        handler = _PLAIN[action]
+    is_read_only = action == "setting" and len(args) == 1
     if (
         (effect := _EFFECTS.get(action))
-        and not is_question
+        and not is_read_only
         and not is_meant(action, is_sure=is_sure, effect=effect)
     ):
         return 1
     if key is not None and action in _GUARDED:
-        question = partial(ask_guarded, question, group=link.agent_group, key=key, is_reset=action == "reset")
-    return run_loop(_ask(link, question))
+        handler = partial(ask_guarded, handler, group=link.agent_group, key=key, is_reset=action == "reset")
+    return run_loop(_ask(link, handler))
 
 
 async def _ask_agent(
-    action: str, behind: Sequence[str], board: Board, *, group: int, key: bytes | None
+    action: str, args: Sequence[str], board: Board, *, group: int, key: bytes | None
 ) -> Iterable[str]:
-    ask, _, _ = AGENT_ACTIONS[action]
-    return await ask(AgentClient(board, group=group, key=key), behind)
+    handler, _, _ = AGENT_ACTIONS[action]
+    return await handler(AgentClient(board, group=group, key=key), args)
 
 
 async def ask_guarded(
-    question: Question, board: Board, *, group: int, key: bytes, is_reset: bool
+    handler: Question, board: Board, *, group: int, key: bytes, is_reset: bool
 ) -> Iterable[str]:
-    """Opens the board for this question only."""
+    """Unlock the board with the key for the duration of one action."""
     agent = AgentClient(board, group=group, key=key)
     await allow_changes(agent)
     try:
-        return await question(board)
+        return await handler(board)
     finally:
         if not is_reset:
             await shut_changes(agent)
 
 
-async def _ask(link: RtosLink, question: Question) -> int:
+async def _ask(link: RtosLink, handler: Question) -> int:
     board = make_board("board", link, SystemClock())
     is_open = asyncio.Event()
-    keeper = asyncio.create_task(board.keep(up=is_open.set))
+    connection_task = asyncio.create_task(board.keep(up=is_open.set))
     try:
         await wait_at_most(_OPEN_S, is_open)
-        for line in await question(board):
+        for line in await handler(board):
             echo(line)
     except BoardRefusal as refusal:
-        echo(f"the board refuses: {refusal}", err=True)
+        echo(f"rejected by the board: {refusal}", err=True)
     except GatewayError as error:
         echo(f"{link.peer()}: {error}", err=True)
     else:
         return 0
     finally:
-        keeper.cancel()
-        await asyncio.wait([keeper])
+        connection_task.cancel()
+        await asyncio.wait([connection_task])
     return 1

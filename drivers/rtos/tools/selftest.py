@@ -1,4 +1,4 @@
-"""What works with a real board, tried one after the other. Nothing on the board is changed."""
+"""A self-test that tries each feature of a real board in turn, without changing anything on it."""
 
 from __future__ import annotations
 
@@ -18,11 +18,14 @@ ECHOES: Final = 50
 
 
 async def selftest(board: Board) -> Iterable[str]:
-    """A line for each thing: works, missing in the firmware, or broken. Raises where anything is broken."""
+    """Return one line per feature: working, missing in the firmware, or broken.
+
+    Raises `GatewayError` if any is broken.
+    """
     agent = AgentClient(board)
-    questions: Mapping[str, Callable[[], Awaitable[object]]] = {
+    checks: Mapping[str, Callable[[], Awaitable[object]]] = {
         f"{ECHOES} echoes": partial(_echo, board),
-        "longest message": partial(standard.longest_message, board),
+        "max message size": partial(standard.longest_message, board),
         "tasks": partial(_tasks, board, agent),
         "memory pools": partial(standard.read_pools, board),
         "statistics": partial(standard.list_statistics, board),
@@ -35,28 +38,28 @@ async def selftest(board: Board) -> Iterable[str]:
         "locks": agent.locks,
     }
     rows, broken = [("tried", "result", "ms")], 0
-    for name, ask in questions.items():
-        begun = time.monotonic()
+    for name, check in checks.items():
+        started = time.monotonic()
         try:
-            result = _shown(await ask())
+            result = _shown(await check())
         except (NoAgent, BoardRefusal) as refusal:
             result = _refused(refusal)
         except GatewayError as error:
             result = f"BROKEN: {error}"
         broken += result.startswith("BROKEN")
-        rows.append((name, result, f"{1000 * (time.monotonic() - begun):.0f}"))
+        rows.append((name, result, f"{1000 * (time.monotonic() - started):.0f}"))
     lines = [*table(rows)]
     if broken:
-        raise GatewayError("\n".join([f"{broken} of {len(questions)} are broken", *lines]))
+        raise GatewayError("\n".join([f"{broken} of {len(checks)} checks failed", *lines]))
     return lines
 
 
-def _refused(refusal: NoAgent | BoardRefusal) -> str:
-    if isinstance(refusal, NoAgent) or refusal.is_not_supported:
+def _refused(error: NoAgent | BoardRefusal) -> str:
+    if isinstance(error, NoAgent) or error.is_not_supported:
         return "missing in the firmware"
-    if refusal.code == ACCESS_DENIED:
-        return "shut: only for those who have the board's key (--key FILE)"
-    return f"BROKEN: {refusal}"
+    if error.code == ACCESS_DENIED:
+        return "locked: requires the board's key (--key FILE)"
+    return f"BROKEN: {error}"
 
 
 async def _tasks(board: Board, agent: AgentClient) -> Sized:
@@ -73,12 +76,12 @@ async def _tasks(board: Board, agent: AgentClient) -> Sized:
 async def _echo(board: Board) -> str:
     for number in range(ECHOES):
         text = f"echo {number}"
-        if (found := (await board.ask(standard.SYSTEM, 0, {"d": text}, is_write=True)).get("r")) != text:
-            raise GatewayError(f"found {found!r}, expected {text!r}")
+        if (echoed := (await board.ask(standard.SYSTEM, 0, {"d": text}, is_write=True)).get("r")) != text:
+            raise GatewayError(f"found {echoed!r}, expected {text!r}")
     return "works"
 
 
-def _shown(found: object) -> str:
-    if isinstance(found, Sized) and not isinstance(found, str):
-        return f"works: {len(found)}"
-    return f"works: {found}" if isinstance(found, int) else "works"
+def _shown(result: object) -> str:
+    if isinstance(result, Sized) and not isinstance(result, str):
+        return f"works: {len(result)}"
+    return f"works: {result}" if isinstance(result, int) else "works"

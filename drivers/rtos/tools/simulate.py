@@ -1,4 +1,4 @@
-"""`gateway simulate rtos`: a simulated board that answers over UDP."""
+"""`gateway simulate rtos`: a simulated board that responds over UDP."""
 
 from __future__ import annotations
 
@@ -29,45 +29,53 @@ HELP: Final = "fault NAME · clear · quit"
 
 
 class BoardPeer(asyncio.DatagramProtocol):
-    """Answers whoever asks."""
+    """A UDP endpoint that passes each request to a simulated board and sends back its response."""
 
     def __init__(self, board: SimulatedBoard, now_us: Callable[[], int]) -> None:
         self._board: Final = board
         self._now_us: Final = now_us
         self._transport: asyncio.DatagramTransport | None = None
 
-    def connection_made(self, transport: asyncio.DatagramTransport) -> None:  # type: ignore[override]  # of datagrams
+    # of datagrams
+    def connection_made(self, transport: asyncio.DatagramTransport) -> None:  # type: ignore[override]
         self._transport = transport
 
     def datagram_received(self, data: bytes, address: tuple[str | bytes, int]) -> None:
-        answer = self._board.answer(data, self._now_us())
-        if answer is not None and self._transport is not None:
-            self._transport.sendto(answer, address)
+        response = self._board.answer(data, self._now_us())
+        if response is not None and self._transport is not None:
+            self._transport.sendto(response, address)
 
 
 def make_board(directory: Path | None, name: str | None, key: bytes | None) -> SimulatedBoard:
-    """The one of a link, or a boiler's. Raises `ConfigError`."""
+    """Return a simulated board for a configured link, or the default boiler board. Raises `ConfigError`."""
     if directory is None:
         return SimulatedBoard(random_bytes=os.urandom, key=key)
     from drivers.rtos.assemble import compile_link
 
     site = load(directory, kinds())
-    links = {one: spec for one, spec in site.links.items() if isinstance(spec.model, RtosLink)}
+    links = {link_name: spec for link_name, spec in site.links.items() if isinstance(spec.model, RtosLink)}
     if name is not None and name not in links:
         raise ConfigError(f"--link: found {name!r}, expected {choice(name, links)}")
-    chosen = [spec for one, spec in links.items() if name in (None, one) and site.devices_of(one)]
+    chosen = [
+        spec for link_name, spec in links.items() if name in (None, link_name) and site.devices_of(link_name)
+    ]
     if len(chosen) != 1:
-        found = "no board" if not chosen else f"{len(chosen)} boards"
-        raise ConfigError(f"{site.directory}: found {found} of driver rtos, expected one; --link chooses")
+        count_text = "no board" if not chosen else f"{len(chosen)} boards"
+        raise ConfigError(
+            f"{site.directory}: found {count_text} with driver rtos, expected one; select one with --link"
+        )
     return board_of(compile_link(chosen[0], site.devices_of(chosen[0].name), site.scans))
 
 
 async def simulate(board: SimulatedBoard, listen: HostPort, *, for_s: float | None) -> int:
-    """Until Ctrl-C, `quit`, or for so long; returns the exit code. Raises `LinkError`."""
-    stop, loop, began_ns = asyncio.Event(), asyncio.get_running_loop(), time.monotonic_ns()
+    """Serve the board until Ctrl-C, `quit` or `for_s` seconds, and return the exit code.
+
+    Raises `LinkError`.
+    """
+    stop, loop, started_ns = asyncio.Event(), asyncio.get_running_loop(), time.monotonic_ns()
 
     def now_us() -> int:
-        return (time.monotonic_ns() - began_ns) // 1000
+        return (time.monotonic_ns() - started_ns) // 1000
 
     on_stop_signal(stop.set)
     try:
@@ -87,21 +95,21 @@ async def simulate(board: SimulatedBoard, listen: HostPort, *, for_s: float | No
                     await wait_at_most(TICK_S, stop)
     finally:
         transport.close()
-    say(f"{board.answered} questions answered")
+    say(f"{board.answered} requests handled")
     return 0
 
 
 def execute(line: str, board: SimulatedBoard, stop: Callable[[], object]) -> None:
-    """One line of standard input."""
+    """Execute one command line from standard input."""
     match line.split():
         case ["quit"]:
             stop()
         case ["clear"]:
             for fault in FAULTS:
                 board.set_fault(fault, is_there=False)
-            say("all faults are gone")
+            say("all faults cleared")
         case ["fault", name] if name in FAULTS:
-            fault = next(one for one in FAULTS if one == name)
+            fault = next(candidate for candidate in FAULTS if candidate == name)
             board.set_fault(fault, is_there=True)
             say(f"{name}: {FAULTS[fault]}")
         case []:

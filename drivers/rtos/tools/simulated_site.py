@@ -15,20 +15,23 @@ from gateway.config.site import LinkSpec
 
 
 async def simulate_site(plant: SimulatedSite) -> None:
-    """A `SiteSimulator`, for links over UDP. The witness is told of tags with `at: "point:…"`."""
+    """Simulate the boards of a site's UDP links (a `SiteSimulator`).
+
+    The values of `point:` tags are reported to the witness.
+    """
     loop = asyncio.get_running_loop()
-    with contextlib.ExitStack() as ending:
+    with contextlib.ExitStack() as stack:
         for link, _ in plant.links(RtosLink):
             address, peer = address_of(link), _peer(plant, link)
             transport, _ = await loop.create_datagram_endpoint(
-                lambda peer=peer: peer,  # type: ignore[misc]  # bound now
+                lambda peer=peer: peer,  # type: ignore[misc]  # binds the loop variable
                 (address.host, address.port),
             )
-            ending.callback(transport.close)
+            stack.callback(transport.close)
         await loop.create_future()
 
 
 def _peer(plant: SimulatedSite, link: LinkSpec) -> BoardPeer:
     parts = compile_link(link, plant.site.devices_of(link.name), plant.site.scans)
-    board, began_ns = board_of(parts, shows=plant.witness.shows), plant.clock.monotonic_ns()
-    return BoardPeer(board, lambda: (plant.clock.monotonic_ns() - began_ns) // 1000)
+    board, started_ns = board_of(parts, shows=plant.witness.shows), plant.clock.monotonic_ns()
+    return BoardPeer(board, lambda: (plant.clock.monotonic_ns() - started_ns) // 1000)

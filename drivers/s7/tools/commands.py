@@ -1,4 +1,4 @@
-"""`gateway simulate s7`."""
+"""The command `gateway simulate s7`."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from gateway.terminal.options import DURATION
 
 @click.command(short_help="Simulate Siemens S7 controllers.")
 @click.argument("source", metavar="DIR", type=click.Path(path_type=Path, exists=True))
-@click.option("--for", "for_ns", type=DURATION, help="End after this time, such as 20s.")
+@click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
 def simulate(source: Path, for_ns: int | None) -> None:
-    """Simulate the controllers of the configuration in DIR, each at the `host` of its link.
+    """Simulate the S7 controllers configured in DIR.
 
-    They have the variables that its tags name. Values move as their units and names suggest; those that can
-    be written stay until they are written.
+    Each listens at the `host` of its link and has the variables that the tags refer to. Values change
+    plausibly for their units and names; writable values change only when written.
     """
     from drivers.s7.tools.simulate import run_controllers
 

@@ -30,14 +30,19 @@ _AREAS: Final = {Area.INPUTS: SrvArea.PE, Area.OUTPUTS: SrvArea.PA, Area.FLAGS: 
 
 
 class SimulatedController(Server):
-    """The library's server takes a bit for a whole byte, so bits are written here."""
+    """A simulated S7 controller.
+
+    It handles bit writes itself, because the library's server would write a whole byte.
+    """
 
     def __init__(self, parts: LinkParts) -> None:
         super().__init__(log=False)
         self._moving = []
         sizes: dict[tuple[Area, int], int] = {}
-        for one in (variable for variables in parts.variables.values() for variable in variables):
-            sizes[one.area, one.db] = max(sizes.get((one.area, one.db), 0), one.byte + one.size)
+        for member in (variable for variables in parts.variables.values() for variable in variables):
+            sizes[member.area, member.db] = max(
+                sizes.get((member.area, member.db), 0), member.byte + member.size
+            )
         for (area, db), size in sizes.items():
             self.register_area(_AREAS.get(area, SrvArea.DB), db, bytearray(size))
         for layout, variables in parts.variables.items():
@@ -48,7 +53,9 @@ class SimulatedController(Server):
                     self._moving.append((point.name, variable, motion))
 
     def move(self, second: float) -> dict[str, Value]:
-        """Give all that cannot be written its value of this moment; returns these by `device/tag`."""
+        """Update all read-only variables to their values at time `second`, and return these by
+        `device/tag`.
+        """
         values = {}
         for name, variable, motion in self._moving:
             values[name] = motion(second)
@@ -67,11 +74,11 @@ class SimulatedController(Server):
         return {**super()._parse_address_specification(addr_spec), "bit": addr_spec[-1] & 7}
 
     def _parse_write_address(self, request: dict[str, Any]) -> Any:
-        found, item = super()._parse_write_address(request), request["parameters"].get("address_spec", {})
-        if found is None or item.get("word_len") != S7WordLen.BIT:
-            return found
-        area, db, byte, _, data = found
-        with contextlib.suppress(LookupError):  # outside its memory: the library refuses that
+        parsed, item = super()._parse_write_address(request), request["parameters"].get("address_spec", {})
+        if parsed is None or item.get("word_len") != S7WordLen.BIT:
+            return parsed
+        area, db, byte, _, data = parsed
+        with contextlib.suppress(LookupError):  # out of range: the library rejects the write
             self._set(Variable(Area(area), db, byte, item["bit"], "bool"), bool(data[0]))
         return area, db, byte, 0, bytearray()
 
@@ -85,12 +92,15 @@ def _room(variable: Variable) -> ValueLimits:
 
 
 def run_controllers(directory: Path, *, for_s: float | None) -> None:
-    """Until Ctrl-C, or for so long. Raises `ConfigError` and `LinkError`."""
+    """Run the simulated controllers until Ctrl-C or for `for_s` seconds.
+
+    Raises `ConfigError` or `LinkError`.
+    """
     site, stop = load(directory, kinds()), threading.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: stop.set())
     controllers = []
-    with contextlib.ExitStack() as ending:
+    with contextlib.ExitStack() as stack:
         for name, spec in site.links.items():
             if isinstance(spec.model, S7Link):
                 host = spec.model.host
@@ -98,12 +108,12 @@ def run_controllers(directory: Path, *, for_s: float | None) -> None:
                 try:
                     controllers[-1].start_to(socket.gethostbyname(host.host), host.port)
                 except (OSError, S7Error) as error:
-                    raise LinkError(f"{name}: {error}; try `host: 127.0.0.1:1102` at this link") from error
-                ending.callback(controllers[-1].stop)
+                    raise LinkError(f"{name}: {error}; try `host: 127.0.0.1:1102` for this link") from error
+                stack.callback(controllers[-1].stop)
                 say(f"{name}: listening on {host}")
         if not controllers:
             raise ConfigError(f"{site.directory}: found no link with `driver: s7`, expected one")
-        began_s = time.monotonic()
-        while not stop.wait(TICK_S) and (for_s is None or time.monotonic() < began_s + for_s):
+        started_s = time.monotonic()
+        while not stop.wait(TICK_S) and (for_s is None or time.monotonic() < started_s + for_s):
             for controller in controllers:
-                controller.move(time.monotonic() - began_s)
+                controller.move(time.monotonic() - started_s)

@@ -12,15 +12,18 @@ from gateway.client.simulate.site import SimulatedSite
 
 
 async def simulate_site(plant: SimulatedSite) -> None:
-    """A `SiteSimulator`. The witness is told of the tags that cannot be written."""
+    """Simulate a site's S7 controllers (a `SiteSimulator`).
+
+    The values of read-only tags are reported to the witness.
+    """
     controllers = []
-    async with contextlib.AsyncExitStack() as ending:
+    async with contextlib.AsyncExitStack() as stack:
         for link, model in plant.links(S7Link):
             controller = SimulatedController(
                 LinkParts(link, plant.site.devices_of(link.name), plant.site.scans)
             )
             controller.start_to(model.host.host, model.host.port)
-            ending.push_async_callback(asyncio.to_thread, controller.stop)
+            stack.push_async_callback(asyncio.to_thread, controller.stop)
             controllers.append(controller)
         while True:
             for controller in controllers:
