@@ -44,11 +44,11 @@ class BundleIndex:
                 type_, id_ = resource.get("resourceType"), resource.get("id")
                 if isinstance(type_, str) and isinstance(id_, str):
                     self._by_id[type_, id_].append(entry)
-            for one in _contained(resource):
-                self._holders[id(one)] = entry
-                if isinstance(id_ := one.get("id"), str):
-                    self._contained[id(resource), id_].append(one)
-                    self._contained[None, id_].append(one)
+            for contained in _contained(resource):
+                self._holders[id(contained)] = entry
+                if isinstance(id_ := contained.get("id"), str):
+                    self._contained[id(resource), id_].append(contained)
+                    self._contained[None, id_].append(contained)
 
     def target(self, reference: str, source: _Object | None) -> _Object | None:
         """Return what a reference in `source` names, or None if it is missing or ambiguous."""
@@ -57,15 +57,15 @@ class BundleIndex:
         is_local = reference.startswith("#") and holder is not None
         key = reference, id(holder) if is_local else base
         if key not in self._targets:
-            found = self._candidates(reference, holder, base)
+            candidates = self._candidates(reference, holder, base)
             # A guess between different targets could pick another patient.
-            is_unique = bool(found) and all(one == found[0] for one in found[1:])
-            self._targets[key] = found[0] if is_unique else None
+            is_unique = bool(candidates) and all(candidate == candidates[0] for candidate in candidates[1:])
+            self._targets[key] = candidates[0] if is_unique else None
         return self._targets[key]
 
     def _candidates(self, reference: str, holder: _Entry | None, base: str) -> Sequence[_Object]:
         if reference in self._by_url:
-            return [one.resource for one in self._by_url[reference]]
+            return [entry.resource for entry in self._by_url[reference]]
         if reference == "#":
             return () if holder is None else (holder.resource,)
         if reference.startswith("#"):  # such an id is unique only within its container
@@ -74,7 +74,9 @@ class BundleIndex:
         type_, _, id_ = address.partition("/")
         by_url = [*self._by_url.get(address, ()), *self._by_url.get(f"{base}/{address}", ())]
         # The same id on another server is another resource.
-        by_id = [one for one in self._by_id.get((type_, id_), ()) if not base or _base(one.url) in ("", base)]
+        by_id = [
+            entry for entry in self._by_id.get((type_, id_), ()) if not base or _base(entry.url) in ("", base)
+        ]
         return _of_version(by_url, version) or _of_version(by_id, version)
 
 
@@ -95,12 +97,14 @@ def _version(resource: _Object) -> Any:
 def _entries(root: Any) -> Sequence[_Entry]:
     entries = root.get("entry") if isinstance(root, dict) else None
     return [
-        _Entry(one.get("fullUrl"), one["resource"])
-        for one in (entries if isinstance(entries, list) else ())
-        if isinstance(one, dict) and isinstance(one.get("resource"), dict)
+        _Entry(entry.get("fullUrl"), entry["resource"])
+        for entry in (entries if isinstance(entries, list) else ())
+        if isinstance(entry, dict) and isinstance(entry.get("resource"), dict)
     ]
 
 
 def _contained(container: Any) -> Sequence[_Object]:
     listed = container.get("contained") if isinstance(container, dict) else None
-    return [one for one in listed if isinstance(one, dict)] if isinstance(listed, list) else ()
+    return (
+        [contained for contained in listed if isinstance(contained, dict)] if isinstance(listed, list) else ()
+    )

@@ -1,4 +1,4 @@
-"""What users write of FHIR servers: those that get resources, and the gateway's own."""
+"""Configuration models for FHIR: destination servers, and the gateway's own server."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ HERE: Final = frozenset({"localhost", "127.0.0.1", "::1"})
 
 
 def _resource_types(value: object) -> tuple[str, ...]:
-    """One, or a list of them."""
+    """Validate one resource type or a list of them, and return a tuple."""
     names = value if isinstance(value, list | tuple) else [value]
     for name in names:
         if not isinstance(name, str) or name not in PARAMETERS:
@@ -33,12 +33,12 @@ def _resource_types(value: object) -> tuple[str, ...]:
 
 _TYPE: Final = {"enum": [*PARAMETERS]}
 ResourceTypes = Annotated[
-    Any,  # tuple[str, ...], as `FileChanges`
+    Any,  # tuple[str, ...], declared like `FileChanges`
     PlainValidator(_resource_types),
     WithJsonSchema({"anyOf": [_TYPE, {"type": "array", "items": _TYPE}]}),
 ]
 Address = Annotated[
-    Any,  # WebAddress, which `read_address` makes of a text
+    Any,  # WebAddress, parsed from a string by `read_address`
     PlainValidator(lambda value: value if isinstance(value, WebAddress) else read_address(value)),
     WithJsonSchema({"type": "string", "pattern": "^https?://"}),
     SecretInUrl(),
@@ -46,12 +46,16 @@ Address = Annotated[
 
 
 class FhirSource(SourceModel):
-    """A FHIR server for what the gateway holds. Resources that others write there become documents."""
+    """A FHIR server for the resources stored in the gateway.
 
-    driver: Literal["fhir"] = Field(description="The kind of the source.")
+    Resources that clients write to it become documents.
+    """
+
+    driver: Literal["fhir"] = Field(description="The source's driver.")
     type: Literal["fhir"] = Field(TYPE, description="Always fhir.")
     listen: Annotated[HostPort, Host(default_port=PORT, port_low=0)] = Field(
-        description=f"Address and port to listen on: `0.0.0.0` for all; without a port {PORT}."
+        description="Address and port to listen on; `0.0.0.0` means all interfaces. The default port "
+        f"is {PORT}."
     )
     cert: Annotated[str, FileRef()] = Field(description="The gateway's certificate (PEM).")
     key_file: Annotated[str, FileRef(secret=True)] = Field(
@@ -71,7 +75,8 @@ class FhirSource(SourceModel):
     )
     keys_file: Annotated[str, FileRef()] | None = Field(
         None,
-        description="File with the issuer's public keys (JWK set). Default: the issuer is asked for them.",
+        description="File with the issuer's public keys (JWK set). Default: the keys are fetched from "
+        "the issuer.",
     )
     audience: Text = Field(
         min_length=1,
@@ -79,7 +84,7 @@ class FhirSource(SourceModel):
     )
     write: ResourceTypes = Field(
         (),
-        description="Types of resources that callers may create and update, if their token says so too. "
+        description="Resource types that clients may create and update, if their token also permits it. "
         "Default: none.",
     )
     packages: list[Annotated[str, FileRef()]] = Field(
@@ -88,29 +93,32 @@ class FhirSource(SourceModel):
     )
     profiles: list[Text] = Field(
         default_factory=list,
-        description="Profiles that each written resource of their type has to follow, as URLs.",
+        description="URLs of profiles to which each written resource of the profile's type must conform.",
     )
     keep_ns: Annotated[int, Duration("1h")] = Field(
         "30d",
         validate_default=True,
         alias="keep",
-        description="How long a resource is shown after it has changed last.",
+        description="How long a resource is served after its last change.",
     )
-    # Limit (FHIR): All resources that the FHIR server shows.
+    # Limit (FHIR): Total size of the resources on the gateway's FHIR server.
     # Beyond: The oldest are deleted.
     # Key: `max` of the source
     max_bytes: Annotated[int, Size("1MB")] = Field(
         "1GB",
         validate_default=True,
         alias="max",
-        description="Largest size of all resources that are shown. Above it the oldest ones go.",
+        description="Maximum total size of the served resources. Above it, the oldest are deleted.",
     )
     allow: list[NetworkField] = Field(
-        default_factory=list, description="Networks from which callers may connect. Default: all."
+        default_factory=list, description="Networks from which clients may connect. Default: all."
     )
-    connections: int = Field(64, ge=1, le=1024, description="Most connections at once.")
+    connections: int = Field(64, ge=1, le=1024, description="Maximum number of concurrent connections.")
     connections_per_peer: int | None = Field(
-        None, ge=1, description="Most connections from one address. Default: all, until others need room."
+        None,
+        ge=1,
+        description="Maximum number of connections from one address. Default: no limit until other clients "
+        "need a connection.",
     )
 
     def files(self) -> tuple[str, ...]:
@@ -128,74 +136,76 @@ class FhirSource(SourceModel):
             except ValueError:
                 issuer = None
             if issuer is None or not is_private(issuer):
-                yield Problem(("issuer",), shown(self.issuer), "an address with https://, or keys_file")
+                yield Problem(("issuer",), shown(self.issuer), "an https:// URL, or keys_file")
 
 
 class FhirDestination(DestinationModel):
-    """A FHIR server that gets every resource until it has answered, or the gateway's own."""
+    """A FHIR server to which each resource is sent until it responds, or the gateway's own server."""
 
-    driver: Literal["fhir"] = Field(description="The kind of the destination.")
+    driver: Literal["fhir"] = Field(description="The destination's driver.")
     url: Address = Field(
-        None, description="Address of the server: `https://fhir.clinic.example/r4`. Needed without `serve`."
+        None,
+        description="Base URL of the server: `https://fhir.clinic.example/r4`. Required unless "
+        "`serve` is set.",
     )
     write: Literal["create", "update"] = Field(
         "create",
-        description="create: each resource is a new one; update: it replaces the one with its id, or else "
-        "with its identifier.",
+        description="create: always create a new resource; update: replace the resource that has the same "
+        "id, or else the same identifier.",
     )
     conflict: Literal["overwrite", "refuse"] = Field(
         "overwrite",
         description="With `write: update`, what happens if the server has a newer version than the document "
-        "names. overwrite: it is replaced; refuse: the document is refused.",
+        "specifies. overwrite: the server's version is replaced; refuse: the document is rejected.",
     )
     connections: int = Field(
         1,
         ge=1,
         le=64,
-        description="Connections to the server, each with one resource under way. Above 1, resources can "
-        "overtake each other.",
+        description="Number of connections to the server, each with one resource in flight. Above 1, "
+        "resources can arrive out of order.",
     )
     timeout_ns: Annotated[int, Duration("100ms", "1h")] = Field(
         "30s",
         validate_default=True,
         alias="timeout",
-        description="Longest wait for an answer. Then the same resource is sent again, after a pause.",
+        description="Response timeout. When it expires, the resource is resent after a delay.",
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None,
         description="CA certificates that verify the server and `token_url` (PEM). Default: the system's.",
     )
     cert: Annotated[str, FileRef()] | None = Field(
-        None, description="The gateway's certificate (PEM), for servers that want one."
+        None, description="The gateway's certificate (PEM), for servers that require a client certificate."
     )
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="Private key of this certificate (PEM)."
     )
     client: Text | None = Field(
         None,
-        description="The name under which the authorization server knows this gateway (client_id). Default: "
-        "no token is needed.",
+        description="The gateway's client ID at the authorization server (client_id). Default: no token "
+        "is used.",
     )
     secret_file: Annotated[str, FileRef(secret=True)] | None = Field(
-        None, description="File with the secret of this client, or credential:NAME."
+        None, description="File that contains the client secret, or credential:NAME."
     )
     signing_key: Annotated[str, FileRef(secret=True)] | None = Field(
         None,
         description="Instead of a secret: private key (PEM) with which the gateway authenticates, as in "
         "SMART Backend Services: P-384 for ES384, or RSA for RS384.",
     )
-    key_id: Text = Field("", description="Name of this key at the authorization server (`kid`).")
+    key_id: Text = Field("", description="ID of this key at the authorization server (`kid`).")
     scopes: Texts = Field(("system/*.write", "system/*.read"), description="Scopes to request for a token.")
     token_url: Address = Field(
         None,
-        description="Where tokens are issued. Default: from the SMART configuration of the FHIR server.",
+        description="URL of the token endpoint. Default: from the FHIR server's SMART configuration.",
     )
 
     validation: Literal["none", "report", "refuse"] = Field(
         "none",
         alias="validate",
-        description="Whether resources are validated before they are sent. refuse: one with errors is not "
-        "sent and counts as refused; report: it is sent, and each kind of error is logged once.",
+        description="Whether resources are validated before they are sent. refuse: an invalid resource is "
+        "not sent and counts as rejected; report: it is sent, and each kind of error is logged once.",
     )
     packages: list[Annotated[str, FileRef()]] = Field(
         default_factory=list,
@@ -203,13 +213,13 @@ class FhirDestination(DestinationModel):
     )
     profiles: list[Text] = Field(
         default_factory=list,
-        description="Profiles that each resource of their type has to follow, as URLs.",
+        description="URLs of profiles to which each resource of the profile's type must conform.",
     )
 
     serve: bool = Field(
         False,
-        description="Keep the resources in the gateway, for its own FHIR server (a source with this "
-        "driver). Nothing is sent.",
+        description="Store the resources in the gateway for its own FHIR server (a source with this driver). "
+        "Nothing is sent.",
     )
 
     def files(self) -> tuple[str, ...]:
@@ -233,12 +243,16 @@ class FhirDestination(DestinationModel):
         if self.serve:
             for name in sorted(self.model_fields_set - {"driver", "max_bytes", "refused", "serve"}):
                 key = type(self).model_fields[name].alias or name
-                yield Problem((key,), f"{key} together with serve", "one of them: nothing is sent")
+                yield Problem(
+                    (key,), f"{key} together with serve", "only one of them, because serve sends nothing"
+                )
             return
         if self.url is None:
-            yield Problem((), "no url", "url: of the server, or serve: true for the gateway's own")
+            yield Problem(
+                (), "no url", "url with the server's address, or serve: true for the gateway's own server"
+            )
         if (self.cert is None) is not (self.key_file is None):
-            yield Problem((), "cert or key_file alone", "both or none of them")
+            yield Problem((), "only one of cert and key_file", "both or neither")
         for name in ("packages", "profiles"):
             if self.validation == "none" and getattr(self, name):
                 yield Problem((name,), f"{name} without validate", "validate: refuse, or report")
@@ -249,21 +263,21 @@ class FhirDestination(DestinationModel):
         if self.client is None:
             for name in ("secret_file", "signing_key", "key_id", "scopes", "token_url"):
                 if name in self.model_fields_set:
-                    yield Problem((name,), f"{name} without client", "client: the name of the gateway there")
+                    yield Problem((name,), f"{name} without client", "client with the gateway's client ID")
             return
         if len(secrets) != 1:
-            found = "secret_file and signing_key" if secrets else "client alone"
-            yield Problem((), found, "one of secret_file and signing_key")
+            found = "secret_file and signing_key" if secrets else "client without credentials"
+            yield Problem((), found, "either secret_file or signing_key")
         for name in ("url", "token_url"):
             address = getattr(self, name)
             if address is not None and not is_private(address):
-                yield Problem(
-                    (name,), f"{address}, where anybody on the way could read the token", "https://"
-                )
+                yield Problem((name,), f"{address}, which would send the token unencrypted", "https://")
 
 
 def is_private(address: WebAddress) -> bool:
-    """Whether nobody on the way can read what is sent there."""
+    """Return whether traffic to this address is safe from eavesdropping: it uses HTTPS or stays
+    on this host.
+    """
     return address.scheme == "https" or address.host.host in HERE
 
 

@@ -1,4 +1,6 @@
-"""What maps may make of a text for FHIR: {PV1-44 | instant}, {.1 | code}, identifier={PID-3 | search}."""
+"""String conversions that maps can use for FHIR: {PV1-44 | instant}, {.1 | code}, identifier={PID-3 |
+search}.
+"""
 
 from __future__ import annotations
 
@@ -20,26 +22,27 @@ _UNSIGNED_MAX: Final = 2**31 - 1
 _URI: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:\S+", re.ASCII)
 _OID: Final = re.compile(r"[0-2](\.(0|[1-9]\d*))+", re.ASCII)
 _UUID: Final = re.compile(r"[0-9A-Fa-f]{8}(-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}", re.ASCII)
-_SEARCH_PLAIN: Final = frozenset("/:@")  # besides those that `percent_encoded` leaves alone
+# left unescaped, in addition to the characters that `percent_encoded` keeps
+_SEARCH_PLAIN: Final = frozenset("/:@")
 _SEARCH_SIGNS: Final = re.compile(r"([\\,$|])")
-_BLOCK: Final = 12 << 15  # a multiple of 3 and 4. One call for a whole attachment would stop the event loop
+_BLOCK: Final = 12 << 15  # a multiple of 3 and 4; one call for a whole attachment would block the event loop
 
 
 def _code(text: str) -> Leaf | Absent:
-    """R4, "code": no blanks at its ends, and one at a time within."""
+    """Convert to an R4 "code": strip the ends and collapse inner whitespace to single spaces."""
     return " ".join(text.split()) or ABSENT
 
 
 def _unsigned(text: str) -> int:
-    """R4, "unsignedInt"."""
+    """Convert to an R4 "unsignedInt"."""
     if not _UNSIGNED.fullmatch(text) or int(text) > _UNSIGNED_MAX:
-        raise ValueError("expected a whole number from 0 on")
+        raise ValueError("expected a non-negative integer")
     return int(text)
 
 
 def _uri(text: str) -> str:
     if not _URI.fullmatch(text):
-        raise ValueError("expected an address such as https://clinic.example/patients or urn:oid:1.2.3")
+        raise ValueError("expected a URI such as https://clinic.example/patients or urn:oid:1.2.3")
     return text
 
 
@@ -62,9 +65,9 @@ def _id(text: str) -> str:
 
 
 def _search(text: str) -> str:
-    r"""Within a search (R4, "Escaping Search Parameters"), which is a part of an address."""
+    """Escape a search parameter value (R4, "Escaping Search Parameters") and percent-encode it for a URL."""
     escaped = _SEARCH_SIGNS.sub(r"\\\1", text)
-    return "".join(one if one in _SEARCH_PLAIN else percent_encoded(one) for one in escaped)
+    return "".join(char if char in _SEARCH_PLAIN else percent_encoded(char) for char in escaped)
 
 
 def _without_space(text: str) -> str:
@@ -92,18 +95,18 @@ def _base64(text: str) -> str:
 
 
 def _moment(text: str) -> str:
-    """R4, "instant": a day alone, or a time without a zone, is none."""
+    """Validate an R4 "instant". A date alone, or a time without a time zone, is rejected."""
     if not _INSTANT.fullmatch(text):
-        raise ValueError("expected a time with seconds and a zone")
+        raise ValueError("expected a timestamp with seconds and a time zone")
     return text
 
 
 def _clock(text: str) -> str:
-    """R4, "time", out of the TM of HL7 v2 and DICOM: hours and minutes, seconds if there are any."""
-    found = _CLOCK.fullmatch(text)
-    if found is None:
+    """Convert an HL7 v2 or DICOM TM value (hours, minutes and optional seconds) to an R4 "time"."""
+    match = _CLOCK.fullmatch(text)
+    if match is None:
         raise ValueError("expected a time of day such as 0830")
-    hour, minute, second, fraction = found.groups()
+    hour, minute, second, fraction = match.groups()
     return f"{hour}:{minute}:{second or '00'}{fraction or ''}"
 
 
@@ -112,7 +115,7 @@ def _from_text(text: str) -> str:
 
 
 def _from_hex(text: str) -> str:
-    """Base64 of bytes in hexadecimal (HL7 v2, table 0299: Hex)."""
+    """Convert hexadecimal bytes (HL7 v2, table 0299: Hex) to Base64."""
     try:
         return _encoded(bytes.fromhex(text))
     except ValueError:

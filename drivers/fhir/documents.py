@@ -1,6 +1,6 @@
-"""FHIR resources as JSON for the engine that translates documents. See `core/document.py`.
+"""FHIR resources in JSON, as a document kind for the translation engine. See `core/document.py`.
 
-Places are element paths such as `code.coding[0].system`, a small part of FHIRPath.
+Field paths are element paths such as `code.coding[0].system`, a small subset of FHIRPath.
 """
 
 from __future__ import annotations
@@ -33,36 +33,40 @@ class FhirDocuments:
         self._type: Final = self._json.select(TYPE)
 
     def parts(self, data: bytes, each: str) -> Sequence[Any]:
-        """As JSON has them."""
+        """Return the parts of a document, as for plain JSON."""
         return self._json.parts(data, each)
 
     def split(self, data: bytes) -> Sequence[bytes]:
-        """As JSON has it: NDJSON."""
+        """Split NDJSON into documents, as for plain JSON."""
         return self._json.split(data)
 
     def split_chunks(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
-        """As `StreamingKind.split_chunks`, for NDJSON."""
+        """Split a stream of NDJSON into documents. See `StreamingKind.split_chunks`."""
         return self._json.split_chunks(chunks)
 
     def look(self, data: bytes) -> Any:
-        """As JSON has it."""
+        """Parse a document for inspection, as for plain JSON."""
         return self._json.look(data)
 
     def title(self, part: Any) -> str:
-        """The type of the resource, if there is such a type: other texts may be a patient's."""
-        found = self._type(part)
-        return found if isinstance(found, str) and found in RESOURCE_TYPES else ""
+        """Return the resource type if R4 defines it, otherwise an empty string: other text could be patient
+        data.
+        """
+        resource_type = self._type(part)
+        return resource_type if isinstance(resource_type, str) and resource_type in RESOURCE_TYPES else ""
 
     def select(self, path: str) -> Select:
-        """As JSON has it."""
+        """Compile a field path into a selector, as for plain JSON."""
         return self._json.select(path)
 
     def write(self, paths: Sequence[str]) -> Callable[[Sequence[Leaf | Absent]], bytes]:
         """Return the writer of a resource. Deleted values are left out, because FHIR has no null."""
         if TYPE not in paths:
-            raise ValueError(f"found no {TYPE}, expected it among what is set: {TYPE}: Observation")
+            raise ValueError(
+                f"found no {TYPE}, expected it among the fields that are set, such as {TYPE}: Observation"
+            )
         write = self._json.write(paths)
-        return lambda values: write([ABSENT if one is None else one for one in values])
+        return lambda values: write([ABSENT if value is None else value for value in values])
 
     def nodes_of(self, data: bytes, each: str) -> Sequence[Node]:
         """Return the nodes as for JSON, with a root that keeps the index for `resolve()`."""
@@ -70,40 +74,47 @@ class FhirDocuments:
         if not nodes:
             return nodes
         root = IndexedRoot(nodes[0].root)
-        return [Node(root, one.item if each else root) for one in nodes]
+        return [Node(root, node.item if each else root) for node in nodes]
 
     def nodes(self, path: str) -> Find:
-        """As JSON has them, and behind `resolve()` the resource to which a reference leads."""
+        """Compile a field path as for plain JSON.
+
+        In addition, `resolve()` follows a reference to its target.
+        """
         return compile_nodes(path)
 
     def value(self, node: Node) -> Leaf | Absent:
-        """As JSON has it."""
+        """Return the value of a node, as for plain JSON."""
         return self._json.value(node)
 
     def values(self, data: bytes) -> Iterable[PopulatedValue]:
-        """As `ListingKind.values`. The steps start at the nearest resource: `Patient.name[0].family`."""
+        """List the values (see `ListingKind.values`).
+
+        Paths start at the nearest resource: `Patient.name[0].family`.
+        """
         return self._json.values(data, TYPE)
 
     def write_body(self, template: Any) -> Callable[[Any], bytes]:
-        """A resource; it says which one it is."""
+        """Return the writer of a resource body. The template must specify the resource type."""
         write = self._json.write_body(template)
         if TYPE not in template and "$include" not in template:
-            raise ValueError(f"found no {TYPE}, expected it in the body: {TYPE}: Bundle")
+            raise ValueError(f"found no {TYPE}, expected it in the body, such as {TYPE}: Bundle")
         return lambda body: write(without_repetitions(body))
 
     def time_from(self, text: str) -> str:
-        """A dateTime is ISO 8601."""
+        """Return the text unchanged, because a FHIR dateTime is already ISO 8601."""
         return text
 
     def time_to(self, text: str) -> str:
-        """A dateTime of FHIR R4: one with hours needs a zone and seconds.
+        """Convert an ISO 8601 time to an R4 dateTime, in which a time of day needs seconds and a time zone.
 
-        Missing minutes and seconds are zero-filled. A zone is never invented: without one, the date is left.
+        Missing minutes and seconds are zero-filled. A time zone is never invented: without one, only the date
+        is kept.
         """
-        found = _TIME.fullmatch(text)
-        if found is None:
+        match = _TIME.fullmatch(text)
+        if match is None:
             return text
-        date, minutes, seconds, zone = found.groups()
+        date, minutes, seconds, zone = match.groups()
         if zone is None:
             return date
         return (

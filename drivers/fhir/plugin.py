@@ -1,4 +1,4 @@
-"""FHIR R4: resources read, written and judged, sent to servers, and shown by one."""
+"""FHIR R4 plug-in: reads, writes and validates resources, sends them to servers, and serves them."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ if TYPE_CHECKING:
     from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DocumentModels
 
-_NAMESPACE: Final = b"http://hl7.org/fhir"  # of resources in XML
+_NAMESPACE: Final = b"http://hl7.org/fhir"  # XML namespace of resources
 
 
 class FhirPlugin(DriverPlugin):
-    """See `gateway.core.plugin`."""
+    """The FHIR driver's plug-in. See `gateway.core.plugin`."""
 
     contract = 1
     document_types = ("fhir",)
 
-    def document(self, kind: str) -> DocumentKind:  # noqa: ARG002 - there is one
+    def document(self, kind: str) -> DocumentKind:  # noqa: ARG002 - there is only one kind
         from drivers.fhir.documents import KIND
 
         return KIND
@@ -78,9 +78,9 @@ class FhirPlugin(DriverPlugin):
         return own_rules(packages, profiles)
 
     def recognises(self, start: bytes) -> bool:
-        """As `DriverPlugin.recognises`."""
+        """Return whether these first bytes look like a FHIR resource in JSON or XML."""
         text = start.removeprefix(b"\xef\xbb\xbf").removeprefix(b"\xff\xfe").removeprefix(b"\xfe\xff")
-        text = text.replace(b"\0", b"").lstrip()  # UTF-16, of which the validator says more
+        text = text.replace(b"\0", b"").lstrip()  # also recognise UTF-16, so that the validator can report it
         is_json = text[:1] in {b"{", b"["} and b'"resourceType"' in text
         return is_json or (text[:1] == b"<" and _NAMESPACE in text)
 

@@ -1,4 +1,4 @@
-"""Resolves the places in map bodies that lead from one FHIR resource to another.
+"""Resolves the field paths in map bodies that lead from one FHIR resource to another.
 
 | step | leads to |
 |---|---|
@@ -30,17 +30,17 @@ class _Element(Node):
 
 
 def compile_nodes(path: str) -> Find:
-    """Compile a place, as `NodeKind.nodes` does. Raise ValueError if it is malformed."""
+    """Compile a field path, as `NodeKind.nodes` does. Raise ValueError if it is malformed."""
     start, *rest = _FUNCTION.split(path)
     compile_json_nodes(start or ".")  # so that an error quotes the whole path
     steps = _element_steps(start or ".")
-    for name, piece in zip(rest[::2], rest[1::2], strict=True):
-        steps += [_FUNCTIONS[name], *(_element_steps(piece) if piece else ())]
+    for name, subpath in zip(rest[::2], rest[1::2], strict=True):
+        steps += [_FUNCTIONS[name], *(_element_steps(subpath) if subpath else ())]
 
     def find(node: Node) -> Sequence[Node]:
         nodes: Sequence[Node] = (node,)
         for step in steps:
-            nodes = [found for one in nodes for found in step(one)]
+            nodes = [child for current in nodes for child in step(current)]
         return nodes
 
     return find
@@ -48,7 +48,7 @@ def compile_nodes(path: str) -> Find:
 
 def _element_steps(path: str) -> list[Find]:
     """Split a path after each `resource`, so that the resource of a Bundle entry is remembered."""
-    return [_element_step(piece) for piece in _RESOURCE.split(path)]
+    return [_element_step(subpath) for subpath in _RESOURCE.split(path)]
 
 
 def _element_step(path: str) -> Find:
@@ -57,7 +57,7 @@ def _element_step(path: str) -> Find:
     def step(node: Node) -> Sequence[Node]:
         start = node if is_relative else Node(node.root, node.root)
         resource, origin = _resource_of(start), getattr(start, "origin", None)
-        return [_element(node.root, one.item, resource, origin) for one in find(start)]
+        return [_element(node.root, child.item, resource, origin) for child in find(start)]
 
     return step
 
@@ -71,18 +71,20 @@ def _element(root: Any, item: Any, resource: _Object | None, origin: _Object | N
 def _resource_of(node: Node) -> _Object | None:
     if isinstance(node.item, dict) and "resourceType" in node.item:
         return node.item
-    found: _Object | None = getattr(node, "resource", None)
-    return found
+    resource: _Object | None = getattr(node, "resource", None)
+    return resource
 
 
 def _resource(node: Node) -> Sequence[Node]:
-    found = _resource_of(node)
-    return () if found is None else (_element(node.root, found, found, getattr(node, "origin", None)),)
+    resource = _resource_of(node)
+    return (
+        () if resource is None else (_element(node.root, resource, resource, getattr(node, "origin", None)),)
+    )
 
 
 def _origin(node: Node) -> Sequence[Node]:
-    found = getattr(node, "origin", None) or _resource_of(node)
-    return () if found is None else (_element(node.root, found, found, None),)
+    origin = getattr(node, "origin", None) or _resource_of(node)
+    return () if origin is None else (_element(node.root, origin, origin, None),)
 
 
 def _resolve(node: Node) -> Sequence[Node]:
@@ -92,10 +94,10 @@ def _resolve(node: Node) -> Sequence[Node]:
         return ()
     resource = _resource_of(node)
     index = node.root.index if isinstance(node.root, IndexedRoot) else BundleIndex(node.root)
-    found = index.target(reference, resource)
-    if found is None:
+    target = index.target(reference, resource)
+    if target is None:
         return ()
-    return (_element(node.root, found, found, getattr(node, "origin", None) or resource),)
+    return (_element(node.root, target, target, getattr(node, "origin", None) or resource),)
 
 
 _FUNCTIONS: Final[Mapping[str, Find]] = {"resolve": _resolve, "resource": _resource, "origin": _origin}

@@ -1,4 +1,4 @@
-"""The types of resources that FHIR R4 (4.0.1) defines."""
+"""The resource types defined by FHIR R4 (4.0.1)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Studies that grow: each DICOM object names its own series and instance, and a server shows all of them."""
+"""Merging of ImagingStudy resources: each DICOM object lists only its own series and instance, but a server
+holds them all.
+"""
 
 from __future__ import annotations
 
@@ -10,58 +12,58 @@ from drivers.fhir.definitions.resource import Resource, UnreadableResource, read
 
 TYPE: Final = "ImagingStudy"
 GROWING: Final = frozenset({"series", "modality", "numberOfSeries", "numberOfInstances"})
-"""Elements that change with each object."""
+"""Elements that change whenever a DICOM object is added to the study."""
 UIDS: Final = "urn:dicom:uid"  # the system of Study Instance UIDs (FHIR R4, ImagingStudy, Notes)
 OTHER_PATIENT: Final = "the server has a study with this Study Instance UID for another patient"
 _PATIENT: Final = re.compile(r"(?:^|/)(Patient/[^/]+)(?:/_history/[^/]+)?$")
 
 
 def has_objects(resource: Mapping[str, Any]) -> bool:
-    """Whether it is a study that names series."""
+    """Return whether a resource is an ImagingStudy that lists at least one series."""
     return resource.get("resourceType") == TYPE and bool(_objects(resource.get("series")))
 
 
 def study_uid(resource: Mapping[str, Any]) -> str:
-    """As its identifier has it: `urn:oid:1.2.3`; empty: it has none."""
-    for one in _objects(resource.get("identifier")):
-        if one.get("system") == UIDS and isinstance(one.get("value"), str):
-            return str(one["value"])
+    """Return the Study Instance UID as written in the identifier (`urn:oid:1.2.3`), or an empty string."""
+    for identifier in _objects(resource.get("identifier")):
+        if identifier.get("system") == UIDS and isinstance(identifier.get("value"), str):
+            return str(identifier["value"])
     return ""
 
 
-def with_objects_of(there: Mapping[str, Any], *others: Mapping[str, Any]) -> Resource:
-    """The study that is there, with the modalities, series and instances that only the others name.
+def with_objects_of(stored: Mapping[str, Any], *others: Mapping[str, Any]) -> Resource:
+    """Return the stored study plus the modalities, series and instances that only the other studies list.
 
-    Nothing that is there is changed but the numbers of series and instances, which only grow.
+    Existing content is unchanged, except for the series and instance counts, which never decrease.
     """
     series: dict[str, Resource] = {}
-    instances: dict[str, dict[str, Mapping[str, Any]]] = {}  # of each series
+    instances: dict[str, dict[str, Mapping[str, Any]]] = {}  # keyed by series, then by instance
     modalities: dict[tuple[object, object], Mapping[str, Any]] = {}
-    for study in (there, *others):
-        for one in _objects(study.get("series")):
-            key = _key(one)
-            series.setdefault(key, dict(one))
-            known = instances.setdefault(key, {})
-            for each in _objects(one.get("instance")):
-                known.setdefault(_key(each), each)
-        for one in _objects(study.get("modality")):
-            modalities.setdefault((one.get("system"), one.get("code")), one)
-    for key, one in series.items():
+    for study in (stored, *others):
+        for item in _objects(study.get("series")):
+            key = _key(item)
+            series.setdefault(key, dict(item))
+            series_instances = instances.setdefault(key, {})
+            for instance in _objects(item.get("instance")):
+                series_instances.setdefault(_key(instance), instance)
+        for item in _objects(study.get("modality")):
+            modalities.setdefault((item.get("system"), item.get("code")), item)
+    for key, item in series.items():
         if instances[key]:
-            one["instance"] = list(instances[key].values())
-        one["numberOfInstances"] = max(_count(one), len(instances[key]))
-    study = {**there, "series": list(series.values())}
+            item["instance"] = list(instances[key].values())
+        item["numberOfInstances"] = max(_count(item), len(instances[key]))
+    study = {**stored, "series": list(series.values())}
     if modalities:
-        study["modality"] = sorted(modalities.values(), key=lambda one: str(one.get("code")))
-    study["numberOfSeries"] = max(_count(there, "numberOfSeries"), len(series))
-    study["numberOfInstances"] = max(_count(there), sum(map(_count, series.values())))
+        study["modality"] = sorted(modalities.values(), key=lambda modality: str(modality.get("code")))
+    study["numberOfSeries"] = max(_count(stored, "numberOfSeries"), len(series))
+    study["numberOfInstances"] = max(_count(stored), sum(map(_count, series.values())))
     return study
 
 
-def lacks_objects_of(there: Mapping[str, Any], more: Mapping[str, Any]) -> bool:
-    """Whether the other one names series or instances that are not there."""
-    known = _uids(there)
-    return not _uids(more) <= known
+def lacks_objects_of(stored: Mapping[str, Any], more: Mapping[str, Any]) -> bool:
+    """Return whether `more` lists series or instances that the stored study lacks."""
+    stored_uids = _uids(stored)
+    return not _uids(more) <= stored_uids
 
 
 def subject_of(study: Mapping[str, Any]) -> str:
@@ -71,7 +73,9 @@ def subject_of(study: Mapping[str, Any]) -> str:
 
 
 def subject_at_server(study: Mapping[str, Any], entries: Sequence[Any], response: bytes) -> str:
-    """Return where the server keeps the study's patient, as the response to a Bundle of `entries` says."""
+    """Return the server's location for the study's patient, taken from the response to a Bundle
+    of `entries`.
+    """
     subject = subject_of(study)
     try:
         results = _objects(read_json(response).get("entry"))
@@ -84,31 +88,31 @@ def subject_at_server(study: Mapping[str, Any], entries: Sequence[Any], response
     return subject
 
 
-def is_of_other_patient(there: Mapping[str, Any], subject: str) -> bool:
-    """Return whether a stored study is known to belong to another patient than `subject`, a reference.
+def is_of_other_patient(stored_study: Mapping[str, Any], subject: str) -> bool:
+    """Return whether a stored study is known to belong to a different patient than the reference `subject`.
 
     Modalities reuse a Study Instance UID when the wrong worklist entry stays selected.
     """
-    stored, wanted = _PATIENT.search(subject_of(there)), _PATIENT.search(subject)
-    return stored is not None and wanted is not None and stored[1] != wanted[1]
+    stored, incoming = _PATIENT.search(subject_of(stored_study)), _PATIENT.search(subject)
+    return stored is not None and incoming is not None and stored[1] != incoming[1]
 
 
 def _uids(study: Mapping[str, Any]) -> set[tuple[str, str]]:
     return {
-        (_key(one), key)
-        for one in _objects(study.get("series"))
-        for key in ("", *map(_key, _objects(one.get("instance"))))
+        (_key(series), key)
+        for series in _objects(study.get("series"))
+        for key in ("", *map(_key, _objects(series.get("instance"))))
     }
 
 
-def _key(one: Mapping[str, Any]) -> str:
-    return str(one.get("uid") or one)
+def _key(item: Mapping[str, Any]) -> str:
+    return str(item.get("uid") or item)
 
 
-def _count(one: Mapping[str, Any], name: str = "numberOfInstances") -> int:
-    found = one.get(name)
-    return found if isinstance(found, int) else 0
+def _count(item: Mapping[str, Any], name: str = "numberOfInstances") -> int:
+    count = item.get(name)
+    return count if isinstance(count, int) else 0
 
 
 def _objects(listed: object) -> list[Mapping[str, Any]]:
-    return [one for one in listed if isinstance(one, dict)] if isinstance(listed, list) else []
+    return [item for item in listed if isinstance(item, dict)] if isinstance(listed, list) else []

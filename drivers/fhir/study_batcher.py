@@ -1,9 +1,9 @@
-"""Objects of one DICOM study that come one after another reach a server together.
+"""Batches consecutive objects of one DICOM study into a single write to a FHIR server.
 
-A study names all its objects, so each one that is added leads to all of it being written again. The first
-object is sent at once. Those that follow wait for a moment, and longer where the study takes long to write:
-so the time for a study grows with its size, and not with the square of it. What waits here waits in the
-queue, too: after a crash it comes again.
+A study lists all its objects, so adding one rewrites the whole study. The first object is sent immediately.
+Later ones wait briefly, and longer if the study is slow to write, so the total time grows linearly with the
+size of the study rather than quadratically. Objects waiting here also remain in the queue, so they are
+redelivered after a crash.
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ from gateway.core.errors import GatewayError, LinkError
 from gateway.core.poison import PoisonInput, isolated
 
 PAUSE_S: Final = 1.0
-PAUSE_FACTOR: Final = 10  # a pause is that much longer than the write before it
+PAUSE_FACTOR: Final = 10  # ratio of a pause to the duration of the preceding write
 PAUSE_MAX_S: Final = 60.0
-BRIEF_BYTES_MAX: Final = 100_000  # of what one object leads to
+BRIEF_BYTES_MAX: Final = 100_000  # maximum size of a single object's bundle that is batched
 _NAME: Final = f'"{TYPE}"'.encode()
 
 
 class StudyBundle(NamedTuple):
-    """A transaction that brings objects of a study, and creates nothing that may be there already."""
+    """A transaction that adds objects to a study and consists only of conditional creates."""
 
     resource: Resource
-    place: int  # of the study among its entries
-    key: bytes  # the same for those that differ in nothing but the objects
+    place: int  # index of the study among the bundle's entries
+    key: bytes  # equal for bundles that differ only in their DICOM objects
 
 
 class _Waiting(NamedTuple):
@@ -40,50 +40,67 @@ class _Waiting(NamedTuple):
 
 
 Write: TypeAlias = Callable[[bytes, Sequence[str]], Awaitable[str | None]]
-"""(bundle, documents whose objects it brings) → as `DocumentDestination.send`."""
+"""Callback that takes a bundle and the documents merged into it, and returns like
+`DocumentDestination.send`.
+"""
 
 
 class StudyBatcher:
-    """For one destination."""
+    """Batcher of study writes for one destination."""
 
-    def __init__(self, write: Write, aside: Callable[[Callable[[], bytes]], Awaitable[bytes]]) -> None:
-        """`aside` does what takes long, such as `PatientThread.run`."""
+    def __init__(
+        self, write: Write, run_in_thread: Callable[[Callable[[], bytes]], Awaitable[bytes]]
+    ) -> None:
+        """Create a batcher.
+
+        `run_in_thread` runs slow work off the event loop, for example `PatientThread.run`.
+        """
         self._write: Final = write
-        self._aside: Final = aside
-        self._studies: Final[dict[bytes, list[_Waiting]]] = {}  # that were written just now
+        self._aside: Final = run_in_thread
+        # waiting objects of each recently written study
+        self._studies: Final[dict[bytes, list[_Waiting]]] = {}
         self._tasks: Final[set[asyncio.Task[None]]] = set()
 
     async def send(self, bundle: StudyBundle, data: bytes, document: str) -> str | None:
-        """As `DocumentDestination.send`; `data`: the bundle as it came."""
+        """Write or queue a bundle, with the result of `DocumentDestination.send`.
+
+        `data` is the original bundle.
+        """
         waiting = self._studies.get(bundle.key)
         if waiting is not None:
-            answer: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
-            answer.add_done_callback(
+            result: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
+            result.add_done_callback(
                 lambda done: done.cancelled() or done.exception()
-            )  # nobody may wait any more
-            waiting.append(_Waiting(bundle, document, answer))
-            raise ConfirmationFollows(answer)
+            )  # the future may never be awaited
+            waiting.append(_Waiting(bundle, document, result))
+            raise ConfirmationFollows(result)
         self._studies[bundle.key] = []
         began_s = asyncio.get_running_loop().time()
         try:
-            refusal = await self._write(data, [document])
+            rejection = await self._write(data, [document])
         except BaseException:
-            _settle(self._studies.pop(bundle.key), LinkError("an object of the same study did not arrive"))
+            _settle(
+                self._studies.pop(bundle.key),
+                LinkError("an earlier object of the same study was not delivered"),
+            )
             raise
         task = asyncio.create_task(self._go_on(bundle.key, began_s))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
-        return refusal
+        return rejection
 
     def close(self) -> None:
-        """What waits is sent again later."""
+        """Cancel batching and fail the waiting objects, so that they are resent later."""
         for task in self._tasks:
             task.cancel()
         for waiting in self._studies.values():
-            _settle(waiting, LinkError("the gateway closes the connection"))
+            _settle(waiting, LinkError("the gateway is closing the connection"))
 
     async def _go_on(self, key: bytes, began_s: float) -> None:
-        """Write what has gathered, until nothing comes any more. `began_s`: when the first write did."""
+        """Keep writing batches until no more objects arrive.
+
+        `began_s` is the start time of the first write.
+        """
         clock_s = asyncio.get_running_loop().time
         while True:
             took_s = clock_s() - began_s
@@ -96,21 +113,21 @@ class StudyBatcher:
             began_s = clock_s()
             try:
                 await self._write_together(waiting)
-            except Exception as error:  # noqa: BLE001 - raised where the answers are awaited
+            except Exception as error:  # noqa: BLE001 - re-raised where the results are awaited
                 _settle([*waiting, *self._studies.pop(key)], error)
                 return
 
     async def _write_together(self, waiting: Sequence[_Waiting]) -> None:
-        """Where the server refuses them, in halves: one of them may be wrong, and the others are not."""
-        refusal: str | PoisonInput | None
+        """Write a batch. If the server rejects it, retry each half to isolate the invalid object."""
+        rejection: str | PoisonInput | None
         try:
             with isolated(GatewayError, OSError):
-                data = await self._aside(lambda: _together([one.bundle for one in waiting]))
-                refusal = await self._write(data, [one.document for one in waiting])
+                data = await self._aside(lambda: _together([queued.bundle for queued in waiting]))
+                rejection = await self._write(data, [queued.document for queued in waiting])
         except PoisonInput as error:
-            refusal = error
-        if refusal is None or len(waiting) == 1:
-            _settle(waiting, refusal)
+            rejection = error
+        if rejection is None or len(waiting) == 1:
+            _settle(waiting, rejection)
             return
         half = len(waiting) // 2
         await self._write_together(waiting[:half])
@@ -118,7 +135,7 @@ class StudyBatcher:
 
 
 def study_bundle(data: bytes) -> StudyBundle | None:
-    """None: it is something else, and is sent as it is."""
+    """Parse a bundle that can be batched. Return None for any other document, which is sent unchanged."""
     if len(data) > BRIEF_BYTES_MAX or _NAME not in data or not data.startswith(b"{"):
         return None
     try:
@@ -128,47 +145,51 @@ def study_bundle(data: bytes) -> StudyBundle | None:
     entries = resource.get("entry")
     if resource.get("type") != "transaction" or not isinstance(entries, list):
         return None
-    places = []
-    for place, entry in enumerate(entries):
+    study_indexes = []
+    for index, entry in enumerate(entries):
         request = entry.get("request") if isinstance(entry, dict) else None
-        own = entry.get("resource") if isinstance(entry, dict) else None
-        if not isinstance(request, dict) or not isinstance(own, dict):
+        entry_resource = entry.get("resource") if isinstance(entry, dict) else None
+        if not isinstance(request, dict) or not isinstance(entry_resource, dict):
             return None
         if request.get("method") != "POST" or not request.get("ifNoneExist"):
             return None
-        if has_objects(own) and study_uid(own):
-            places.append(place)
-    return StudyBundle(resource, places[0], _key(resource, places[0])) if len(places) == 1 else None
+        if has_objects(entry_resource) and study_uid(entry_resource):
+            study_indexes.append(index)
+    return (
+        StudyBundle(resource, study_indexes[0], _key(resource, study_indexes[0]))
+        if len(study_indexes) == 1
+        else None
+    )
 
 
-def _key(bundle: Resource, place: int) -> bytes:
+def _key(bundle: Resource, index: int) -> bytes:
     entries = list(bundle["entry"])
-    study = entries[place]["resource"]
-    entries[place] = {
-        **entries[place],
-        "resource": {name: one for name, one in study.items() if name not in GROWING},
+    study = entries[index]["resource"]
+    entries[index] = {
+        **entries[index],
+        "resource": {name: value for name, value in study.items() if name not in GROWING},
     }
     key = write_json({**bundle, "entry": entries})
     for number, entry in enumerate(entries):
-        address = entry.get("fullUrl")  # each document has its own
+        address = entry.get("fullUrl")  # differs for each document
         if isinstance(address, str) and address:
             key = key.replace(address.encode(), b"%d" % number)
     return key
 
 
 def _together(bundles: Sequence[StudyBundle]) -> bytes:
-    resource, place, _ = bundles[0]
+    resource, index, _ = bundles[0]
     entries = list(resource["entry"])
-    studies = [one.resource["entry"][one.place]["resource"] for one in bundles]
-    entries[place] = {**entries[place], "resource": with_objects_of(*studies)}
+    studies = [bundle.resource["entry"][bundle.place]["resource"] for bundle in bundles]
+    entries[index] = {**entries[index], "resource": with_objects_of(*studies)}
     return write_json({**resource, "entry": entries})
 
 
-def _settle(waiting: Sequence[_Waiting], found: str | Exception | None) -> None:
-    for one in waiting:
-        if one.answer.done():
+def _settle(waiting: Sequence[_Waiting], outcome: str | Exception | None) -> None:
+    for queued in waiting:
+        if queued.answer.done():
             continue
-        if isinstance(found, Exception):
-            one.answer.set_exception(found)
+        if isinstance(outcome, Exception):
+            queued.answer.set_exception(outcome)
         else:
-            one.answer.set_result(found)
+            queued.answer.set_result(outcome)

@@ -1,4 +1,4 @@
-"""Finishes the transactions that maps write."""
+"""Post-processing of the transaction Bundles that maps write."""
 
 from __future__ import annotations
 
@@ -8,19 +8,20 @@ from drivers.fhir.updates.instructions import with_encoded_instructions
 
 
 def without_repetitions(bundle: dict[str, Any]) -> dict[str, Any]:
-    """Return the Bundle with the first entry of each request, and with update instructions as links.
+    """Return the Bundle with only the first entry for each request, and with update instructions encoded as
+    links.
 
     A transaction must not change a resource twice (R4, "Transaction Processing Rules"). References to the
-    entries that are left out lead to the first one.
+    removed entries are redirected to the first one.
     """
     entries = bundle.get("entry")
     if bundle.get("resourceType") != "Bundle" or not isinstance(entries, list):
         return bundle
-    entries = [with_encoded_instructions(one) if isinstance(one, dict) else one for one in entries]
+    entries = [with_encoded_instructions(entry) if isinstance(entry, dict) else entry for entry in entries]
     bundle = {**bundle, "entry": entries}
     if bundle.get("type") != "transaction":
         return bundle
-    kept: dict[tuple[Any, ...], dict[str, Any]] = {}
+    first_entries: dict[tuple[Any, ...], dict[str, Any]] = {}
     other_urls: dict[Any, Any] = {}
     for entry in entries:
         request = entry.get("request", {})
@@ -28,21 +29,21 @@ def without_repetitions(bundle: dict[str, Any]) -> dict[str, Any]:
             request.get("url") if request.get("method") == "PUT" else None
         )
         key = (request.get("method"), request.get("url"), condition) if condition else (id(entry),)
-        first = kept.setdefault(key, entry)
+        first = first_entries.setdefault(key, entry)
         if first is not entry:
             other_urls[entry.get("fullUrl")] = first.get("fullUrl")
     if not other_urls:
         return bundle
-    return {**bundle, "entry": [with_references(entry, other_urls) for entry in kept.values()]}
+    return {**bundle, "entry": [with_references(entry, other_urls) for entry in first_entries.values()]}
 
 
 def with_references(body: Any, urls: dict[Any, Any]) -> Any:
     """Return a copy in which each reference that is a key of `urls` is replaced by its value."""
     if isinstance(body, dict):
         return {
-            key: urls.get(one, one)
-            if key == "reference" and isinstance(one, str)
-            else with_references(one, urls)
-            for key, one in body.items()
+            key: urls.get(value, value)
+            if key == "reference" and isinstance(value, str)
+            else with_references(value, urls)
+            for key, value in body.items()
         }
-    return [with_references(one, urls) for one in body] if isinstance(body, list) else body
+    return [with_references(item, urls) for item in body] if isinstance(body, list) else body

@@ -1,4 +1,4 @@
-"""What the link layers of two stations do between them: confirmed data, reset, status, keep-alive."""
+"""DNP3 link layer procedures between two stations: confirmed data, link reset, link status and keep-alive."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ from drivers.dnp3.wire.transport import segments
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError
 
-SEGMENTS_MAX: Final = 256  # that wait for the link; more than any exchange of the application layer has
+SEGMENTS_MAX: Final = 256  # maximum queued segments; more than any application layer exchange needs
 
 
 class LinkSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """How to use the link layer. Raises LocalProtocolError for what makes no sense.
+    """Link layer settings. Raises LocalProtocolError for out-of-range values.
 
-    `confirmed`: each frame of ours waits for its ACK. Of no use over TCP; for lines without unsolicited
-    responses the application layer does it better.
+    `confirmed`: wait for an ACK after each frame sent. This is pointless over TCP, and on lines without
+    unsolicited responses the application layer handles retries better.
     """
 
     confirmed: bool = False
-    timeout_s: float = 1.0  # for an ACK or a status
-    retries: int = 2  # of a frame that was not acknowledged
-    keep_alive_s: float = 60.0  # of silence before the status is asked for; 0: never
+    timeout_s: float = 1.0  # timeout for an ACK or a link status response
+    retries: int = 2  # retransmissions of an unacknowledged frame
+    keep_alive_s: float = 60.0  # idle time before the link status is requested; 0 disables the keep-alive
 
     def __post_init__(self) -> None:
         for name, value, low, high in (
@@ -41,37 +41,38 @@ class LinkSettings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LinkLayer:
-    """One end of the link between one master and one outstation. Time is an argument of every verb.
+    """One end of the link between a master and an outstation. The caller passes in the current time.
 
-    `send` takes fragments, `receive` gives segments. Where the other end does not answer, `receive` and
-    `on_deadline` never raise: `failure` says what happened once, and what waited is dropped.
+    `send` accepts fragments and `receive` returns segments. If the peer does not respond, `receive` and
+    `on_deadline` do not raise: they set `failure` to the reason and drop the queued segments.
     """
 
     def __init__(self, settings: LinkSettings, *, from_master: bool, local: int, remote: int) -> None:
         self.settings: Final = settings
         self.local: Final = local
         self.remote: Final = remote
-        self.failure = ""  # why the other end counts as unreachable; the owner clears it
-        self.dropped = 0  # segments that were never acknowledged or found no place, ever
-        self.unexpected = 0  # frames that fit no exchange, ever
+        self.failure = ""  # why the peer is considered unreachable; the owner clears it
+        self.dropped = 0  # total segments that were never acknowledged or did not fit in the queue
+        self.unexpected = 0  # total frames that matched no exchange
         self._direction: Final = DIR if from_master else 0
         self._answers: deque[bytes] = deque(maxlen=SEGMENTS_MAX)
-        self._waiting: deque[bytes] = deque()  # segments, at most SEGMENTS_MAX
-        self._unconfirmed: deque[tuple[int, bytes]] = deque()  # destination, segment; at most SEGMENTS_MAX
-        self._sequence = 0  # of the transport function
-        self._awaited: Primary | None = None  # of ours, without its answer
-        self._due_ns = 0  # when that is late
+        self._waiting: deque[bytes] = deque()  # segments to send as confirmed data; at most SEGMENTS_MAX
+        # (destination, segment) pairs; at most SEGMENTS_MAX
+        self._unconfirmed: deque[tuple[int, bytes]] = deque()
+        self._sequence = 0  # transport function sequence number
+        self._awaited: Primary | None = None  # function of the sent frame that awaits a response
+        self._due_ns = 0  # deadline for that response
         self._tries = 0
-        self._refusals = 0  # NACKs for one segment
+        self._refusals = 0  # NACKs received for the current segment
         self._repeat = False
-        self._is_reset = False  # the other end knows our frame count
+        self._is_reset = False  # the peer knows our frame count bit
         self._count = FCB
-        self._expected: int | None = None  # frame count of the other end; None until it sent a reset
+        self._expected: int | None = None  # the peer's next frame count bit; None until it has sent a reset
         self._ask_status = False
         self._heard_ns = 0
 
     def connected(self, now_ns: int) -> None:
-        """The wire is there. Nothing is known of the other end."""
+        """Reset the link state after the connection has been established."""
         self.failure = ""
         self._answers.clear()
         self._waiting.clear()
@@ -81,18 +82,20 @@ class LinkLayer:
         self._heard_ns = now_ns
 
     def send(self, fragment: bytes, destination: int | None = None) -> None:
-        """Queue a fragment; `destination` only for a broadcast, which is never confirmed."""
-        cut = segments(fragment, self._sequence)
-        self._sequence += len(cut)
-        if len(self._waiting) + len(self._unconfirmed) + len(cut) > SEGMENTS_MAX:
-            self.dropped += len(cut)
+        """Queue a fragment. Pass `destination` only for a broadcast, which is never confirmed."""
+        new_segments = segments(fragment, self._sequence)
+        self._sequence += len(new_segments)
+        if len(self._waiting) + len(self._unconfirmed) + len(new_segments) > SEGMENTS_MAX:
+            self.dropped += len(new_segments)
         elif self.settings.confirmed and destination is None:
-            self._waiting += cut
+            self._waiting += new_segments
         else:
-            self._unconfirmed += [(self.remote if destination is None else destination, one) for one in cut]
+            self._unconfirmed += [
+                (self.remote if destination is None else destination, segment) for segment in new_segments
+            ]
 
     def receive(self, frame: Frame, now_ns: int) -> bytes | None:
-        """A frame of the other end to us: its segment, if it has one that is new."""
+        """Process a frame from the peer and return its segment, or None if it carries no new data."""
         self._heard_ns = now_ns
         function = frame.function
         if not frame.control & PRM:
@@ -107,7 +110,7 @@ class LinkLayer:
             self._answer(Secondary.STATUS)
         elif function in (Primary.CONFIRMED_DATA, Primary.TEST_LINK):
             if self._expected is None or not frame.control & FCV:
-                self.unexpected += 1  # it will reset the link when its tries are used up
+                self.unexpected += 1  # the peer resets the link once it runs out of retries
                 return None
             self._answer(Secondary.ACK)
             if frame.control & FCB == self._expected:
@@ -119,7 +122,7 @@ class LinkLayer:
         return None
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """Frames that must go out now, answers first."""
+        """Return the frames to send now, responses first."""
         out = list(self._answers)
         self._answers.clear()
         control = PRM | Primary.UNCONFIRMED_DATA | self._direction
@@ -131,7 +134,7 @@ class LinkLayer:
         return out
 
     def deadline_ns(self) -> int | None:
-        """When an answer is late, or the silence was long enough."""
+        """Return the time at which a response times out or the next keep-alive is due."""
         if self._awaited is not None:
             return self._due_ns
         if self.settings.keep_alive_s and not self._ask_status:
@@ -139,7 +142,7 @@ class LinkLayer:
         return None
 
     def on_deadline(self, now_ns: int) -> None:
-        """Ask again or give up; ask for the status after a silence."""
+        """Retry or fail after a timeout, or request the link status after an idle period."""
         deadline_ns = self.deadline_ns()
         if deadline_ns is None or now_ns < deadline_ns:
             return
@@ -150,10 +153,10 @@ class LinkLayer:
             self._due_ns = now_ns + int(self.settings.timeout_s * NS_PER_S)
         else:
             self._fail(
-                f"no answer to {self._awaited.name.lower().replace('_', ' ')}, sent {self._tries} times"
+                f"no response to {self._awaited.name.lower().replace('_', ' ')}, sent {self._tries} times"
             )
 
-    # --- parts ----------------------------------------------------------------------------------------------
+    # --- helpers --------------------------------------------------------------------------------------------
 
     def _frame(self, control: int, data: bytes = b"") -> bytes:
         return link.encode(Frame(control | self._direction, self.remote, self.local, data))
@@ -162,7 +165,7 @@ class LinkLayer:
         self._answers.append(self._frame(function))
 
     def _next(self, now_ns: int) -> bytes:
-        """What is due of ours, for the first time or again."""
+        """Return the next primary frame, either a new one or a retransmission."""
         if not self._repeat:
             self._tries = 0
             if not self._waiting:
@@ -174,12 +177,12 @@ class LinkLayer:
         self._due_ns = now_ns + int(self.settings.timeout_s * NS_PER_S)
         if self._awaited is Primary.CONFIRMED_DATA:
             return self._frame(PRM | self._awaited | FCV | self._count, self._waiting[0])
-        return self._frame(PRM | (self._awaited or 0))  # of which RESET_LINK is 0
+        return self._frame(PRM | (self._awaited or 0))  # RESET_LINK is 0
 
     def _take_answer(self, function: int) -> None:
         awaited = self._awaited
         if awaited is Primary.REQUEST_STATUS:
-            self._ask_status = False  # any answer shows that it is there
+            self._ask_status = False  # any response shows that the peer is alive
         elif awaited is Primary.RESET_LINK and function == Secondary.ACK:
             self._is_reset, self._count = True, FCB
         elif awaited is Primary.CONFIRMED_DATA and function == Secondary.ACK:
@@ -187,10 +190,10 @@ class LinkLayer:
             self._count ^= FCB
             self._refusals = 0
         elif awaited is Primary.CONFIRMED_DATA and function == Secondary.NACK:
-            self._is_reset = False  # it restarted: reset, then this frame again
+            self._is_reset = False  # the peer restarted: reset the link, then resend this frame
             self._refusals += 1
             if self._refusals > self.settings.retries:
-                self._fail(f"data refused {self._refusals} times")
+                self._fail(f"data rejected {self._refusals} times")
                 return
         elif awaited is not None and function == Secondary.NOT_SUPPORTED:
             self._fail("link service not supported")
@@ -201,11 +204,12 @@ class LinkLayer:
         self._awaited = None
         self._repeat = False
 
-    def _fail(self, why: str) -> None:
-        self.failure = why
+    def _fail(self, reason: str) -> None:
+        self.failure = reason
         self.dropped += len(self._waiting)
         self._waiting.clear()
         self._awaited = None
         self._refusals = 0
         self._is_reset = self._ask_status = self._repeat = False
-        self._heard_ns = max(self._heard_ns, self._due_ns)  # the next keep-alive a whole silence later
+        # wait a full idle period before the next keep-alive
+        self._heard_ns = max(self._heard_ns, self._due_ns)

@@ -1,4 +1,7 @@
-"""The application layer of a master towards one outstation, without I/O: fragments in, fragments out."""
+"""DNP3 application layer of a master for one outstation.
+
+It consumes and produces fragments and does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,7 @@ from drivers.dnp3.wire.terms import NO_ANSWER, REFUSED, Broadcast, Function, Ind
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
-# Limit (DNP3): Time for all fragments of a response, without waits for the gateway's own disk.
+# Limit (DNP3): Time to receive all fragments of a response, excluding waits for the gateway's own disk.
 # Beyond: The request fails. Values that have arrived are kept.
 # Key: `timeout` of the link
 # Value: {} times `timeout`
@@ -38,7 +41,8 @@ RESPONSE_TIMEOUTS_MAX: Final = 120
 # Limit (DNP3): Fragments in one response.
 # Beyond: The request fails. Values that have arrived are kept.
 FRAGMENTS_MAX: Final = 10_000
-_OF_A_REQUEST: Final = REFUSED | Indications.BROADCAST  # say nothing of the outstation's state
+# these bits describe a request, not the outstation's state
+_OF_A_REQUEST: Final = REFUSED | Indications.BROADCAST
 _ANSWERED_BY_OBJECTS: Final = frozenset(
     {
         Function.READ, Function.SELECT, Function.OPERATE, Function.DIRECT_OPERATE, Function.DELAY_MEASURE,
@@ -46,23 +50,28 @@ _ANSWERED_BY_OBJECTS: Final = frozenset(
         Function.AUTHENTICATE_FILE, Function.ABORT_FILE,
     }
 )  # fmt: skip
-"""Other requests are done once they are answered, whatever objects stand behind the indications."""
+"""Functions whose result is in the response objects.
+
+Any response completes other requests, whatever objects follow the internal indications.
+"""
 
 
 class Acknowledgement(enum.Enum):
-    """When the CONFIRM of a response with events goes out."""
+    """When to send the CONFIRM for a response that contains events."""
 
     ON_RECEIPT = "on receipt"
-    BY_OWNER = "by owner"  # with `acknowledge` only
+    BY_OWNER = "by owner"  # only after `acknowledge` is called
 
 
 class MasterSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """Times and limits. Raises LocalProtocolError for what makes no sense."""
+    """Timeouts and limits of a master. Raises LocalProtocolError for out-of-range values."""
 
-    response_s: float = 5.0  # for a response, and for each further fragment of it
-    acknowledge_s: float = 4.0  # `AcknowledgementDue` after it; below the outstation's timeout for a CONFIRM
-    select_s: float = 5.0  # how long a selection may keep other requests waiting; below the outstation's
-    requests_max: int = 64  # that wait
+    response_s: float = 5.0  # timeout for a response, and for each further fragment of it
+    # delay before `AcknowledgementDue`; keep it below the outstation's CONFIRM timeout
+    acknowledge_s: float = 4.0
+    # how long a SELECT may block other requests; keep it below the outstation's select timeout
+    select_s: float = 5.0
+    requests_max: int = 64  # maximum queued requests
     acknowledgement: Acknowledgement = Acknowledgement.ON_RECEIPT
 
     def __post_init__(self) -> None:
@@ -75,11 +84,11 @@ class MasterSettings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Request(msgspec.Struct, frozen=True, kw_only=True):
-    """What to ask for; `requests` has a function for each kind.
+    """A request to an outstation. The `requests` module has a factory function for each kind.
 
-    `late`: objects made when the request goes out, from the monotonic time of that moment: a clock to be set.
-    `repeats`: how often it is sent again, octet for octet, where no answer comes; an outstation answers a
-    repeated request and does not do it twice. `selection`: token of the SELECT that this OPERATE follows.
+    `late`: callback that builds the objects at send time from the monotonic time; used to set the clock.
+    `repeats`: how often the identical request is resent if no response arrives; an outstation responds to a
+    repeated request without executing it twice. `selection`: token of the SELECT that this OPERATE follows.
     """
 
     function: Function
@@ -90,14 +99,14 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Counters(msgspec.Struct, kw_only=True):
-    """What happened since the session was made."""
+    """Counts since the session was created."""
 
     requests: int = 0
-    responses: int = 0  # fragments
+    responses: int = 0  # counted in fragments
     unsolicited: int = 0
-    repeated: int = 0  # unsolicited responses that came again
+    repeated: int = 0  # duplicate unsolicited responses
     unexpected: int = (
-        0  # fragments that fit no request, or came while the owner has not acknowledged the last
+        0  # fragments that match no request, or arrived before the owner acknowledged the previous one
     )
     malformed: int = 0
     timeouts: int = 0
@@ -110,94 +119,95 @@ class Waiting(NamedTuple):
 
 
 class _Asked:
-    """The request that waits for its response."""
+    """The request in flight, awaiting its response."""
 
     def __init__(self, waiting: Waiting, octets: bytes, sequence: int, now_ns: int) -> None:
         self.request: Final = waiting.request
         self.token: Final = waiting.token
-        self.octets = octets  # as it went out, for a repetition
-        self.expected = sequence  # of the next fragment
-        self.is_begun = False  # the first fragment came
+        self.octets = octets  # the octets as sent, kept for retransmission
+        self.expected = sequence  # sequence number of the next fragment
+        self.is_begun = False  # the first fragment has arrived
         self.sent_ns = now_ns
-        self.due_ns = 0  # for the next fragment
-        self.limit_ns = 0  # for the whole response
+        self.due_ns = 0  # deadline for the next fragment
+        self.limit_ns = 0  # deadline for the whole response
         self.fragments = 0
         self.repeats = waiting.request.repeats
-        # Files are read with READ, too, but are no values: they come with `Answered`
-        sized = any(one.group in SIZED for one in waiting.request.objects)
+        # Files also use READ, but their contents are not values: they are delivered in `Answered`
+        sized = any(header.group in SIZED for header in waiting.request.objects)
         self.has_values: Final = waiting.request.function == Function.READ and not sized
 
 
 class _Pending(NamedTuple):
-    """A response that the owner has to acknowledge."""
+    """A response that the owner has not yet acknowledged."""
 
     number: int
     sequence: int
     unsolicited: bool
     since_ns: int
     told: bool = False
-    void: bool = False  # the outstation has given it up and reports something else
+    void: bool = False  # the outstation has abandoned this response and sent a different one
 
 
 class MasterSession:
-    """Requests go out one at a time, in the order of `ask`; each ends in `Answered`, `Failed` or `Sent`.
+    """Master session that sends requests one at a time, in the order in which `ask` queued them.
 
-    It outlives its links: `connected` begins one, `lost` ends it. A `Channel` carries it over a byte stream.
+    Each request ends with an `Answered`, `Failed` or `Sent` event. The session outlives its connections:
+    `connected` starts one and `lost` ends it. A `Channel` runs the session over a byte stream.
     """
 
     def __init__(self, settings: MasterSettings | None = None) -> None:
         self.settings: Final = settings or MasterSettings()
         self.counters: Final = Counters()
-        self.indications = Indications(0)  # what the outstation said last of itself
-        self.cleared = ~Indications(0)  # what it did not say at least once since `settle`
+        self.indications = Indications(0)  # the outstation's latest internal indications
+        self.cleared = ~Indications(0)  # indications that were clear at least once since `settle`
         self.is_connected = False
         self._response_ns: Final = int(self.settings.response_s * NS_PER_S)
         self._acknowledge_ns: Final = int(self.settings.acknowledge_s * NS_PER_S)
         self._on_receipt: Final = self.settings.acknowledgement is Acknowledgement.ON_RECEIPT
         self._queue: deque[Waiting] = deque()  # at most requests_max
         self._out: list[bytes] = []  # CONFIRMs: at most one for each response that came in
-        self._events: list[Event] = []  # told with the next call; as many as requests
+        self._events: list[Event] = []  # returned by the next call; bounded by the number of requests
         self._asked: _Asked | None = None
         self._repeat = False
         self._sequence = 0
-        self._selected: tuple[object, int] | None = None  # token of the SELECT, until when
+        self._selected: tuple[object, int] | None = None  # token and expiry time of the active SELECT
         self._numbers = 0
-        self._pending: dict[bool, _Pending] = {}  # by unsolicited: at most one each
-        self._unsolicited = b""  # the last one, to know it again
+        self._pending: dict[bool, _Pending] = {}  # keyed by whether the response is unsolicited
+        self._unsolicited = b""  # last unsolicited response, kept to detect duplicates
 
-    # --- verbs ----------------------------------------------------------------------------------------------
+    # --- public methods -------------------------------------------------------------------------------------
 
     def ask(self, request: Request, *, token: object, urgent: bool = False) -> None:
-        """Queue a request, an `urgent` one before others. Raises LocalProtocolError without `capacity`."""
+        """Queue a request, ahead of the others if `urgent`. Raises LocalProtocolError if `capacity` is 0."""
         if not self.is_connected:
-            raise LocalProtocolError("ask: found no connection; a request must not wait for one")
+            raise LocalProtocolError("ask: not connected; requests cannot be queued without a connection")
         if self.capacity() <= 0:
             raise LocalProtocolError(
-                f"ask: {self.settings.requests_max} requests wait already; ask capacity()"
+                f"ask: {self.settings.requests_max} requests are already queued; check capacity() first"
             )
-        place = sum(one.urgent for one in self._queue) if urgent else len(self._queue)
-        self._queue.insert(place, Waiting(request, token, urgent))
+        position = sum(queued.urgent for queued in self._queue) if urgent else len(self._queue)
+        self._queue.insert(position, Waiting(request, token, urgent))
 
     def capacity(self) -> int:
-        """How many more requests `ask` takes now."""
+        """Return how many more requests `ask` can queue now."""
         return self.settings.requests_max - len(self._queue)
 
     def withdraw(self, token: object) -> bool:
-        """Take back a request that has not gone out yet. False where it has, or is done."""
+        """Remove a request from the queue. Return False if it was already sent or has finished."""
         before = len(self._queue)
-        self._queue = deque(one for one in self._queue if one.token != token)
+        self._queue = deque(queued for queued in self._queue if queued.token != token)
         return len(self._queue) != before
 
     def release(self, selection: object) -> None:
-        """The OPERATE for this SELECT will not come: other requests need not wait for it."""
+        """Cancel a SELECT that no OPERATE will follow, so that other requests can proceed."""
         if self._selected is not None and self._selected[0] == selection:
             self._selected = None
 
     def acknowledge(self, number: int, now_ns: int) -> None:
-        """What came with this `Received.number` is safe: its CONFIRM may go out.
+        """Acknowledge that the data of `Received.number` is stored safely, so that its CONFIRM can be sent.
 
-        It does, unless something else came or went since then that makes it void; then the outstation reports
-        the same events again. Raises LocalProtocolError for a number that never was.
+        No CONFIRM is sent if later traffic has invalidated it; the outstation then reports the same events
+        again. Raises LocalProtocolError for a number that was never issued.
         """
         if not 0 < number <= self._numbers:
             raise LocalProtocolError(f"acknowledge: found {number}, expected 1 to {self._numbers}")
@@ -207,41 +217,46 @@ class MasterSession:
                 if not pending.void:
                     self._confirm(pending.sequence, unsolicited=unsolicited)
                 if self._asked is not None and not unsolicited:
-                    self._asked.due_ns = now_ns + self._response_ns  # the next fragment comes only now
+                    # the outstation sends the next fragment only after the CONFIRM
+                    self._asked.due_ns = now_ns + self._response_ns
                     self._asked.limit_ns += now_ns - pending.since_ns
                 return
 
-    def settle(self, dealt_with: Indications) -> None:
-        """What the outstation said of itself is dealt with: where it says so again that is news."""
-        self.indications &= ~dealt_with
-        self.cleared &= ~dealt_with
+    def settle(self, handled: Indications) -> None:
+        """Mark indications as handled, so that they are reported again if the outstation still sets them."""
+        self.indications &= ~handled
+        self.cleared &= ~handled
 
-    # --- what a channel does with it ------------------------------------------------------------------------
+    # --- interface used by a channel ------------------------------------------------------------------------
 
     @property
     def is_busy(self) -> bool:
-        """Whether a response is due: nobody else may ask on a shared line."""
+        """Whether a response is outstanding, in which case no other master may use a shared line."""
         pending = self._pending.get(False)
         return self._asked is not None or (pending is not None and not pending.told)
 
-    def connected(self, now_ns: int) -> None:  # noqa: ARG002 - as every session
-        """The link is up. Raises LocalProtocolError before `lost`."""
+    def connected(self, now_ns: int) -> None:  # noqa: ARG002 - same signature in all sessions
+        """Mark the session as connected. Raises LocalProtocolError if it is already connected."""
         if self.is_connected:
-            raise LocalProtocolError("connected: found the session connected already")
+            raise LocalProtocolError("connected: the session is already connected")
         self.is_connected = True
 
     def receive(self, octets: bytes, now_ns: int, broadcast: Broadcast | None = None) -> list[Event]:  # noqa: ARG002
-        """A fragment of the outstation. Never raises for what it says."""
+        """Process a fragment from the outstation and return the resulting events.
+
+        Invalid input never raises.
+        """
         events = self._take_events()
         try:
             fragment = fragments.decode(octets)
         except RemoteProtocolError as error:
             self.counters.malformed += 1
-            cut = fragments.cut_header(octets)
-            is_unsolicited = cut is not None and cut.function == Function.UNSOLICITED_RESPONSE
+            header = fragments.cut_header(octets)
+            is_unsolicited = header is not None and header.function == Function.UNSOLICITED_RESPONSE
             events.append(Unreadable(str(error), octets, has_values=is_unsolicited))
-            if cut is not None and is_unsolicited and cut.confirm:
-                self._confirm(cut.sequence, unsolicited=True)  # else it comes again and again
+            if header is not None and is_unsolicited and header.confirm:
+                # otherwise the outstation keeps resending it
+                self._confirm(header.sequence, unsolicited=True)
             return events
         if fragment.function == Function.UNSOLICITED_RESPONSE:
             self._take_unsolicited(fragment, octets, now_ns, events)
@@ -254,7 +269,7 @@ class MasterSession:
         return events
 
     def to_send(self, now_ns: int, *, may_ask: bool = True) -> list[bytes]:
-        """Fragments that must go out now; a request only where `may_ask`."""
+        """Return the fragments to send now. A new request is included only if `may_ask` is true."""
         out, self._out = self._out, []
         if self._repeat and self._asked is not None:
             self._repeat = False
@@ -270,12 +285,12 @@ class MasterSession:
                 out.append(octets)
         return out
 
-    def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002 - as every session
-        """The link is gone, with every request and every CONFIRM that waited."""
+    def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002 - same signature in all sessions
+        """Handle the loss of the connection: fail all requests and discard pending CONFIRMs."""
         events = self._take_events()
         if self._asked is not None:
-            events.append(Failed(self._asked.token, sent=True, reason="the link was lost"))
-        events += [Failed(one.token, sent=False, reason="the link was lost") for one in self._queue]
+            events.append(Failed(self._asked.token, sent=True, reason="connection lost"))
+        events += [Failed(queued.token, sent=False, reason="connection lost") for queued in self._queue]
         self._queue.clear()
         self._out.clear()
         self._pending.clear()
@@ -285,10 +300,12 @@ class MasterSession:
         return events
 
     def deadline_ns(self) -> int | None:
-        """When a response, an acknowledgement or an OPERATE is late."""
+        """Return the earliest deadline for a response, an acknowledgement or an OPERATE."""
         if self._events:
             return 0
-        deadlines = [one.since_ns + self._acknowledge_ns for one in self._pending.values() if not one.told]
+        deadlines = [
+            pending.since_ns + self._acknowledge_ns for pending in self._pending.values() if not pending.told
+        ]
         if self._asked is not None and False not in self._pending:
             deadlines.append(min(self._asked.due_ns, self._asked.limit_ns))
         if self._selected is not None:
@@ -296,18 +313,24 @@ class MasterSession:
         return min(deadlines, default=None)
 
     def on_deadline(self, now_ns: int) -> list[Event]:
-        """Tell what is late; call `to_send` after it."""
+        """Handle expired deadlines and return the resulting events. Call `to_send` afterwards."""
         events = self._take_events()
         for unsolicited, pending in list(self._pending.items()):
             waited_ns = now_ns - pending.since_ns
             if not pending.told and waited_ns >= self._acknowledge_ns:
                 self._pending[unsolicited] = pending._replace(told=True)
                 events.append(AcknowledgementDue(pending.number, waited_ns))
-                if not unsolicited and self._asked is not None:  # there will be no next fragment
-                    self._fail(self._asked, "the owner did not acknowledge what came in time", events)
-        asked = self._asked
-        if asked is not None and False not in self._pending and now_ns >= min(asked.due_ns, asked.limit_ns):
-            self._time_out(asked, now_ns, events)
+                if not unsolicited and self._asked is not None:  # no further fragment will arrive
+                    self._fail(
+                        self._asked, "the gateway did not acknowledge the received data in time", events
+                    )
+        in_flight = self._asked
+        if (
+            in_flight is not None
+            and False not in self._pending
+            and now_ns >= min(in_flight.due_ns, in_flight.limit_ns)
+        ):
+            self._time_out(in_flight, now_ns, events)
         if self._selected is not None and now_ns >= self._selected[1]:
             self._selected = None
         return events
@@ -319,12 +342,16 @@ class MasterSession:
         return events
 
     def _may_ask(self, now_ns: int) -> bool:
-        """Not before the last response is confirmed, or its CONFIRM is given up: it would be void."""
+        """Return whether a new request may be sent.
+
+        The last response must be confirmed or its acknowledgement overdue, because a new request invalidates
+        its CONFIRM.
+        """
         pending = self._pending.get(False)
         return pending is None or now_ns - pending.since_ns >= self._acknowledge_ns
 
     def _next(self) -> Waiting | None:
-        """The next request of the queue; while something is selected only its OPERATE."""
+        """Dequeue the next request. While a SELECT is active, only its OPERATE is eligible."""
         if self._selected is None:
             return self._queue.popleft() if self._queue else None
         for waiting in self._queue:
@@ -336,7 +363,7 @@ class MasterSession:
     def _encode(self, waiting: Waiting, now_ns: int) -> bytes | None:
         request = waiting.request
         if request.function == Function.OPERATE and self._selected is None:
-            self._events.append(Failed(waiting.token, sent=False, reason="nothing is selected any more"))
+            self._events.append(Failed(waiting.token, sent=False, reason="the selection is no longer active"))
             return None
         objects = request.objects if request.late is None else request.late(now_ns)
         octets = fragments.encode(Fragment(request.function, self._sequence, codec.encode(objects)))
@@ -345,7 +372,7 @@ class MasterSession:
             self._events.append(Failed(waiting.token, sent=False, reason=reason))
             return None
         octets = self._seal(octets)
-        self._pending.pop(False, None)  # a new request makes the CONFIRM of the last response void
+        self._pending.pop(False, None)  # a new request invalidates the CONFIRM of the last response
         self._selected = None
         self.counters.requests += 1
         if request.function in NO_ANSWER:
@@ -358,39 +385,39 @@ class MasterSession:
         return octets
 
     def _seal(self, octets: bytes) -> bytes:
-        """What goes out for this request: it may bring its own proof."""
+        """Return the octets to send for this request. A subclass may add authentication data."""
         return octets
 
     def _step(self, sequence: int) -> None:
         self._sequence = (sequence + 1) % SEQUENCE_MODULUS
 
-    def _time_out(self, asked: _Asked, now_ns: int, events: list[Event]) -> None:
+    def _time_out(self, in_flight: _Asked, now_ns: int, events: list[Event]) -> None:
         self.counters.timeouts += 1
-        if asked.limit_ns < asked.due_ns:
+        if in_flight.limit_ns < in_flight.due_ns:
             limit_s = RESPONSE_TIMEOUTS_MAX * self.settings.response_s
-            self._fail(asked, f"the response is still incomplete after {limit_s:g} s", events)
+            self._fail(in_flight, f"the response is still incomplete after {limit_s:g} s", events)
             return
-        if asked.repeats and not asked.is_begun:
-            asked.repeats -= 1
+        if in_flight.repeats and not in_flight.is_begun:
+            in_flight.repeats -= 1
             self._repeat = True
-            asked.due_ns = now_ns + self._response_ns
+            in_flight.due_ns = now_ns + self._response_ns
             return
-        what = "rest of a response" if asked.is_begun else "response"
-        self._fail(asked, f"no {what} within {self.settings.response_s:g} s", events)
+        missing = "next response fragment" if in_flight.is_begun else "response"
+        self._fail(in_flight, f"no {missing} within {self.settings.response_s:g} s", events)
 
-    def _fail(self, asked: _Asked, reason: str, events: list[Event], *, sent: bool = True) -> None:
+    def _fail(self, in_flight: _Asked, reason: str, events: list[Event], *, sent: bool = True) -> None:
         self._asked = None
-        self._step(asked.expected)
-        events.append(Failed(asked.token, sent=sent, reason=reason))
+        self._step(in_flight.expected)
+        events.append(Failed(in_flight.token, sent=sent, reason=reason))
 
     # --- responses ------------------------------------------------------------------------------------------
 
     def _take_response(self, fragment: Fragment, now_ns: int, events: list[Event]) -> None:
-        asked = self._asked
+        in_flight = self._asked
         if (
-            asked is None
-            or fragment.sequence != asked.expected
-            or fragment.first == asked.is_begun
+            in_flight is None
+            or fragment.sequence != in_flight.expected
+            or fragment.first == in_flight.is_begun
             or fragment.unsolicited
             or False in self._pending
         ):
@@ -398,98 +425,108 @@ class MasterSession:
             return
         self.counters.responses += 1
         self._indicate(fragment.indications, events)
-        found, unreadable = self._decode(fragment)
-        fault = unreadable[0].reason if unreadable else ""
-        asked.is_begun = True
-        asked.expected = (fragment.sequence + 1) % SEQUENCE_MODULUS
-        asked.due_ns = now_ns + self._response_ns
-        if asked.has_values and (found or fault):
-            number = self._due(fragment, now_ns, fault, unsolicited=False)
-            events.append(Received(found, number, asked.token, fault=fault, indications=fragment.indications))
-            found = []
+        objects, unreadable = self._decode(fragment)
+        decode_error = unreadable[0].reason if unreadable else ""
+        in_flight.is_begun = True
+        in_flight.expected = (fragment.sequence + 1) % SEQUENCE_MODULUS
+        in_flight.due_ns = now_ns + self._response_ns
+        if in_flight.has_values and (objects or decode_error):
+            number = self._due(fragment, now_ns, decode_error, unsolicited=False)
+            events.append(
+                Received(
+                    objects, number, in_flight.token, fault=decode_error, indications=fragment.indications
+                )
+            )
+            objects = []
         elif fragment.confirm:
             self._confirm(fragment.sequence, unsolicited=False)
         events += unreadable
         if not fragment.final:
-            asked.fragments += 1
-            if asked.fragments >= FRAGMENTS_MAX:
-                self._fail(asked, f"found a response of more than {FRAGMENTS_MAX} fragments", events)
+            in_flight.fragments += 1
+            if in_flight.fragments >= FRAGMENTS_MAX:
+                self._fail(in_flight, f"the response has more than {FRAGMENTS_MAX} fragments", events)
             return
         self._asked = None
         self._step(fragment.sequence)
-        has_answer = bool(found) or asked.request.function not in _ANSWERED_BY_OBJECTS
-        if fault and not has_answer and not asked.has_values:
-            events.append(Failed(asked.token, sent=True, reason=f"malformed response: {fault}"))
+        has_result = bool(objects) or in_flight.request.function not in _ANSWERED_BY_OBJECTS
+        if decode_error and not has_result and not in_flight.has_values:
+            events.append(Failed(in_flight.token, sent=True, reason=f"malformed response: {decode_error}"))
             return
-        if asked.request.function == Function.SELECT and are_all_accepted(asked.request.objects, found):
-            self._selected = (asked.token, now_ns + int(self.settings.select_s * NS_PER_S))
-        events.append(Answered(asked.token, fragment.indications, found, asked.sent_ns, now_ns))
+        if in_flight.request.function == Function.SELECT and are_all_accepted(
+            in_flight.request.objects, objects
+        ):
+            self._selected = (in_flight.token, now_ns + int(self.settings.select_s * NS_PER_S))
+        events.append(Answered(in_flight.token, fragment.indications, objects, in_flight.sent_ns, now_ns))
 
     def _take_refusal(self, fragment: Fragment, events: list[Event]) -> None:
-        """The outstation wants to know who asks, or does not believe it."""
-        asked = self._asked
-        if asked is None or fragment.sequence != asked.expected or asked.is_begun:
+        """Fail the request in flight after the outstation sent an authentication challenge or error."""
+        in_flight = self._asked
+        if in_flight is None or fragment.sequence != in_flight.expected or in_flight.is_begun:
             self.counters.unexpected += 1
             return
-        was_repeated = asked.repeats < asked.request.repeats  # then the first one may have been done
-        self._fail(asked, refusal_words(only_object(fragment)), events, sent=was_repeated)
+        # if so, the first attempt may have been executed
+        was_repeated = in_flight.repeats < in_flight.request.repeats
+        self._fail(in_flight, refusal_words(only_object(fragment)), events, sent=was_repeated)
 
     def _take_unsolicited(self, fragment: Fragment, octets: bytes, now_ns: int, events: list[Event]) -> None:
         if self._is_repeated(fragment, octets):
             self.counters.repeated += 1
             if fragment.confirm and True not in self._pending:
-                self._confirm(fragment.sequence, unsolicited=True)  # the last one was lost
+                self._confirm(fragment.sequence, unsolicited=True)  # the previous CONFIRM was lost
             return
         self._indicate(fragment.indications, events)
         pending = self._pending.get(True)
-        if pending is not None:  # the outstation keeps its events until the owner has caught up
+        if pending is not None:  # the outstation retains its events until the owner has caught up
             self.counters.unexpected += 1
             self._pending[True] = pending._replace(void=True)
             return
         self.counters.unsolicited += 1
         self._unsolicited = octets
-        found, unreadable = self._decode(fragment)
-        fault = unreadable[0].reason if unreadable else ""
-        if not found and not fault:
+        objects, unreadable = self._decode(fragment)
+        decode_error = unreadable[0].reason if unreadable else ""
+        if not objects and not decode_error:
             if fragment.confirm:
                 self._confirm(fragment.sequence, unsolicited=True)
             return
-        number = self._due(fragment, now_ns, fault, unsolicited=True)
+        number = self._due(fragment, now_ns, decode_error, unsolicited=True)
         indications = fragment.indications
-        events.append(Received(found, number, unsolicited=True, fault=fault, indications=indications))
+        events.append(
+            Received(objects, number, unsolicited=True, fault=decode_error, indications=indications)
+        )
         events += unreadable
 
     def _is_repeated(self, fragment: Fragment, octets: bytes) -> bool:
-        """Whether it is the last unsolicited response once more, as its CONFIRM was lost.
+        """Return whether this is a retransmission of the last unsolicited response, whose CONFIRM was lost.
 
-        An outstation that restarted begins to count anew, and may say the same as after its last restart.
+        A restarted outstation resets its sequence numbers and may send the same octets as after its previous
+        restart.
         """
         has_restarted = fragment.indications & ~self.indications & Indications.DEVICE_RESTART
         return octets == self._unsolicited and not has_restarted
 
     def _decode(self, fragment: Fragment) -> tuple[list[Objects], list[Unreadable]]:
-        """Its objects, and the first one that cannot be read: what is behind it cannot be either."""
+        """Return the fragment's objects and the first unreadable one, if any. Decoding stops there."""
         try:
             return codec.decode(fragment.objects, fragment.function), []
         except ObjectsError as error:
             self.counters.malformed += 1
             group, indexes = codec.named_points(error.rest)
-            asked = None if fragment.function == Function.UNSOLICITED_RESPONSE else self._asked
+            in_flight = None if fragment.function == Function.UNSOLICITED_RESPONSE else self._asked
             unreadable = Unreadable(
                 str(error),
                 error.rest,
-                has_values=asked is None or asked.has_values,
-                token=None if asked is None else asked.token,
+                has_values=in_flight is None or in_flight.has_values,
+                token=None if in_flight is None else in_flight.token,
                 group=group,
                 indexes=indexes,
             )
             return error.read, [unreadable]
 
-    def _due(self, fragment: Fragment, now_ns: int, fault: str, *, unsolicited: bool) -> int:
-        """The number for the owner to acknowledge, or 0 where there is nothing to wait for."""
+    def _due(self, fragment: Fragment, now_ns: int, decode_error: str, *, unsolicited: bool) -> int:
+        """Return the number that the owner must acknowledge, or 0 if no acknowledgement is needed."""
         if not fragment.confirm:
             return 0
-        if self._on_receipt and not fault:
+        if self._on_receipt and not decode_error:
             self._confirm(fragment.sequence, unsolicited=unsolicited)
             return 0
         self._numbers += 1
@@ -499,8 +536,8 @@ class MasterSession:
     def _confirm(self, sequence: int, *, unsolicited: bool) -> None:
         self._out.append(fragments.confirmation(sequence, unsolicited=unsolicited))
 
-    def _indicate(self, found: Indications, events: list[Event]) -> None:
-        state = found & ~_OF_A_REQUEST
+    def _indicate(self, indications: Indications, events: list[Event]) -> None:
+        state = indications & ~_OF_A_REQUEST
         self.cleared |= ~state
         if state != self.indications:
             events.append(Indicated(state, self.indications))

@@ -1,7 +1,7 @@
-"""Object headers and what follows them, to columns and back.
+"""Encoding and decoding of DNP3 object headers and their data, in columnar form.
 
-One header with all its objects is one `Objects`, however many points it has: their indexes, and one column
-for each field of the variation.
+One `Objects` holds a header with all its objects, however many points it covers: their indexes, and one
+column for each field of the variation.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ from drivers.dnp3.wire.terms import Function, Indications, Qualifier
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
 _RANGES: Final = {0: struct.Struct("<BB"), 1: struct.Struct("<HH"), 2: struct.Struct("<II")}
-_COUNTS: Final = {7: 1, 8: 2, 9: 4}  # octets
+_COUNTS: Final = {7: 1, 8: 2, 9: 4}  # size of the count field in octets
 _ALL: Final = 6
 _FREE: Final = 11
-_INDEXES: Final = {0: "", 1: "B", 2: "H", 3: "I"}  # format of the prefix
-_SIZES: Final = {4: 1, 5: 2, 6: 4}  # octets of a size in front of each object
+_INDEXES: Final = {0: "", 1: "B", 2: "H", 3: "I"}  # struct format of the index prefix
+_SIZES: Final = {4: 1, 5: 2, 6: 4}  # length in octets of the size prefix before each object
 _WITHOUT_DATA: Final = frozenset(
     {
         Function.READ, Function.ENABLE_UNSOLICITED, Function.DISABLE_UNSOLICITED, Function.ASSIGN_CLASS,
@@ -42,13 +42,14 @@ _WITHOUT_DATA: Final = frozenset(
         Function.FREEZE_AT_TIME, Function.FREEZE_AT_TIME_NO_ACK,
     }
 )  # fmt: skip
-_TIME: Final = 50  # has its data also where others have none
+_TIME: Final = 50  # time objects carry data even in requests whose other objects do not
 
 
 class ObjectsError(RemoteProtocolError):
-    """Objects that cannot be read. `indication`: how an outstation says so (IIN2.1 or IIN2.2).
+    """Objects could not be decoded.
 
-    `read`: what stood in front of them. `rest`: the octets from their header on.
+    `indication`: the bit with which an outstation reports this (IIN2.1 or IIN2.2). `read`: the objects
+    decoded before the error. `rest`: the remaining octets, starting at the failing header.
     """
 
     def __init__(self, message: str, indication: Indications) -> None:
@@ -59,18 +60,18 @@ class ObjectsError(RemoteProtocolError):
 
 
 class CommonTime(NamedTuple):
-    """The time that relative times of the same fragment count from (group 51)."""
+    """Common time of occurrence (group 51): the base for relative times in the same fragment."""
 
     ms: int
     synchronized: bool
 
 
 class Objects(msgspec.Struct, frozen=True, gc=False):
-    """One object header. `indexes`: of its points; a plain count is a range from 0, and *all* has none.
+    """One object header with its data.
 
-    `columns`: one tuple for each of `fields`, as long as `indexes`; none where the header stands alone, as
-    in a READ. Octets with several bits are whole numbers. `common`: only for variations with a relative
-    time.
+    `indexes`: the point indexes; a plain count is a range from 0, and an "all points" header has none.
+    `columns`: one tuple for each of `fields`, as long as `indexes`; empty for a header without data, as in a
+    READ. Octets that hold several bits are integers. `common`: set only for variations with a relative time.
     """
 
     group: int
@@ -86,13 +87,13 @@ class Objects(msgspec.Struct, frozen=True, gc=False):
         return fields_of(self.group, self.variation)
 
     def column(self, field: str) -> tuple[Any, ...]:
-        """The values of one field. Raises KeyError where there is none of this name."""
+        """Return the values of one field. Raises KeyError if there is no such field."""
         if not self.columns or field not in self.fields:
-            raise KeyError(f"g{self.group}v{self.variation} has no {field} here")
+            raise KeyError(f"g{self.group}v{self.variation} has no {field} column")
         return self.columns[self.fields.index(field)]
 
     def times_ms(self) -> tuple[int, ...] | None:
-        """When each value was so, in ms since 1970, UTC; None where that was not said."""
+        """Return the timestamp of each value in ms since 1970 (UTC), or None if the objects have none."""
         fields = self.fields
         if not self.columns:
             return None
@@ -105,7 +106,10 @@ class Objects(msgspec.Struct, frozen=True, gc=False):
 
 @cache
 def fields_of(group: int, variation: int) -> tuple[str, ...]:
-    """Names of the columns: as in `LAYOUTS`, or `state`, `octets`, `kind` and `octets`; empty if unknown."""
+    """Return the column names of a variation, or an empty tuple if it is unknown.
+
+    The names come from `LAYOUTS`, or are `state`, `octets`, or `kind` and `octets`.
+    """
     layout = LAYOUTS.get((group, variation))
     if layout is not None:
         return layout.fields
@@ -120,23 +124,23 @@ def fields_of(group: int, variation: int) -> tuple[str, ...]:
 
 
 def everything(group: int, variation: int = 0) -> Objects:
-    """All points of a group; variation 0: in the variation that the outstation likes."""
+    """Return a header for all points of a group. Variation 0 lets the outstation choose."""
     return Objects(group, variation, Qualifier.ALL)
 
 
 def event_class(number: int) -> Objects:
-    """Class 0 (static data) or events of class 1, 2 or 3."""
+    """Return a header for class 0 (static data) or for the events of class 1, 2 or 3."""
     return Objects(CLASSES, number + 1, Qualifier.ALL)
 
 
 def span(group: int, start: int, stop: int, variation: int = 0) -> Objects:
-    """The points from start to stop, both included."""
+    """Return a header for the points from `start` to `stop`, inclusive."""
     qualifier = Qualifier.RANGE_8 if stop <= 0xFF else Qualifier.RANGE_16
     return Objects(group, variation, qualifier, range(start, stop + 1))
 
 
 def at_most(group: int, count: int, variation: int = 0) -> Objects:
-    """So many events, oldest first."""
+    """Return a header for at most `count` events, oldest first."""
     qualifier = Qualifier.COUNT_8 if count <= 0xFF else Qualifier.COUNT_16
     return Objects(group, variation, qualifier, range(count))
 
@@ -145,33 +149,33 @@ def at_most(group: int, count: int, variation: int = 0) -> Objects:
 
 
 def ranged(group: int, variation: int, start: int, *columns: Sequence[Any]) -> Objects:
-    """Values of neighbouring points, one column for each field."""
+    """Return objects with the values of consecutive points, given one column for each field."""
     indexes = range(start, start + len(columns[0]))
     qualifier = Qualifier.RANGE_8 if indexes.stop <= 0x100 else Qualifier.RANGE_16
     return Objects(group, variation, qualifier, indexes, tuple(map(tuple, columns)))
 
 
 def indexed(group: int, variation: int, indexes: Sequence[int], *columns: Sequence[Any]) -> Objects:
-    """Values of any points, each with its index in front; a point may come more than once."""
+    """Return index-prefixed objects for arbitrary points. A point may occur more than once."""
     small = max(indexes, default=0) <= 0xFF and len(indexes) <= 0xFF
     qualifier = Qualifier.INDEX_8 if small else Qualifier.INDEX_16
     return Objects(group, variation, qualifier, tuple(indexes), tuple(map(tuple, columns)))
 
 
 def single(group: int, variation: int, *values: Any) -> Objects:
-    """One object without an index: a time, a delay."""
+    """Return a single object without an index, such as a time or a delay."""
     return Objects(group, variation, Qualifier.COUNT_8, range(1), tuple((value,) for value in values))
 
 
 def sized(group: int, variation: int, *octets: bytes) -> Objects:
-    """Objects that say their size: of files, data sets, authentication."""
+    """Return size-prefixed objects, as used for files, data sets and authentication."""
     return Objects(group, variation, Qualifier.SIZED, range(len(octets)), (octets,))
 
 
 def named_points(rest: bytes) -> tuple[int, range | tuple[int, ...] | None]:
-    """Group and indexes of the points that an unreadable header is about, as far as its octets say.
+    """Return the group and point indexes of an unreadable header, as far as they can be parsed.
 
-    -1 for no group at all; None for indexes that cannot be told.
+    The group is -1 if there are no octets. The indexes are None if they cannot be determined.
     """
     if len(rest) < 3:
         return (rest[0] if rest else -1), None
@@ -190,44 +194,44 @@ def named_points(rest: bytes) -> tuple[int, range | tuple[int, ...] | None]:
     count = int.from_bytes(rest[3:at], "little")
     layout = LAYOUTS.get((group, variation))
     if layout is None and count != 1:
-        return group, None  # who knows where the second one begins
+        return group, None  # the object size is unknown, so the second index cannot be located
     step = width + (layout.size if layout is not None else len(rest))
-    places = range(at, min(len(rest) - width + 1, at + count * step), step)
-    return group, tuple([int.from_bytes(rest[place : place + width], "little") for place in places])
+    offsets = range(at, min(len(rest) - width + 1, at + count * step), step)
+    return group, tuple([int.from_bytes(rest[offset : offset + width], "little") for offset in offsets])
 
 
-# --- octets -------------------------------------------------------------------------------------------------
+# --- encoding and decoding ----------------------------------------------------------------------------------
 
 
 class _Reader:
-    """A place in a fragment's objects that moves on; asking for more than there is raises."""
+    """Cursor over the object data of a fragment. Reading past the end raises ObjectsError."""
 
     def __init__(self, data: bytes) -> None:
         self.data: Final = data
         self.at = 0
 
-    def take(self, size: int, what: str) -> bytes:
+    def take(self, size: int, label: str) -> bytes:
         stop = self.at + size
         if stop > len(self.data):
             raise ObjectsError(
-                f"{what}: found {len(self.data) - self.at} octets, expected {size}",
+                f"{label}: found {len(self.data) - self.at} octets, expected {size}",
                 Indications.PARAMETER_ERROR,
             )
         octets = self.data[self.at : stop]
         self.at = stop
         return octets
 
-    def number(self, size: int, what: str) -> int:
-        return int.from_bytes(self.take(size, what), "little")
+    def number(self, size: int, label: str) -> int:
+        return int.from_bytes(self.take(size, label), "little")
 
 
 def decode(data: bytes, function: int) -> list[Objects]:
-    """All objects of a fragment with this function. Raises ObjectsError; a header says where.
+    """Decode all objects of a fragment with this function code. Raises ObjectsError, which names the header.
 
-    The work and the memory it takes grow with the octets, whatever counts and ranges say.
+    Time and memory are proportional to the input size, whatever counts and ranges the headers claim.
     """
     reader = _Reader(data)
-    found: list[Objects] = []
+    decoded: list[Objects] = []
     common: CommonTime | None = None
     start = 0
     try:
@@ -236,20 +240,20 @@ def decode(data: bytes, function: int) -> list[Objects]:
             objects = _decode_one(reader, function, common)
             if objects.group == COMMON_TIME and objects.columns and objects.columns[0]:
                 common = CommonTime(objects.columns[0][-1], objects.variation == 1)
-            found.append(objects)
+            decoded.append(objects)
     except ObjectsError as error:
-        error.read, error.rest = found, data[start:]
+        error.read, error.rest = decoded, data[start:]
         raise
-    return found
+    return decoded
 
 
 def encode(objects: Iterable[Objects]) -> bytes:
-    """Octets of headers with their data. Raises LocalProtocolError for what does not fit its fields."""
-    return b"".join([encode_one(one) for one in objects])
+    """Encode headers with their data. Raises LocalProtocolError if a value does not fit its field."""
+    return b"".join([encode_one(header) for header in objects])
 
 
 def encode_one(objects: Objects) -> bytes:
-    """Octets of one header with its data. Raises LocalProtocolError."""
+    """Encode one header with its data. Raises LocalProtocolError."""
     name = f"g{objects.group}v{objects.variation}"
     try:
         header = bytes((objects.group, objects.variation, objects.qualifier)) + _encode_range(objects)
@@ -270,26 +274,26 @@ def _decode_one(reader: _Reader, function: int, common: CommonTime | None) -> Ob
         plan = _RANGES[kind]
         start, stop = plan.unpack(reader.take(plan.size, name))
         if stop < start:
-            raise ObjectsError(f"{name}: found the range {start} to {stop}", Indications.PARAMETER_ERROR)
+            raise ObjectsError(f"{name}: invalid range {start} to {stop}", Indications.PARAMETER_ERROR)
         indexes = range(start, stop + 1)
     elif kind in _COUNTS and prefix in _INDEXES:
         indexes = range(reader.number(_COUNTS[kind], name))
     elif kind == _FREE and prefix in _SIZES:
         return _decode_sized(reader, group, variation, qualifier, function)
     else:
-        raise ObjectsError(f"{name}: found the qualifier 0x{qualifier:02x}", Indications.PARAMETER_ERROR)
+        raise ObjectsError(f"{name}: unsupported qualifier 0x{qualifier:02x}", Indications.PARAMETER_ERROR)
     index = _INDEXES[prefix]
     if _stands_alone(group, variation, function):
         if index:
             plan = struct.Struct(f"<{index}")
             listed = reader.take(len(indexes) * plan.size, name)
-            indexes = tuple(one for (one,) in plan.iter_unpack(listed))
+            indexes = tuple(point for (point,) in plan.iter_unpack(listed))
         return Objects(group, variation, qualifier, indexes)
     layout = LAYOUTS.get((group, variation))
     if layout is not None:
-        found, columns = _decode_fields(reader, group, variation, index, len(indexes), name)
+        prefixed_indexes, columns = _decode_fields(reader, group, variation, index, len(indexes), name)
         relative = common if (group, variation) in layouts.RELATIVE else None
-        return Objects(group, variation, qualifier, found if index else indexes, columns, relative)
+        return Objects(group, variation, qualifier, prefixed_indexes if index else indexes, columns, relative)
     return _decode_others(reader, group, variation, qualifier, indexes, index)
 
 
@@ -327,7 +331,7 @@ def _decode_fields(
 def _decode_others(
     reader: _Reader, group: int, variation: int, qualifier: int, indexes: range, index: str
 ) -> Objects:
-    """Packed bits, octets whose length is the variation, attributes."""
+    """Decode packed bits, octet strings (whose variation is their length) and device attributes."""
     name = f"g{group}v{variation}"
     count = len(indexes)
     width = BITS.get((group, variation))
@@ -345,7 +349,7 @@ def _decode_others(
     if group == ATTRIBUTES and not index:
         kinds, values = [], []
         if count * 2 > len(reader.data) - reader.at:
-            raise ObjectsError(f"{name}: found {count} attributes", Indications.PARAMETER_ERROR)
+            raise ObjectsError(f"{name}: not enough data for {count} attributes", Indications.PARAMETER_ERROR)
         for _ in indexes:
             kind, length = reader.take(2, name)
             kinds.append(kind)
@@ -355,10 +359,9 @@ def _decode_others(
         for _ in indexes:
             reader.take(struct.calcsize(f"<{index}") + 6, name)
             reader.take(reader.number(2, name), name)
-        return Objects(group, variation, qualifier, indexes)  # nobody here knows what they mean
-    raise ObjectsError(
-        f"{name} with qualifier 0x{qualifier:02x}: this object is unknown", Indications.OBJECT_UNKNOWN
-    )
+        # private objects are skipped: their meaning is unknown
+        return Objects(group, variation, qualifier, indexes)
+    raise ObjectsError(f"{name} with qualifier 0x{qualifier:02x}: unknown object", Indications.OBJECT_UNKNOWN)
 
 
 def _decode_sized(reader: _Reader, group: int, variation: int, qualifier: int, function: int) -> Objects:
@@ -367,15 +370,16 @@ def _decode_sized(reader: _Reader, group: int, variation: int, qualifier: int, f
     count = reader.number(1, name)
     octets = tuple([reader.take(reader.number(width, name), name) for _ in range(count)])
     if group not in SIZED and function >= Function.RESPONSE:
-        return Objects(group, variation, qualifier, range(count))  # what is behind them can be read
+        # skip them; the following objects are still readable
+        return Objects(group, variation, qualifier, range(count))
     if group not in SIZED:
-        raise ObjectsError(f"{name}: it has no size of its own", Indications.OBJECT_UNKNOWN)
+        raise ObjectsError(f"{name}: this object cannot have a size prefix", Indications.OBJECT_UNKNOWN)
     return Objects(group, variation, qualifier, range(count), (octets,))
 
 
 @cache
 def _states(width: int) -> tuple[tuple[int, ...], ...]:
-    """For each octet the points in it, lowest bits first."""
+    """Return a table that maps each octet to the point states packed in it, lowest bits first."""
     mask = (1 << width) - 1
     return tuple(tuple(octet >> shift & mask for shift in range(0, 8, width)) for octet in range(256))
 
@@ -402,19 +406,19 @@ def _encode_body(objects: Objects) -> bytes:
     count = len(objects.indexes)
     if any(len(column) != count for column in columns) or len(columns) != len(objects.fields):
         raise ValueError(
-            f"found columns of {[len(one) for one in columns]}, expected {objects.fields} of {count}"
+            f"found columns of {[len(column) for column in columns]}, expected {objects.fields} of {count}"
         )
     prefix = objects.qualifier >> 4
     if prefix in _SIZES:
         width = _SIZES[prefix]
-        return b"".join([len(one).to_bytes(width, "little") + one for one in columns[0]])
+        return b"".join([len(octets).to_bytes(width, "little") + octets for octets in columns[0]])
     index = _INDEXES[prefix]
     layout = LAYOUTS.get((group, variation))
     if layout is not None:
         at = layout.time_at
         if at >= 0:
             times = columns[at]
-            low, high = [one & 0xFFFF for one in times], [one >> 16 for one in times]
+            low, high = [time_ms & 0xFFFF for time_ms in times], [time_ms >> 16 for time_ms in times]
             columns = (*columns[:at], tuple(low), tuple(high), *columns[at + 1 :])
         if index:
             columns = (tuple(objects.indexes), *columns)
@@ -427,8 +431,10 @@ def _encode_body(objects: Objects) -> bytes:
         digits = "".join(map(str, map(int, reversed(columns[0]))))
         return int(digits, 1 << width).to_bytes(-(-count * width // 8), "little")
     if group in OCTETS_BY_VARIATION:
-        if any(len(one) != variation for one in columns[0]):
-            raise ValueError(f"found {[len(one) for one in columns[0]]} octets, expected {variation} each")
+        if any(len(octets) != variation for octets in columns[0]):
+            raise ValueError(
+                f"found {[len(octets) for octets in columns[0]]} octets, expected {variation} each"
+            )
         pack = struct.Struct(f"<{index}{variation}s").pack
         rows = zip(objects.indexes, columns[0], strict=True) if index else zip(columns[0], strict=True)
         return b"".join([pack(*row) for row in rows])

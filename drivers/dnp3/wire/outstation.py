@@ -1,4 +1,7 @@
-"""The application layer of an outstation towards one master, without I/O: fragments in, fragments out."""
+"""DNP3 application layer of an outstation for one master.
+
+It consumes and produces fragments and does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -32,12 +35,13 @@ _OF_THE_OWNER: Final = (
     | Indications.DEVICE_TROUBLE
     | Indications.CONFIGURATION_CORRUPT
 )
-_RESTART_BIT: Final = 7  # of g80v1
-ANSWERS_MAX: Final = 32  # to a master that asks and takes no answers; the oldest is of no use to it any more
+_RESTART_BIT: Final = 7  # index in g80v1
+# responses queued for a master that does not read them; the oldest is obsolete and is dropped
+ANSWERS_MAX: Final = 32
 
 
 class _Awaited(NamedTuple):
-    """A response that waits for its CONFIRM."""
+    """A sent response that awaits its CONFIRM."""
 
     sequence: int
     octets: bytes
@@ -47,7 +51,7 @@ class _Awaited(NamedTuple):
 
 
 class _Open(NamedTuple):
-    """A request that the owner has to answer."""
+    """A request that the owner has not yet responded to."""
 
     number: int
     request: Fragment
@@ -55,10 +59,11 @@ class _Open(NamedTuple):
 
 
 class OutstationSession:
-    """Answers one master. Give events to `buffer`, answer what is `Asked`, and set `state`.
+    """Outstation session that serves one master.
 
-    It outlives its links: `connected` begins one, `lost` ends it. A `Channel` carries it over a byte stream.
-    The same `Database` may stand behind the sessions of several masters; each has its own events.
+    The owner adds events to `buffer`, responds to `Asked` events and sets `state`. The session outlives its
+    connections: `connected` starts one and `lost` ends it. A `Channel` runs the session over a byte stream.
+    The sessions of several masters may share one `Database`; each has its own events.
     """
 
     def __init__(
@@ -71,35 +76,37 @@ class OutstationSession:
         self.buffer: Final = buffer or EventBuffer()
         self.counters: Final = OutstationCounters()
         self.is_connected = False
-        self.enabled: set[int] = set()  # classes that the master wants to hear of unsolicited
+        self.enabled: set[int] = set()  # event classes for which the master enabled unsolicited responses
         self._database: Final = database
         self._confirm_ns: Final = int(self.settings.confirm_s * NS_PER_S)
-        self._room: Final = self.settings.fragment_size - RESPONSE_HEADER_SIZE  # for objects
+        self._room: Final = self.settings.fragment_size - RESPONSE_HEADER_SIZE  # octets available for objects
         self._state = _NOTHING
         self._restarted = True
-        self._broadcast: Broadcast | None = None  # to be told with the next response
+        self._broadcast: Broadcast | None = None  # broadcast to indicate in the next response
         self._out: deque[bytes] = deque(maxlen=ANSWERS_MAX)
-        self._last: tuple[bytes, bytes] = (b"", b"")  # the last request, and its response once there is one
-        self._read: tuple[int, list[Objects]] | None = None  # sequence and objects of one not answered yet
+        self._last: tuple[bytes, bytes] = (b"", b"")  # the last request, and its response once sent
+        self._read: tuple[int, list[Objects]] | None = None  # sequence number and objects of a pending READ
         self._reading: Reading | None = None
         self._solicited: _Awaited | None = None
         self._unsolicited: _Awaited | None = None
-        self._sequence = 0  # of unsolicited responses
-        self._is_introduced = not self.settings.unsolicited  # the first, empty response was confirmed
-        self._quiet_ns = 0  # nothing unsolicited before
-        self._deferred: tuple[Fragment, bytes] | None = None  # a READ that waits for an unsolicited response
+        self._sequence = 0  # sequence number of unsolicited responses
+        # the initial null unsolicited response was confirmed
+        self._is_introduced = not self.settings.unsolicited
+        self._quiet_ns = 0  # no unsolicited responses before this time
+        # a READ deferred until an unsolicited response completes
+        self._deferred: tuple[Fragment, bytes] | None = None
         self._numbers = 0
         self._open: _Open | None = None
         self._selection: Final = Selection()
         self._recorded_ns = 0
 
-    # --- verbs ----------------------------------------------------------------------------------------------
+    # --- public methods -------------------------------------------------------------------------------------
 
     @property
     def state(self) -> Indications:
-        """What the owner says of the device: NEED_TIME, LOCAL_CONTROL, DEVICE_TROUBLE …
+        """Device indications set by the owner: NEED_TIME, LOCAL_CONTROL, DEVICE_TROUBLE and so on.
 
-        Raises LocalProtocolError for indications that the session makes itself.
+        Setting an indication that the session manages itself raises LocalProtocolError.
         """
         return self._state
 
@@ -110,48 +117,54 @@ class OutstationSession:
         self._state = state
 
     def restart(self) -> None:
-        """As after power-up: it says so, and unsolicited responses have to be enabled anew. Events stay."""
+        """Act as after power-up: indicate a restart and disable unsolicited responses.
+
+        Buffered events are kept.
+        """
         self._restarted = True
         self._is_introduced = not self.settings.unsolicited
         self.enabled.clear()
 
     def answer(
-        self, number: int, now_ns: int, objects: Sequence[Objects] = (), refusal: Indications = _NOTHING
+        self, number: int, now_ns: int, objects: Sequence[Objects] = (), error_bits: Indications = _NOTHING
     ) -> bool:
-        """The answer to `Asked.number`. For controls: their echo, from `controls.with_statuses`.
+        """Respond to the request `Asked.number`. For controls, pass their echo from `controls.with_statuses`.
 
-        Set `state` before it where the request changed that: the answer tells it.
-
-        False where the master does not wait for it any more: it asked for something else, or is gone. What
-        was selected elsewhere for a SELECT is to be given up then. Raises LocalProtocolError without room.
+        If the request changed `state`, set it first, because the response carries it. Return False if the
+        master is no longer waiting because it sent another request or disconnected; the caller must then
+        release anything that it selected elsewhere for a SELECT. Raises LocalProtocolError if the objects do
+        not fit in a fragment.
         """
-        answered = self._open
-        if answered is None or answered.number != number:
+        pending = self._open
+        if pending is None or pending.number != number:
             return False
         octets = codec.encode(objects)
         if len(octets) > self._room:
             raise LocalProtocolError(f"answer: found {len(octets)} octets, expected {self._room} at most")
         self._open = None
-        request = answered.request
-        if request.function == Function.SELECT and are_all_accepted(answered.objects, objects):
+        request = pending.request
+        if request.function == Function.SELECT and are_all_accepted(pending.objects, objects):
             until_ns = now_ns + int(self.settings.select_s * NS_PER_S)
             self._selection.select(
                 number, sequence=request.sequence, octets=request.objects, until_ns=until_ns
             )
-        self._respond(request.sequence, now_ns, octets, refusal)
+        self._respond(request.sequence, now_ns, octets, error_bits)
         return True
 
-    # --- what a channel does with it ------------------------------------------------------------------------
+    # --- interface used by a channel ------------------------------------------------------------------------
 
-    def connected(self, now_ns: int) -> None:  # noqa: ARG002 - as every session
-        """The link is up. Raises LocalProtocolError before `lost`: one master has one link."""
+    def connected(self, now_ns: int) -> None:  # noqa: ARG002 - same signature in all sessions
+        """Mark the session as connected.
+
+        Raises LocalProtocolError if it already is: a master has one connection.
+        """
         if self.is_connected:
-            raise LocalProtocolError("connected: found the session connected already")
+            raise LocalProtocolError("connected: the session is already connected")
         self.is_connected = True
         self._quiet_ns = 0
 
     def receive(self, octets: bytes, now_ns: int, broadcast: Broadcast | None = None) -> list[Event]:
-        """A fragment of the master. Never raises for what it says."""
+        """Process a fragment from the master and return the resulting events. Invalid input never raises."""
         events: list[Event] = []
         try:
             request = fragments.decode(octets)
@@ -163,7 +176,7 @@ class OutstationSession:
         elif request.is_response or request.unsolicited or request.confirm:
             self.counters.unexpected += 1
         elif not (request.first and request.final):
-            self.counters.unexpected += 1  # a request is one fragment
+            self.counters.unexpected += 1  # a request must be a single fragment
         elif broadcast is not None:
             self.counters.broadcasts += 1
             self._broadcast = broadcast
@@ -175,9 +188,9 @@ class OutstationSession:
         return events
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """Fragments that must go out now.
+        """Return the fragments to send now.
 
-        A READ is answered here: the owner has done by now what was asked before it without an answer.
+        The response to a READ is built here, after the owner has executed any earlier no-response requests.
         """
         if self._read is not None:
             (sequence, objects), self._read = self._read, None
@@ -192,8 +205,8 @@ class OutstationSession:
         self._out.clear()
         return out
 
-    def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002 - as every session
-        """The link is gone. What was not confirmed stays in the buffer."""
+    def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002 - same signature in all sessions
+        """Handle the loss of the connection. Unconfirmed events stay in the buffer."""
         events: list[Event] = []
         self._drop_solicited(events)
         self._drop_unsolicited(events)
@@ -205,13 +218,15 @@ class OutstationSession:
         return events
 
     def deadline_ns(self) -> int | None:
-        """When a CONFIRM or an OPERATE is late, or events have waited long enough."""
-        waiting = [one.due_ns for one in (self._solicited, self._unsolicited) if one is not None]
+        """Return the earliest deadline for a CONFIRM, an OPERATE or the next unsolicited response."""
+        waiting = [
+            response.due_ns for response in (self._solicited, self._unsolicited) if response is not None
+        ]
         others = [self._selection.deadline_ns(), None if waiting else self._report_ns()]
-        return min([*waiting, *(one for one in others if one is not None)], default=None)
+        return min([*waiting, *(due_ns for due_ns in others if due_ns is not None)], default=None)
 
     def on_deadline(self, now_ns: int) -> list[Event]:
-        """Repeat or give up what was not confirmed; call `to_send` after it."""
+        """Resend or abandon unconfirmed responses. Call `to_send` afterwards."""
         events: list[Event] = []
         number = self._selection.expire(now_ns)
         if number:
@@ -236,12 +251,12 @@ class OutstationSession:
     # --- requests -------------------------------------------------------------------------------------------
 
     def _take_repeated(self, request: Fragment, octets: bytes, now_ns: int, events: list[Event]) -> None:
-        """The master did not hear the answer, or asks for the same again."""
+        """Handle a duplicate request: the master either missed the response or is repeating a READ."""
         response = self._last[1]
         if request.function != Function.READ:
             self.counters.repeated += 1
             if response:
-                self._out.append(response)  # where the owner has not answered yet, it still will
+                self._out.append(response)  # if there is no response yet, the owner will still provide it
         elif self._solicited is not None and self._solicited.octets == response:
             self.counters.repeated += 1
             self._solicited = self._solicited._replace(due_ns=now_ns + self._confirm_ns)
@@ -254,35 +269,38 @@ class OutstationSession:
         self._open = self._deferred = None
         self._drop_solicited(events)
         if request.function == Function.READ and self._unsolicited is not None:
-            if self._unsolicited.has_events:  # the response to the READ must not have them, too
+            if self._unsolicited.has_events:  # the READ response must not duplicate those events
                 self._deferred = (request, octets)
                 return
             self._drop_unsolicited(events)
-            self._is_introduced = True  # the master knows that we are there
+            self._is_introduced = True  # the master evidently knows that the outstation is up
         self._last = (octets, b"")
         if request.function != Function.OPERATE:
             self._deselect(events)
         self._begin(request, now_ns, events, is_heard=request.function in NO_ANSWER)
 
     def _begin(self, request: Fragment, now_ns: int, events: list[Event], *, is_heard: bool) -> None:
-        """Do what is asked. `is_heard`: nobody waits for an answer."""
-        refusal: Indications | None
+        """Decode and execute a request. If `is_heard` is true, no response is sent."""
+        error_bits: Indications | None
         try:
             objects = codec.decode(request.objects, request.function)
         except ObjectsError as error:
             self.counters.malformed += 1
-            refusal = error.indication
+            error_bits = error.indication
         else:
-            refusal = self._do(request, objects, now_ns, events, is_heard=is_heard)
-        if refusal is not None and not is_heard:
-            self._respond(request.sequence, now_ns, b"", refusal)
+            error_bits = self._do(request, objects, now_ns, events, is_heard=is_heard)
+        if error_bits is not None and not is_heard:
+            self._respond(request.sequence, now_ns, b"", error_bits)
 
     def _do(
         self, request: Fragment, objects: list[Objects], now_ns: int, events: list[Event], *, is_heard: bool
     ) -> Indications | None:
-        """What to refuse, or nothing of it; None where the answer is on its way or comes later."""
+        """Execute a request and return its error indications, which may be empty.
+
+        Return None if the response is already queued or will be sent later.
+        """
         function = request.function
-        if function == Function.READ and not any(one.group in SIZED for one in objects):
+        if function == Function.READ and not any(header.group in SIZED for header in objects):
             if not is_heard:
                 self._read = (request.sequence, objects)
             return None
@@ -296,9 +314,9 @@ class OutstationSession:
             self._recorded_ns = now_ns
             return _NOTHING
         if function == Function.WRITE:
-            refusal, objects = self._write_indications(objects)
-            if not objects or refusal:
-                return refusal
+            error_bits, objects = self._write_indications(objects)
+            if not objects or error_bits:
+                return error_bits
         return self._ask_owner(request, objects, now_ns, events, is_heard=is_heard)
 
     def _ask_owner(
@@ -310,7 +328,8 @@ class OutstationSession:
         if function in _CONTROLS and not are_controls(objects):
             return Indications.PARAMETER_ERROR
         if function in _CONTROLS and not is_heard and len(request.objects) > self._room:
-            return Indications.PARAMETER_ERROR  # nothing is done whose echo finds no room in a response
+            # do not execute a control whose echo does not fit in a response
+            return Indications.PARAMETER_ERROR
         selection = 0
         if function == Function.OPERATE:
             status, selection = self._selection.operate(request.sequence, request.objects, now_ns)
@@ -324,7 +343,7 @@ class OutstationSession:
         if not is_heard:
             self._open = _Open(self._numbers, request, objects)
         recorded_ns = (
-            self._recorded_ns if any((one.group, one.variation) == (50, 3) for one in objects) else 0
+            self._recorded_ns if any((header.group, header.variation) == (50, 3) for header in objects) else 0
         )
         events.append(Asked(self._numbers, function, objects, now_ns, not is_heard, selection, recorded_ns))
         return None
@@ -335,21 +354,26 @@ class OutstationSession:
             events.append(Deselected(number))
 
     def _write_indications(self, objects: list[Objects]) -> tuple[Indications, list[Objects]]:
-        """Clear the restart where that is written; the rest is for the owner."""
-        refusal, rest = _NOTHING, []
-        for one in objects:
-            if (one.group, one.variation) != (80, 1):
-                rest.append(one)
-            elif one.columns and list(zip(one.indexes, one.columns[0], strict=True)) == [(_RESTART_BIT, 0)]:
+        """Handle a write that clears the restart bit.
+
+        Return error indications and the objects left for the owner.
+        """
+        error_bits, rest = _NOTHING, []
+        for header in objects:
+            if (header.group, header.variation) != (80, 1):
+                rest.append(header)
+            elif header.columns and list(zip(header.indexes, header.columns[0], strict=True)) == [
+                (_RESTART_BIT, 0)
+            ]:
                 self._restarted = False
             else:
-                refusal |= Indications.PARAMETER_ERROR
-        return refusal, rest
+                error_bits |= Indications.PARAMETER_ERROR
+        return error_bits, rest
 
     def _enable(self, objects: list[Objects], events: list[Event], *, enable: bool) -> Indications:
         if not self.settings.unsolicited:
             return Indications.NO_FUNCTION
-        named = {one.variation - 1 for one in objects if one.group == CLASS_GROUP}
+        named = {header.variation - 1 for header in objects if header.group == CLASS_GROUP}
         if len(named) != len(objects) or not named <= set(CLASSES):
             return Indications.PARAMETER_ERROR
         if enable:
@@ -364,17 +388,17 @@ class OutstationSession:
     # --- responses ------------------------------------------------------------------------------------------
 
     def _indications(self) -> Indications:
-        found = self._state | self.buffer.indications()
+        indications = self._state | self.buffer.indications()
         if self._restarted:
-            found |= Indications.DEVICE_RESTART
-        return found | Indications.BROADCAST if self._broadcast is not None else found
+            indications |= Indications.DEVICE_RESTART
+        return indications | Indications.BROADCAST if self._broadcast is not None else indications
 
     def _respond(
-        self, sequence: int, now_ns: int, octets: bytes, refusal: Indications = _NOTHING,
+        self, sequence: int, now_ns: int, octets: bytes, error_bits: Indications = _NOTHING,
         *, first: bool = True, final: bool = True, has_events: bool = False,
     ) -> None:  # fmt: skip
         confirm = has_events or not final or self._broadcast is Broadcast.CONFIRM
-        indications = self._indications() | refusal
+        indications = self._indications() | error_bits
         if self._broadcast is not Broadcast.CONFIRM:
             self._broadcast = None
         response = fragments.encode(
@@ -386,7 +410,7 @@ class OutstationSession:
         self._out.append(response)
 
     def _respond_to_read(
-        self, sequence: int, now_ns: int, refusal: Indications = _NOTHING, *, first: bool
+        self, sequence: int, now_ns: int, error_bits: Indications = _NOTHING, *, first: bool
     ) -> None:
         if self._reading is None:
             return
@@ -394,7 +418,7 @@ class OutstationSession:
         if filled.is_final:
             self._reading = None
         self._respond(
-            sequence, now_ns, filled.octets, refusal,
+            sequence, now_ns, filled.octets, error_bits,
             first=first, final=filled.is_final, has_events=filled.has_events,
         )  # fmt: skip
 
@@ -415,7 +439,10 @@ class OutstationSession:
             self._respond_to_read((confirm.sequence + 1) % SEQUENCE_MODULUS, now_ns, first=False)
 
     def _drop_solicited(self, events: list[Event]) -> None:
-        """Nobody confirms it: its events stay for the next response, and there is no further fragment."""
+        """Abandon the unconfirmed response and its remaining fragments.
+
+        Its events stay for the next response.
+        """
         if self._solicited is not None and self._solicited.has_events:
             events.append(Unconfirmed(unsolicited=False, tokens=self.buffer.forget()))
         self._solicited = self._reading = self._read = None
@@ -426,7 +453,7 @@ class OutstationSession:
         self._unsolicited = None
 
     def _resume(self, now_ns: int, events: list[Event]) -> None:
-        """Nothing unsolicited is under way any more: answer the READ that waited."""
+        """Execute the deferred READ now that no unsolicited response is in flight."""
         if self._deferred is not None:
             request, octets = self._deferred
             self._deferred = None
@@ -437,7 +464,7 @@ class OutstationSession:
     # --- unsolicited responses ------------------------------------------------------------------------------
 
     def _report_ns(self) -> int | None:
-        """When the next unsolicited response is due; None while there is nothing to say."""
+        """Return when the next unsolicited response is due, or None if there is nothing to report."""
         if not self.is_connected or not self.settings.unsolicited:
             return None
         if not self._is_introduced:

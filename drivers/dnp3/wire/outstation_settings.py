@@ -1,4 +1,4 @@
-"""Times and limits of an outstation towards one master, and what it counts."""
+"""Settings and counters of an outstation session with one master."""
 
 from __future__ import annotations
 
@@ -10,19 +10,21 @@ from gateway.core.errors import LocalProtocolError
 
 
 class OutstationSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """Fixed for the life of a session. Raises LocalProtocolError for what makes no sense.
+    """Outstation settings, fixed for the life of a session.
 
-    `functions`: those that the owner answers; others are refused with NO_FUNCTION.
+    Raises LocalProtocolError for out-of-range values.
+
+    `functions`: the function codes that the owner handles; others are rejected with NO_FUNCTION.
     """
 
-    fragment_size: int = FRAGMENT_SIZE_MAX  # of responses
-    confirm_s: float = 5.0  # for a CONFIRM
-    select_s: float = 10.0  # between SELECT and OPERATE
+    fragment_size: int = FRAGMENT_SIZE_MAX  # maximum size of a response fragment
+    confirm_s: float = 5.0  # timeout for a CONFIRM
+    select_s: float = 10.0  # maximum time between SELECT and OPERATE
     unsolicited: bool = True  # the master may enable unsolicited responses
-    hold_s: float = 0.0  # an event waits so long for others before it is reported unsolicited
-    hold_count: int = 100  # but not once there are so many
-    retries: int = 3  # of an unsolicited response, octet for octet
-    retry_s: float = 5.0  # then so long nothing unsolicited
+    hold_s: float = 0.0  # how long an event is held for batching before it is reported unsolicited
+    hold_count: int = 100  # number of events that ends the hold time early
+    retries: int = 3  # identical retransmissions of an unsolicited response
+    retry_s: float = 5.0  # pause in unsolicited reporting after the last retry
     functions: frozenset[Function] = frozenset(
         {
             Function.WRITE,
@@ -45,12 +47,12 @@ class OutstationSettings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class OutstationCounters(msgspec.Struct, kw_only=True):
-    """What happened since the session was made."""
+    """Counts since the session was created."""
 
     requests: int = 0
-    repeated: int = 0  # requests that came again and were not done again
+    repeated: int = 0  # duplicate requests, which were not executed again
     broadcasts: int = 0
     unsolicited: int = 0
-    unexpected: int = 0  # fragments that fit nothing
+    unexpected: int = 0  # fragments that match no exchange
     malformed: int = 0
-    timeouts: int = 0  # CONFIRMs that never came
+    timeouts: int = 0  # CONFIRM timeouts

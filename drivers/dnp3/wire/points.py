@@ -1,4 +1,7 @@
-"""Values of points in the variation that is asked for: what does not fit is flagged, never silently cut."""
+"""Conversion of point values to a requested variation.
+
+Values that do not fit are flagged, never silently truncated.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +16,8 @@ from drivers.dnp3.wire.terms import DOUBLE_SHIFT, Flag
 from gateway.core.errors import LocalProtocolError
 
 ANALOG_COMMAND_EVENT: Final = 43
-_DOUBLE: Final = 6  # its variation in double precision …
-_TIMED_DOUBLE: Final = 8  # … and with a time
+_DOUBLE: Final = 6  # its double-precision variation
+_TIMED_DOUBLE: Final = 8  # its double-precision variation with time
 _COUNTERS: Final = frozenset({20, 21, 22, 23})
 _FLOAT_MAX: Final = 3.4028234663852886e38
 _DOUBLE_MAX: Final = 1.7976931348623157e308
@@ -27,8 +30,9 @@ _RANGES: Final = MappingProxyType(
     }
 )
 _WHOLE: Final = frozenset("hi")
-_MASKS: Final = MappingProxyType({"H": 0xFFFF, "I": 0xFFFF_FFFF})  # of counters
-# Where a point is anything but online, or does not fit, its flags are told though they were not asked for.
+_MASKS: Final = MappingProxyType({"H": 0xFFFF, "I": 0xFFFF_FFFF})  # for counters
+# Variation with flags that replaces a requested one without flags if a point is not simply online or its
+# value does not fit.
 WITH_FLAGS: Final = MappingProxyType(
     {
         (1, 1): 2, (3, 1): 2, (10, 1): 2, (20, 5): 1, (20, 6): 2, (20, 7): 3, (20, 8): 4, (21, 9): 1,
@@ -36,7 +40,8 @@ WITH_FLAGS: Final = MappingProxyType(
         (21, 11): 3, (21, 12): 4, (30, 3): 1, (30, 4): 2, (31, 5): 1, (31, 6): 2,
     }
 )  # fmt: skip
-_STATES: Final = MappingProxyType({1: 0x80, 3: 0xC0, 10: 0x80})  # bits of the flags that are the value
+# bits of the flags octet that hold the point's state
+_STATES: Final = MappingProxyType({1: 0x80, 3: 0xC0, 10: 0x80})
 
 
 def static_objects(
@@ -47,23 +52,27 @@ def static_objects(
     values: Sequence[Any] = (),
     times_ms: Sequence[int] = (),
 ) -> Objects:
-    """Neighbouring points from index `start` in this variation, or in one with flags where those are needed.
+    """Return consecutive points from index `start` in this variation, or in one with flags if they are
+    needed.
 
-    `flags`: of each point, for binary and double-bit points with their state. `values`: of the others;
-    octets for group 110, whose variation is their length. Raises LocalProtocolError for a variation that is
-    not there.
+    `flags`: the flags of each point, which include the state of binary and double-bit points. `values`: the
+    values of other points; octets for group 110, whose variation is their length. Raises LocalProtocolError
+    for an unknown variation.
     """
     promoted = WITH_FLAGS.get((group, variation))
     if promoted is not None:
         flagged = columns(group, promoted, flags, values, times_ms)
         nominal = ~_STATES.get(group, 0) & 0xFF
-        if any(one & nominal != Flag.ONLINE for one in flagged[0]):
+        if any(point_flags & nominal != Flag.ONLINE for point_flags in flagged[0]):
             return ranged(group, promoted, start, *flagged)
     return ranged(group, variation, start, *columns(group, variation, flags, values, times_ms))
 
 
 def with_room(variation: int, value: float) -> int:
-    """This variation of group 43, or one that can say the value: there is no flag for what does not fit."""
+    """Return this variation of group 43 if it can hold the value, otherwise a double-precision one.
+
+    The group has no flag for a value that does not fit.
+    """
     layout = LAYOUTS[ANALOG_COMMAND_EVENT, variation]
     code = layout.format[layout.fields.index("value")]
     low, high = _RANGES[code]
@@ -75,25 +84,25 @@ def with_room(variation: int, value: float) -> int:
 def columns(
     group: int, variation: int, flags: Sequence[int], values: Sequence[Any], times_ms: Sequence[int]
 ) -> list[Sequence[Any]]:
-    """The columns of this variation. A value beyond its range is the nearest one, with OVER_RANGE.
+    """Return the columns of this variation.
 
-    One that is no number goes out as 0 and offline. Counters go on from 0, as those of a device do. Raises
-    LocalProtocolError for a variation without columns.
+    An out-of-range value is clamped and flagged OVER_RANGE. NaN is sent as 0 and offline. Counters wrap
+    around to 0, as they do in a device. Raises LocalProtocolError for a variation without columns.
     """
     width = BITS.get((group, variation))
     if width is not None:
-        return [[one >> (7 if width == 1 else DOUBLE_SHIFT) for one in flags]]
+        return [[point_flags >> (7 if width == 1 else DOUBLE_SHIFT) for point_flags in flags]]
     if group in (110, 111):
         return [values]
     layout = LAYOUTS.get((group, variation))
     if layout is None:
-        raise LocalProtocolError(f"g{group}v{variation}: there is no such variation of a point")
-    given = {"flags": flags, "time": times_ms, "status": flags}
+        raise LocalProtocolError(f"g{group}v{variation}: unknown point variation")
+    by_field = {"flags": flags, "time": times_ms, "status": flags}
     if "value" in layout.fields:
-        place = layout.fields.index("value")
-        code = layout.format[place + (2 if -1 < layout.time_at < place else 0)]
-        given["value"], given["flags"] = _fit(group, code, values, flags)
-    return [given[name] for name in layout.fields]
+        position = layout.fields.index("value")
+        code = layout.format[position + (2 if -1 < layout.time_at < position else 0)]
+        by_field["value"], by_field["flags"] = _fit(group, code, values, flags)
+    return [by_field[name] for name in layout.fields]
 
 
 def _fit(
@@ -103,14 +112,14 @@ def _fit(
         mask = _MASKS[code]
         return [round(value) & mask for value in values], flags
     low, high = _RANGES[code]
-    is_whole = code in _WHOLE
+    is_integer = code in _WHOLE
     if values and low <= min(values) and max(values) <= high and not math.isnan(sum(values)):
-        return list(map(round, values) if is_whole else values), flags
+        return list(map(round, values) if is_integer else values), flags
     fitted: list[Any] = []
     marked = list(flags)
     for number, value in enumerate(values):
         if low <= value <= high:
-            fitted.append(round(value) if is_whole else value)
+            fitted.append(round(value) if is_integer else value)
         elif math.isnan(value):
             fitted.append(0)
             marked[number] &= ~Flag.ONLINE

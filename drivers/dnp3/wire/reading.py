@@ -1,4 +1,4 @@
-"""A READ that is being answered: which events and which static data it wants, fragment by fragment."""
+"""Building the response to a READ request, fragment by fragment, from events and static data."""
 
 from __future__ import annotations
 
@@ -17,28 +17,29 @@ from drivers.dnp3.wire.terms import Indications, Qualifier
 from gateway.core.errors import LocalProtocolError
 
 _EVENT_GROUPS: Final = frozenset({*EVENTS_OF.values(), 13, 43})
-_HEADER_SIZE: Final = 7  # with a range of two octets each
-_COUNTS: Final = frozenset({7, 8, 9})  # lower half of a qualifier
-# Limit (DNP3): Values in one READ of a master.
+_HEADER_SIZE: Final = 7  # object header with 2-octet start and stop indexes
+_COUNTS: Final = frozenset({7, 8, 9})  # range codes (low nibble of the qualifier) that specify a count
+# Limit (DNP3): Values in one READ request from a master.
 # Beyond: Further object headers are ignored, and the response indicates a parameter error.
-VALUES_MAX: Final = 100_000  # of one READ; beyond it no further header is looked at, a first one always is
+# per READ; once exceeded, further headers are ignored, but the first is always served
+VALUES_MAX: Final = 100_000
 
 
 class Database(Protocol):
-    """The static data of an outstation, kept by its owner."""
+    """The static data of an outstation, maintained by its owner."""
 
     def read(self, group: int, variation: int, indexes: Sequence[int] | None) -> list[Objects] | Indications:
-        """Current values, now; group 60 variation 1 asks for class 0, that is all that is in it.
+        """Return the current values. Group 60 variation 1 requests all points of class 0.
 
-        `variation` 0: as the outstation likes. `indexes`: None for all points. Or OBJECT_UNKNOWN where
-        there is no such group, PARAMETER_ERROR where none of these points is there. `points.static_objects`
-        makes them.
+        `variation` 0 lets the outstation choose. `indexes` is None for all points. Return OBJECT_UNKNOWN if
+        the group does not exist, or PARAMETER_ERROR if none of the points does. Use `points.static_objects`
+        to build the result.
         """
         ...
 
 
 class FragmentContents(NamedTuple):
-    """Objects of one fragment. `has_events`: it needs a CONFIRM."""
+    """The objects of one response fragment. If `has_events` is true, the fragment needs a CONFIRM."""
 
     octets: bytes
     is_final: bool
@@ -46,12 +47,15 @@ class FragmentContents(NamedTuple):
 
 
 class Reading:
-    """What is still to be told. Values are those of the moment of the request, however long it takes."""
+    """The data still to be sent in response to a READ.
+
+    Static values are a snapshot from the time of the request.
+    """
 
     def __init__(self, request: Sequence[Objects], database: Database) -> None:
         self.refusal = Indications(0)
         self._choices: list[Choice] = []
-        self._blocks: deque[Objects] = deque()  # as long as the database is
+        self._blocks: deque[Objects] = deque()  # bounded by the size of the database
         static: list[Objects] = []
         for header in request:
             if header.group == CLASS_GROUP and header.variation != 1:
@@ -69,18 +73,18 @@ class Reading:
             if not everything and not header.indexes:  # a count of zero
                 self.refusal |= Indications.PARAMETER_ERROR
                 continue
-            found = database.read(header.group, header.variation, None if everything else header.indexes)
-            if isinstance(found, Indications):
-                self.refusal |= found
+            result = database.read(header.group, header.variation, None if everything else header.indexes)
+            if isinstance(result, Indications):
+                self.refusal |= result
             else:
-                self._blocks += found
-                count += sum(len(block.indexes) for block in found)
+                self._blocks += result
+                count += sum(len(block.indexes) for block in result)
 
     def fill(self, buffer: EventBuffer, room: int) -> FragmentContents:
-        """The next fragment's objects, events first; `room` in octets."""
-        out, all_found_room = buffer.report(self._choices, room)
+        """Return the objects of the next fragment, events first. `room` is the space available in octets."""
+        out, all_events_fit = buffer.report(self._choices, room)
         events = bool(out)
-        if all_found_room:
+        if all_events_fit:
             room -= sum(map(len, out))
             fits = True
             while self._blocks and fits:
@@ -88,38 +92,42 @@ class Reading:
                 room -= len(out[-1]) if fits or out else 0
         octets = b"".join(out)
         if not octets and (self._blocks or self._choices):
-            raise LocalProtocolError(f"a response with {room} octets has no room for a single object")
+            raise LocalProtocolError(f"a response of {room} octets is too small for a single object")
         return FragmentContents(octets, not self._blocks and not self._choices, events)
 
-    def _choose_class(self, one: Objects) -> None:
-        if one.variation - 1 not in CLASSES:
+    def _choose_class(self, header: Objects) -> None:
+        if header.variation - 1 not in CLASSES:
             self.refusal |= Indications.OBJECT_UNKNOWN
             return
-        chosen = frozenset({one.variation - 1})
-        limit = len(one.indexes) if one.qualifier & 0x0F in _COUNTS else None
+        chosen = frozenset({header.variation - 1})
+        limit = len(header.indexes) if header.qualifier & 0x0F in _COUNTS else None
         last = self._choices[-1] if self._choices else None
         if limit is None and last is not None and last.left is None and not last.group:
-            last.classes |= chosen  # together, in the order they happened
+            last.classes |= chosen  # merge the classes so that events are reported in chronological order
         else:
             self._choices.append(Choice(chosen, left=limit))
 
-    def _choose_group(self, one: Objects) -> None:
-        known = one.group in OCTETS_BY_VARIATION or not one.variation or (one.group, one.variation) in LAYOUTS
-        limited = one.qualifier & 0x0F in _COUNTS
-        if not known or not (limited or one.qualifier == Qualifier.ALL):
-            self.refusal |= Indications.PARAMETER_ERROR if known else Indications.OBJECT_UNKNOWN
+    def _choose_group(self, header: Objects) -> None:
+        is_known = (
+            header.group in OCTETS_BY_VARIATION
+            or not header.variation
+            or (header.group, header.variation) in LAYOUTS
+        )
+        limited = header.qualifier & 0x0F in _COUNTS
+        if not is_known or not (limited or header.qualifier == Qualifier.ALL):
+            self.refusal |= Indications.PARAMETER_ERROR if is_known else Indications.OBJECT_UNKNOWN
             return
-        variation = 0 if one.group in OCTETS_BY_VARIATION else one.variation
-        left = len(one.indexes) if limited else None
-        self._choices.append(Choice(frozenset(CLASSES), one.group, variation, left))
+        variation = 0 if header.group in OCTETS_BY_VARIATION else header.variation
+        left = len(header.indexes) if limited else None
+        self._choices.append(Choice(frozenset(CLASSES), header.group, variation, left))
 
-    def _fill_block(self, room: int, out: list[bytes]) -> bool:
-        """As much of the first block as fits; whether that was all of it."""
+    def _fill_block(self, space: int, out: list[bytes]) -> bool:
+        """Append as much of the first block as fits to `out`, and return whether all of it did."""
         block = self._blocks[0]
-        count = _fitting(block, room)
+        count = _fitting(block, space)
         if count >= len(block.indexes):
             octets = codec.encode_one(block)
-            if len(octets) > room:
+            if len(octets) > space:
                 return False
             out.append(octets)
             self._blocks.popleft()
@@ -130,18 +138,18 @@ class Reading:
         return False
 
 
-def _fitting(block: Objects, room: int) -> int:
-    """How many objects of a block find room; all of them where they cannot be told apart by size."""
-    room -= _HEADER_SIZE
+def _fitting(block: Objects, space: int) -> int:
+    """Return how many objects of a block fit, or all of them if they have no fixed size."""
+    space -= _HEADER_SIZE
     key = (block.group, block.variation)
     width = BITS.get(key)
     if width is not None:
-        return max(0, room) * 8 // width
+        return max(0, space) * 8 // width
     layout = LAYOUTS.get(key)
     size = layout.size if layout is not None else block.variation if block.group in OCTETS_BY_VARIATION else 0
     if not size:
         return len(block.indexes)
-    return max(0, room) // (size + (0 if isinstance(block.indexes, range) else 2))
+    return max(0, space) // (size + (0 if isinstance(block.indexes, range) else 2))
 
 
 def _part(block: Objects, start: int, stop: int) -> Objects:

@@ -1,4 +1,4 @@
-"""A master that proves who asks (Secure Authentication 5)."""
+"""Master session with DNP3 Secure Authentication version 5."""
 
 from __future__ import annotations
 
@@ -27,22 +27,22 @@ from drivers.dnp3.wire.update_keys import Credential
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import RemoteProtocolError
 
-CHALLENGE_S: Final = 2.0  # how long a request that has no answer may still be challenged
+CHALLENGE_S: Final = 2.0  # how long a no-response request may still be challenged
 _HARMLESS_TWICE: Final = frozenset(
     {
         Function.SELECT, Function.OPERATE, Function.WRITE, Function.ASSIGN_CLASS,
         Function.ENABLE_UNSOLICITED, Function.DISABLE_UNSOLICITED,
     }
 )  # fmt: skip
-"""An OPERATE uses its selection up."""
+"""Functions that are safe to send twice. OPERATE is safe because it consumes its selection."""
 
 
 class SecureMasterSession(KeyedMasterSession):
-    """As `KeyedMasterSession`; answers the challenges of its outstation.
+    """A `KeyedMasterSession` that also replies to the outstation's challenges.
 
-    What needs no proof is asked for without keys, too. `aggressive_mode`: once a challenge was answered,
-    critical requests bring their proof. `proven`: what the outstation has to prove of what it says; without
-    that it is not taken.
+    Requests that need no authentication are sent even without session keys. `aggressive_mode`: after one
+    challenge has been answered, critical requests carry their own MAC. `proven`: the kinds of response that
+    the outstation must authenticate; otherwise they are rejected.
     """
 
     def __init__(
@@ -57,20 +57,21 @@ class SecureMasterSession(KeyedMasterSession):
     ) -> None:
         super().__init__(user, credential, cipher, settings)
         self._last_request = b""
-        self._tries_left = -1  # of the request, when it was proven
-        self._quiet_ns = 0  # a request without an answer may still be challenged until then
+        self._tries_left = -1  # retries that the request had left when it was authenticated
+        self._quiet_ns = 0  # a no-response request may still be challenged until this time
         self._aggressive_mode: Final = aggressive_mode
         self._sealing = AggressiveMode(is_wanted=aggressive_mode)
         self._examiner: Final = Examiner(proven, cipher.random)
-        self._confirms: dict[bool, aggressive.Request] = {}  # by unsolicited: whose CONFIRM has to be proven
+        # responses whose CONFIRM must be authenticated, keyed by whether they are unsolicited
+        self._confirms: dict[bool, aggressive.Request] = {}
 
     @property
     def is_busy(self) -> bool:
-        """As for every master; or the outstation has to prove something."""
+        """Whether a response, or the outstation's reply to a challenge, is outstanding."""
         return bool(self._examiner.held) or super().is_busy
 
     def receive(self, octets: bytes, now_ns: int, broadcast: Broadcast | None = None) -> list[Event]:
-        """A fragment of the outstation."""
+        """Process a fragment from the outstation and return the resulting events."""
         try:
             fragment = fragments.decode(octets)
         except RemoteProtocolError:
@@ -81,25 +82,25 @@ class SecureMasterSession(KeyedMasterSession):
             return self._hear(fragment, octets, now_ns)
         if fragment.function != Function.AUTHENTICATION_RESPONSE:
             return super().receive(octets, now_ns, broadcast)
-        found = security.only_object(fragment)
-        ended = self._examiner.end(found, fragment.sequence) if isinstance(found, Reply | Fault) else None
+        message = security.only_object(fragment)
+        ended = self._examiner.end(message, fragment.sequence) if isinstance(message, Reply | Fault) else None
         if ended is not None:
-            unsolicited, held = ended
-            if isinstance(found, Reply) and is_good(held, found):
-                return self._take(held.octets, now_ns)
-            return self._doubt("the outstation did not prove it", unsolicited=unsolicited)
+            unsolicited, challenged = ended
+            if isinstance(message, Reply) and is_good(challenged, message):
+                return self._take(challenged.octets, now_ns)
+            return self._doubt("the outstation failed to authenticate it", unsolicited=unsolicited)
         if self._exchange is not None:
             return super().receive(octets, now_ns, broadcast)
-        if isinstance(found, Challenge) and self._prove(found, fragment, octets, now_ns):
+        if isinstance(message, Challenge) and self._prove(message, fragment, octets, now_ns):
             return self._take_events()
-        if isinstance(found, Fault) and self._ask_plainly(found, fragment):
+        if isinstance(message, Fault) and self._ask_plainly(message, fragment):
             return self._take_events()
-        if isinstance(found, Fault) and found.reason == Refusal.AUTHENTICATION_FAILED:
+        if isinstance(message, Fault) and message.reason == Refusal.AUTHENTICATION_FAILED:
             self._want_keys()
         return super().receive(octets, now_ns, broadcast)  # the request failed
 
     def lost(self, now_ns: int) -> list[Event]:
-        """The link is gone."""
+        """Handle the loss of the connection and reset the authentication state."""
         self._quiet_ns = 0
         self._last_request = b""
         self._sealing = AggressiveMode(is_wanted=self._aggressive_mode)
@@ -108,44 +109,46 @@ class SecureMasterSession(KeyedMasterSession):
         return super().lost(now_ns)
 
     def deadline_ns(self) -> int | None:
-        """As for every master; or a proof is late."""
-        due = [held.due_ns for held in self._examiner.held.values()]
-        due += [one for one in (self._quiet_ns or None, super().deadline_ns()) if one is not None]
+        """Return the earliest deadline, including those for replies to challenges."""
+        due = [challenged.due_ns for challenged in self._examiner.held.values()]
+        due += [due_ns for due_ns in (self._quiet_ns or None, super().deadline_ns()) if due_ns is not None]
         return min(due, default=None)
 
     def on_deadline(self, now_ns: int) -> list[Event]:
-        """Tell what is late; call `to_send` after it."""
+        """Handle expired deadlines and return the resulting events. Call `to_send` afterwards."""
         events: list[Event] = []
         if self._quiet_ns and now_ns >= self._quiet_ns:
             self._quiet_ns = 0
-        for unsolicited, held in list(self._examiner.held.items()):
-            if now_ns >= held.due_ns:
+        for unsolicited, challenged in list(self._examiner.held.items()):
+            if now_ns >= challenged.due_ns:
                 del self._examiner.held[unsolicited]
-                events += self._doubt("the outstation did not prove it in time", unsolicited=unsolicited)
+                events += self._doubt(
+                    "the outstation did not authenticate it in time", unsolicited=unsolicited
+                )
         return events + super().on_deadline(now_ns)
 
-    # --- what the outstation says ---------------------------------------------------------------------------
+    # --- responses ------------------------------------------------------------------------------------------
 
     def _hear(self, fragment: Fragment, octets: bytes, now_ns: int) -> list[Event]:
-        """A response is taken at once, or once it is proven."""
+        """Accept a response immediately, or challenge it and hold it until it is authenticated."""
         unsolicited = fragment.function == Function.UNSOLICITED_RESPONSE
         if not unsolicited and fragment.sequence == self._sealing.asked:
             self._sealing.is_believed = True
         if is_aggressive(octets):
-            plain = None if self._keys is None else self._examiner.open(octets, self._keys.monitor)
-            if plain is None and not unsolicited and not self._is_expected(fragment):
+            without_mac = None if self._keys is None else self._examiner.open(octets, self._keys.monitor)
+            if without_mac is None and not unsolicited and not self._is_expected(fragment):
                 self.counters.unexpected += 1
                 return self._take_events()
-            if plain is None:
-                return self._doubt("found no good proof in it", unsolicited=unsolicited)
-            return self._take(plain, now_ns)
+            if without_mac is None:
+                return self._doubt("it has no valid MAC", unsolicited=unsolicited)
+            return self._take(without_mac, now_ns)
         if not self._is_doubted(fragment, octets, unsolicited=unsolicited):
             return self._take(octets, now_ns)
-        held = self._examiner.held.get(unsolicited)
-        if held is not None and held.octets == octets:
+        challenged = self._examiner.held.get(unsolicited)
+        if challenged is not None and challenged.octets == octets:
             self.counters.repeated += unsolicited
         elif self._keys is None:
-            return self._doubt("there are no session keys to prove it with", unsolicited=unsolicited)
+            return self._doubt("there are no session keys to authenticate it", unsolicited=unsolicited)
         else:
             due_ns, key = now_ns + self._response_ns, self._keys.monitor
             self._out.append(
@@ -156,55 +159,56 @@ class SecureMasterSession(KeyedMasterSession):
         return self._take_events()
 
     def _take(self, octets: bytes, now_ns: int) -> list[Event]:
-        """A response; one that ends with a challenge wants its CONFIRM proven."""
-        found = aggressive.split_request(octets)
-        if found is not None:
-            self._confirms[octets[1] == Function.UNSOLICITED_RESPONSE] = found
-            octets = found.plain
+        """Accept a response. If it ends with a challenge, its CONFIRM must be authenticated."""
+        embedded = aggressive.split_request(octets)
+        if embedded is not None:
+            self._confirms[octets[1] == Function.UNSOLICITED_RESPONSE] = embedded
+            octets = embedded.plain
         return super().receive(octets, now_ns)
 
     def _confirm(self, sequence: int, *, unsolicited: bool) -> None:
-        wanted = self._confirms.pop(unsolicited, None)
-        if wanted is None or wanted.octets[0] % SEQUENCE_MODULUS != sequence or self._keys is None:
+        demand = self._confirms.pop(unsolicited, None)
+        if demand is None or demand.octets[0] % SEQUENCE_MODULUS != sequence or self._keys is None:
             super()._confirm(sequence, unsolicited=unsolicited)
             return
-        number = wanted.challenge.sequence
-        speaker = Prover(self.user, self._keys.control, wanted.challenge.mac, wanted.octets)
-        plain = fragments.confirmation(sequence, unsolicited=unsolicited)
+        number = demand.challenge.sequence
+        prover = Prover(self.user, self._keys.control, demand.challenge.mac, demand.octets)
+        without_mac = fragments.confirmation(sequence, unsolicited=unsolicited)
         try:
-            self._out.append(aggressive.close_fragment(plain, number, speaker))
-        except RemoteProtocolError:  # a MAC that nobody knows
-            self._out.append(plain)
+            self._out.append(aggressive.close_fragment(without_mac, number, prover))
+        except RemoteProtocolError:  # unknown MAC algorithm
+            self._out.append(without_mac)
             return
-        self._sealing.speaker, self._sealing.number = speaker, number
+        self._sealing.speaker, self._sealing.number = prover, number
         self._count_use()
 
     def _is_doubted(self, fragment: Fragment, octets: bytes, *, unsolicited: bool) -> bool:
-        wanted, asked = self._examiner.wanted, self._asked
-        if not fragment.objects or self._is_repeated(fragment, octets):  # it is known, and was proven
+        required_kinds, in_flight = self._examiner.wanted, self._asked
+        # a duplicate was already authenticated
+        if not fragment.objects or self._is_repeated(fragment, octets):
             return False
         if unsolicited:
-            return ResponseKind.UNSOLICITED in wanted
-        if asked is None or not self._is_expected(fragment):
-            return False  # is not taken anyway
+            return ResponseKind.UNSOLICITED in required_kinds
+        if in_flight is None or not self._is_expected(fragment):
+            return False  # it will be discarded anyway
         return (
-            ResponseKind.POLLS if asked.request.function == Function.READ else ResponseKind.COMMANDS
-        ) in wanted
+            ResponseKind.POLLS if in_flight.request.function == Function.READ else ResponseKind.COMMANDS
+        ) in required_kinds
 
     def _is_expected(self, fragment: Fragment) -> bool:
         return self._asked is not None and fragment.sequence == self._asked.expected
 
     def _doubt(self, reason: str, *, unsolicited: bool) -> list[Event]:
-        """A response that is not taken. An unsolicited one comes again."""
+        """Reject an unauthenticated response. The outstation resends an unsolicited one."""
         events = self._take_events()
         if unsolicited:
             self.counters.unexpected += 1
-            events.append(Unauthenticated(f"an unsolicited response was not taken: {reason}"))
+            events.append(Unauthenticated(f"unsolicited response rejected: {reason}"))
         elif self._asked is not None:
-            self._fail(self._asked, f"its response was not taken: {reason}", events)
+            self._fail(self._asked, f"response rejected: {reason}", events)
         return events
 
-    # --- parts ----------------------------------------------------------------------------------------------
+    # --- helpers --------------------------------------------------------------------------------------------
 
     def _may_ask(self, now_ns: int) -> bool:
         return not self._quiet_ns and super()._may_ask(now_ns)
@@ -228,32 +232,41 @@ class SecureMasterSession(KeyedMasterSession):
             self._count_use()
         return sealed
 
-    def _ask_plainly(self, fault: Fault, fragment: Fragment) -> bool:
-        """Send a request again without its proof, to be challenged; not where it may have been done, or who
-        forges a fault would have it done twice."""
-        asked, plain = self._asked, self._sealing.plain
+    def _ask_plainly(self, error: Fault, fragment: Fragment) -> bool:
+        """Resend a request without its MAC so that the outstation challenges it, and return whether it was
+        resent.
+
+        A request that may already have been executed is not resent, because a forged error message could
+        otherwise execute it twice.
+        """
+        in_flight, without_mac = self._asked, self._sealing.plain
         self._sealing.end()
-        if fault.reason == Refusal.NO_AGGRESSIVE_MODE:
+        if error.reason == Refusal.NO_AGGRESSIVE_MODE:
             self._sealing.is_wanted = False
         if (
-            not plain or asked is None or asked.is_begun or fragment.sequence != asked.expected
-            or asked.repeats < asked.request.repeats
-            or not (asked.request.repeats or asked.request.function in _HARMLESS_TWICE)
+            not without_mac or in_flight is None or in_flight.is_begun or fragment.sequence != in_flight.expected
+            or in_flight.repeats < in_flight.request.repeats
+            or not (in_flight.request.repeats or in_flight.request.function in _HARMLESS_TWICE)
         ):  # fmt: skip
             return False
         self._sealing.plain = b""
-        asked.octets = self._last_request = plain
+        in_flight.octets = self._last_request = without_mac
         self._tries_left = -1
         self._repeat = True
         return True
 
     def _prove(self, challenge: Challenge, fragment: Fragment, octets: bytes, now_ns: int) -> bool:
-        """Answer a challenge to the last request, once each time it went out and while it has no answer: who
-        plays it again gets no proof for it. False where there is nothing to prove."""
-        last, asked = self._last_request, self._asked
+        """Reply to a challenge to the last request. Return False if there is nothing to authenticate.
+
+        Only one reply is sent per transmission, and only until the response arrives, so a replayed request is
+        not authenticated.
+        """
+        last, in_flight = self._last_request, self._asked
         if not last or fragment.sequence != last[0] % SEQUENCE_MODULUS or self._keys is None:
             return False
-        if not self._quiet_ns and (asked is None or asked.is_begun or asked.repeats == self._tries_left):
+        if not self._quiet_ns and (
+            in_flight is None or in_flight.is_begun or in_flight.repeats == self._tries_left
+        ):
             return False
         try:
             proof = security.prove(challenge.mac, self._keys.control, octets, last)
@@ -264,10 +277,10 @@ class SecureMasterSession(KeyedMasterSession):
             fragments.encode(Fragment(Function.AUTHENTICATION_REQUEST, fragment.sequence, reply))
         )
         self._quiet_ns = 0
-        self._tries_left = -1 if asked is None else asked.repeats
-        speaker = Prover(self.user, self._keys.control, challenge.mac, octets)
-        self._sealing.begin(fragment.sequence, challenge.sequence, speaker)
+        self._tries_left = -1 if in_flight is None else in_flight.repeats
+        prover = Prover(self.user, self._keys.control, challenge.mac, octets)
+        self._sealing.begin(fragment.sequence, challenge.sequence, prover)
         self._count_use()
-        if asked is not None:
-            asked.due_ns = now_ns + self._response_ns
+        if in_flight is not None:
+            in_flight.due_ns = now_ns + self._response_ns
         return True

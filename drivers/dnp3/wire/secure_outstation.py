@@ -1,4 +1,6 @@
-"""An outstation that takes critical requests only from users who prove them (Secure Authentication 5)."""
+"""Outstation session that accepts critical requests only from authenticated users (Secure
+Authentication 5).
+"""
 
 from __future__ import annotations
 
@@ -31,22 +33,22 @@ from drivers.dnp3.wire.update_keys import Authority, Credential, KeyRequest, New
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import RemoteProtocolError
 
-_CRITICAL: Final = 1  # the only reason for a challenge
+_CRITICAL: Final = 1  # the only defined reason for a challenge
 
 
 class _Challenged(NamedTuple):
-    """A request that waits for its proof."""
+    """A challenged request that awaits the master's reply."""
 
     request: bytes
-    challenge: bytes  # the whole fragment
+    challenge: bytes  # the complete challenge fragment
     sequence: int
     due_ns: int
 
 
 class SecureOutstationSession(KeyedOutstationSession):
-    """As `KeyedOutstationSession`; a critical request is done once its user has proven it.
+    """A `KeyedOutstationSession` that executes a critical request only after its user has authenticated it.
 
-    What the master challenges is proven.
+    It also authenticates the responses that the master challenges.
     """
 
     def __init__(
@@ -68,60 +70,62 @@ class SecureOutstationSession(KeyedOutstationSession):
         )  # fmt: skip
         self._challenged: _Challenged | None = None
         self._challenges = 0
-        self._last_challenge = b""  # the whole fragment, for requests that bring their proof
+        self._last_challenge = b""  # the complete fragment, needed to verify aggressive mode requests
         self._last_opened = b""
-        self._told: list[bytes] = []  # the last answer and the last unsolicited response, newest first
+        self._told: list[bytes] = []  # the last solicited and the last unsolicited response, newest first
 
     def receive(self, octets: bytes, now_ns: int, broadcast: Broadcast | None = None) -> list[Event]:
-        """A fragment of the master."""
+        """Process a fragment from the master and return the resulting events."""
         events: list[Event] = []
         self._count(Statistic.MESSAGES_RECEIVED)
         request = self._examine(octets, now_ns, broadcast, events)
         return events if request is None else events + super().receive(request, now_ns, broadcast)
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """Fragments that must go out now."""
+        """Return the fragments to send now."""
         out, self._messages = self._messages, []
         for octets in super().to_send(now_ns):
-            self._told = [octets, *(one for one in self._told if one[1] != octets[1])]
+            self._told = [octets, *(sent for sent in self._told if sent[1] != octets[1])]
             out.append(octets)
         self.statistics[Statistic.MESSAGES_SENT] += len(out)
         return out
 
     def lost(self, now_ns: int) -> list[Event]:
-        """The link is gone."""
+        """Handle the loss of the connection and reset the challenge state."""
         self._told.clear()
         self._challenged = None
         self._last_challenge = self._last_opened = b""
         return super().lost(now_ns)
 
     def deadline_ns(self) -> int | None:
-        """As for every session; or a proof is late."""
+        """Return the earliest deadline, including the one for the reply to a challenge."""
         others_ns = super().deadline_ns()
         if self._challenged is None:
             return others_ns
         return self._challenged.due_ns if others_ns is None else min(self._challenged.due_ns, others_ns)
 
     def on_deadline(self, now_ns: int) -> list[Event]:
-        """A request that nobody proves is forgotten."""
+        """Handle expired deadlines. A challenged request without a reply is discarded."""
         events: list[Event] = []
         if self._challenged is not None and now_ns >= self._challenged.due_ns:
             self._count(Statistic.REPLY_TIMEOUTS)
             name = Function(self._challenged.request[1]).name
-            events.append(Unauthenticated(f"{name}: no proof within {self.demands.reply_s:g} s"))
+            events.append(
+                Unauthenticated(f"{name}: no reply to the challenge within {self.demands.reply_s:g} s")
+            )
             self._challenged = None
         return events + super().on_deadline(now_ns)
 
-    # --- parts ----------------------------------------------------------------------------------------------
+    # --- helpers --------------------------------------------------------------------------------------------
 
     def _examine(
         self, octets: bytes, now_ns: int, broadcast: Broadcast | None, events: list[Event]
     ) -> bytes | None:
-        """The request that may be looked at now: this one, or the one that this one proves."""
+        """Return the request to process now: this fragment, the request that it authenticates, or None."""
         try:
             fragment = fragments.decode(octets)
         except RemoteProtocolError:
-            return octets  # is counted there
+            return octets  # the base class counts it as malformed
         function = fragment.function
         if function == Function.CONFIRM or fragment.is_response or function not in FUNCTIONS:
             return octets
@@ -130,13 +134,13 @@ class SecureOutstationSession(KeyedOutstationSession):
             return None
         if function == Function.AUTHENTICATION_REQUEST:
             return self._take(fragment, octets, now_ns, events)
-        self._challenged = None  # the master asks for something else
+        self._challenged = None  # the master has moved on to another request
         if aggressive.is_aggressive(octets):
             return self._open_request(octets, fragment, now_ns, events, is_answered=broadcast is None)
         if function in OPTIONAL and function not in self.demands.also:
             return octets
         self._count(Statistic.CRITICAL_RECEIVED)
-        if broadcast is not None:  # nobody can prove it
+        if broadcast is not None:  # a broadcast cannot be challenged
             self._count(Statistic.DISCARDED)
             return None
         self._challenge(octets, fragment.sequence, now_ns)
@@ -153,51 +157,51 @@ class SecureOutstationSession(KeyedOutstationSession):
     def _open_request(
         self, octets: bytes, fragment: Fragment, now_ns: int, events: list[Event], *, is_answered: bool
     ) -> bytes | None:
-        """The request that brings its own proof, where that is good."""
+        """Verify an aggressive mode request and return it without its MAC, or None if verification fails."""
         self._count(Statistic.CRITICAL_RECEIVED)
-        found = aggressive.open_fragment(octets, self.demands.mac)
-        number, user = (found.sequence, found.user) if found is not None else (0, 0)
+        parsed = aggressive.open_fragment(octets, self.demands.mac)
+        number, user = (parsed.sequence, parsed.user) if parsed is not None else (0, 0)
         if not self.demands.aggressive:
             reason = Refusal.NO_AGGRESSIVE_MODE
-        elif found is not None and octets == self._last_opened and found.plain == self._last[0]:
-            return found.plain  # the answer was lost: it is given again, and nothing done
+        elif parsed is not None and octets == self._last_opened and parsed.plain == self._last[0]:
+            return parsed.plain  # the response was lost: it is resent without executing the request again
         elif (
-            found is not None
+            parsed is not None
             and user in self._users
             and self._users[user].has_answered
             and 0 < (number - self._challenges) % SEQUENCES < SEQUENCES // 2
-            and self._is_proof(user, found.proof, now_ns, self._last_challenge, found.covered)
+            and self._is_proof(user, parsed.proof, now_ns, self._last_challenge, parsed.covered)
         ):
             self._challenges = number
             self._last_opened = octets
-            return found.plain
+            return parsed.plain
         else:
             reason = Refusal.AUTHENTICATION_FAILED
             self._count(Statistic.AUTHENTICATION_FAILURES)
             name = Function(fragment.function).name
-            events.append(Unauthenticated(f"{name}: found no good proof of user {user} in it"))
+            events.append(Unauthenticated(f"{name}: no valid aggressive mode MAC for user {user}"))
         if is_answered:
             self._refuse(fragment.sequence, number, user, reason, now_ns)
         return None
 
     def _take(self, fragment: Fragment, octets: bytes, now_ns: int, events: list[Event]) -> bytes | None:
-        said = security.objects_in(fragment)
-        if any(isinstance(one, UserStatus | KeyRequest | NewKey) for one in said):
-            self._change_update_key(said, fragment.sequence, now_ns, events)
+        messages = security.objects_in(fragment)
+        if any(isinstance(item, UserStatus | KeyRequest | NewKey) for item in messages):
+            self._change_update_key(messages, fragment.sequence, now_ns, events)
             return None
-        found = said[0] if len(said) == 1 else None
-        if isinstance(found, Reply):
-            return self._verify(found, fragment.sequence, now_ns, events)
-        if isinstance(found, Challenge):
-            self._answer_challenge(found, fragment.sequence, octets, now_ns)
-        elif isinstance(found, KeyChange):
-            self._change_keys(found, fragment.sequence, octets, now_ns, events)
-        elif isinstance(found, int):
-            if found in self._users:
-                self._tell_status(found, fragment.sequence, self.key_state(found, now_ns))
+        message = messages[0] if len(messages) == 1 else None
+        if isinstance(message, Reply):
+            return self._verify(message, fragment.sequence, now_ns, events)
+        if isinstance(message, Challenge):
+            self._answer_challenge(message, fragment.sequence, octets, now_ns)
+        elif isinstance(message, KeyChange):
+            self._change_keys(message, fragment.sequence, octets, now_ns, events)
+        elif isinstance(message, int):
+            if message in self._users:
+                self._tell_status(message, fragment.sequence, self.key_state(message, now_ns))
             else:
-                events.append(Unauthenticated(f"found the user {found}, expected {sorted(self._users)}"))
-                self._refuse(fragment.sequence, 0, found, Refusal.UNKNOWN_USER, now_ns)
+                events.append(Unauthenticated(f"found user {message}, expected {sorted(self._users)}"))
+                self._refuse(fragment.sequence, 0, message, Refusal.UNKNOWN_USER, now_ns)
         else:
             self._count(Statistic.UNEXPECTED_MESSAGES)
         return None
@@ -207,22 +211,22 @@ class SecureOutstationSession(KeyedOutstationSession):
         if challenged is None or reply.sequence != challenged.sequence:
             self._count(Statistic.UNEXPECTED_MESSAGES)
             return None
-        self._challenged = None  # for one reply only, right or wrong
+        self._challenged = None  # a challenge allows only one reply, valid or not
         if self._is_proof(reply.user, reply.proof, now_ns, challenged.challenge, challenged.request):
             self._users[reply.user].has_answered = True
             return challenged.request
         self._count(Statistic.AUTHENTICATION_FAILURES)
         name = Function(challenged.request[1]).name
-        events.append(Unauthenticated(f"{name}: found no good proof of user {reply.user}"))
+        events.append(Unauthenticated(f"{name}: no valid MAC for user {reply.user}"))
         self._refuse(sequence, reply.sequence, reply.user, Refusal.AUTHENTICATION_FAILED, now_ns)
         return None
 
     def _answer_challenge(self, challenge: Challenge, sequence: int, octets: bytes, now_ns: int) -> None:
-        """Prove the last response with this sequence, solicited or not."""
-        told = next((one for one in self._told if one[0] % SEQUENCE_MODULUS == sequence), None)
+        """Authenticate the last response, solicited or unsolicited, that has this sequence number."""
+        response = next((sent for sent in self._told if sent[0] % SEQUENCE_MODULUS == sequence), None)
         user = self._users.get(challenge.user)
         reason = None
-        if told is None:
+        if response is None:
             self._count(Statistic.UNEXPECTED_MESSAGES)
         elif user is None:
             reason = Refusal.UNKNOWN_USER
@@ -230,7 +234,7 @@ class SecureOutstationSession(KeyedOutstationSession):
             reason = Refusal.AUTHENTICATION_FAILED
         else:
             try:
-                proof = security.prove(challenge.mac, user.agreed.keys.monitor, octets, told)
+                proof = security.prove(challenge.mac, user.agreed.keys.monitor, octets, response)
             except RemoteProtocolError:
                 reason = Refusal.MAC_NOT_SUPPORTED
             else:

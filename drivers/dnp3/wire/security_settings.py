@@ -1,4 +1,4 @@
-"""What an outstation demands of masters that have to prove themselves."""
+"""Secure Authentication settings of an outstation."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from gateway.core.errors import LocalProtocolError
 
 
 class SecuritySettings(msgspec.Struct, frozen=True, kw_only=True):
-    """What an outstation demands. Raises LocalProtocolError for what makes no sense."""
+    """An outstation's authentication requirements. Raises LocalProtocolError for invalid values."""
 
     mac: Mac = Mac.SHA256_16
     challenge_size: int = 16  # octets
-    reply_s: float = 2.0  # for the proof
-    keys_s: float = 900.0  # session keys are good for so long …
-    keys_uses: int = 1000  # … and for so many proofs
-    also: frozenset[Function] = frozenset()  # of OPTIONAL, what has to be proven, too
-    aggressive: bool = False  # requests may bring their proof, once a challenge was answered
+    reply_s: float = 2.0  # timeout for the reply to a challenge
+    keys_s: float = 900.0  # lifetime of session keys
+    keys_uses: int = 1000  # maximum number of authentications per set of session keys
+    also: frozenset[Function] = frozenset()  # functions from OPTIONAL that also require authentication
+    aggressive: bool = False  # accept aggressive mode requests once a challenge has been answered
 
     def __post_init__(self) -> None:
         sizes = security.CHALLENGE_SIZES

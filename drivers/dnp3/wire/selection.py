@@ -1,4 +1,4 @@
-"""What a master selected, until it operates exactly that, asks for something else, or takes too long."""
+"""Select-before-operate state: a selection lasts until the matching OPERATE, another request or a timeout."""
 
 from __future__ import annotations
 
@@ -16,37 +16,42 @@ class _Selected(NamedTuple):
 
 
 class Selection:
-    """One at the most. `number`: of the SELECT, as its owner knows it."""
+    """The active SELECT, if any. Its `number` is the one by which the owner knows the request."""
 
     def __init__(self) -> None:
         self._selected: _Selected | None = None
-        self._is_late = False  # told already; kept so that its OPERATE hears why
+        # expiry was reported; the selection is kept so that a late OPERATE gets TIMEOUT
+        self._is_late = False
 
     def select(self, number: int, *, sequence: int, octets: bytes, until_ns: int) -> None:
-        """Every point of this request was selected."""
+        """Record a SELECT for which all points were accepted."""
         self._selected = _Selected(number, sequence, octets, until_ns)
         self._is_late = False
 
     def deadline_ns(self) -> int | None:
-        """Until when the OPERATE has to come."""
+        """Return the deadline for the OPERATE, or None if no selection is active."""
         return None if self._selected is None or self._is_late else self._selected.until_ns
 
     def expire(self, now_ns: int) -> int:
-        """The number of what has waited too long now; 0 for none."""
+        """Expire the selection if it has timed out and return its number; otherwise return 0."""
         if self._selected is None or self._is_late or now_ns < self._selected.until_ns:
             return 0
         self._is_late = True
         return self._selected.number
 
     def drop(self) -> int:
-        """Something else came. The number of what was selected and not told as late; 0 for none."""
+        """Drop the selection.
+
+        Return its number, or 0 if there was none or its expiry was already reported.
+        """
         selected, self._selected = self._selected, None
         return 0 if selected is None or self._is_late else selected.number
 
     def operate(self, sequence: int, octets: bytes, now_ns: int) -> tuple[Status, int]:
-        """Whether an OPERATE follows its SELECT: the next sequence number, the same octets, in time.
+        """Check that an OPERATE matches its SELECT: next sequence number, same octets, and in time.
 
-        With the number of the SELECT: on SUCCESS it is used up, else it was dropped by this; 0 for none.
+        Return the status and the number of the SELECT (0 if none). The selection is consumed on SUCCESS and
+        dropped otherwise.
         """
         selected = self._selected
         if selected is None:

@@ -1,7 +1,7 @@
-"""The words of DNP3 (IEEE 1815) that have numbers: functions, indications, flags, status codes, qualifiers.
+"""Numeric codes of DNP3 (IEEE 1815): functions, indications, flags, status codes and qualifiers.
 
-Names are those of device profiles. Numbers as Wireshark's dissector (`packet-dnp.c`), opendnp3 and the device
-profile of ABB's REB650 print them.
+The names follow device profiles. The numbers match Wireshark's dissector (`packet-dnp.c`), opendnp3 and the
+device profile of ABB's REB650.
 """
 
 from __future__ import annotations
@@ -10,23 +10,24 @@ import enum
 from types import MappingProxyType
 from typing import Final
 
-ADDRESS_MAX: Final = 65_519  # of a station; what is above is reserved or has a meaning of its own
-SELF_ADDRESS: Final = 0xFFFC  # whoever hears it is meant; answered with the real address
+ADDRESS_MAX: Final = 65_519  # highest station address; higher ones are reserved or have a special meaning
+# addresses any station that receives the frame; it responds with its real address
+SELF_ADDRESS: Final = 0xFFFC
 
 
 class Broadcast(enum.IntEnum):
-    """Destinations that mean every outstation, by what they ask of the next response."""
+    """Broadcast destination addresses, which differ in whether the next response must be confirmed."""
 
-    NO_CONFIRM = 0xFFFD  # IIN1.0 is told once
-    CONFIRM = 0xFFFE  # IIN1.0 stays until a response with it was confirmed
-    OPTIONAL_CONFIRM = 0xFFFF  # as our outstation wants: like NO_CONFIRM
+    NO_CONFIRM = 0xFFFD  # IIN1.0 is reported once
+    CONFIRM = 0xFFFE  # IIN1.0 stays set until a response that carries it is confirmed
+    OPTIONAL_CONFIRM = 0xFFFF  # the outstation decides; ours treats it like NO_CONFIRM
 
 
-BROADCASTS: Final = MappingProxyType({int(one): one for one in Broadcast})
+BROADCASTS: Final = MappingProxyType({int(broadcast): broadcast for broadcast in Broadcast})
 
 
 class Primary(enum.IntEnum):
-    """Link functions of the station that begins an exchange (PRM = 1)."""
+    """Link layer function codes of the station that initiates an exchange (PRM = 1)."""
 
     RESET_LINK = 0
     TEST_LINK = 2
@@ -36,7 +37,7 @@ class Primary(enum.IntEnum):
 
 
 class Secondary(enum.IntEnum):
-    """Link functions of the station that answers (PRM = 0)."""
+    """Link layer function codes of the responding station (PRM = 0)."""
 
     ACK = 0
     NACK = 1
@@ -45,7 +46,7 @@ class Secondary(enum.IntEnum):
 
 
 class Function(enum.IntEnum):
-    """Application functions."""
+    """Application layer function codes."""
 
     CONFIRM = 0
     READ = 1
@@ -86,7 +87,7 @@ class Function(enum.IntEnum):
     AUTHENTICATION_RESPONSE = 131
 
 
-FUNCTIONS: Final = MappingProxyType({int(one): one for one in Function})
+FUNCTIONS: Final = MappingProxyType({int(function): function for function in Function})
 NO_ANSWER: Final = frozenset(
     {
         Function.CONFIRM, Function.DIRECT_OPERATE_NO_ACK, Function.FREEZE_NO_ACK,
@@ -97,22 +98,22 @@ NO_ANSWER: Final = frozenset(
 
 
 class Indications(enum.IntFlag):
-    """Internal indications (IIN): what an outstation says of itself in each response.
+    """Internal indications (IIN): the status bits that an outstation includes in each response.
 
-    IIN1 is the low octet here, IIN2 the high one, as they follow on the wire.
+    IIN1 is the low octet and IIN2 the high octet, matching their order on the wire.
     """
 
-    BROADCAST = 1 << 0  # IIN1.0: a broadcast message came in
-    CLASS_1_EVENTS = 1 << 1  # IIN1.1: there are events that this response does not have
+    BROADCAST = 1 << 0  # IIN1.0: a broadcast message was received
+    CLASS_1_EVENTS = 1 << 1  # IIN1.1: more events are available than this response contains
     CLASS_2_EVENTS = 1 << 2
     CLASS_3_EVENTS = 1 << 3
-    NEED_TIME = 1 << 4  # IIN1.4: the master shall set the clock
-    LOCAL_CONTROL = 1 << 5  # IIN1.5: some outputs cannot be controlled from afar
+    NEED_TIME = 1 << 4  # IIN1.4: the master should set the clock
+    LOCAL_CONTROL = 1 << 5  # IIN1.5: some outputs cannot be controlled remotely
     DEVICE_TROUBLE = 1 << 6  # IIN1.6
-    DEVICE_RESTART = 1 << 7  # IIN1.7: it restarted; stands until the master clears it
+    DEVICE_RESTART = 1 << 7  # IIN1.7: the device restarted; stays set until the master clears it
     NO_FUNCTION = 1 << 8  # IIN2.0: the function is not supported
-    OBJECT_UNKNOWN = 1 << 9  # IIN2.1: there is no such object
-    PARAMETER_ERROR = 1 << 10  # IIN2.2: qualifier, range or data mean nothing
+    OBJECT_UNKNOWN = 1 << 9  # IIN2.1: the object is unknown
+    PARAMETER_ERROR = 1 << 10  # IIN2.2: invalid qualifier, range or data
     EVENTS_LOST = 1 << 11  # IIN2.3: an event buffer overflowed
     ALREADY_EXECUTING = 1 << 12  # IIN2.4
     CONFIGURATION_CORRUPT = 1 << 13  # IIN2.5
@@ -129,22 +130,22 @@ REFUSED: Final = (
 
 
 class Flag(enum.IntFlag):
-    """Quality flags of points. Bits 5 to 7 mean something else for each kind."""
+    """Quality flags of points. The meaning of bits 5 to 7 depends on the point type."""
 
-    ONLINE = 0x01  # without it the value is not to be used
+    ONLINE = 0x01  # if clear, the value must not be used
     RESTART = 0x02  # not updated since the device restarted
     COMM_LOST = 0x04
     REMOTE_FORCED = 0x08
     LOCAL_FORCED = 0x10
     CHATTER_FILTER = 0x20  # binary and double-bit inputs
-    ROLLOVER = 0x20  # counters: not used any more
-    DISCONTINUITY = 0x40  # counters: this value cannot be compared with the one before
+    ROLLOVER = 0x20  # counters: obsolete
+    DISCONTINUITY = 0x40  # counters: this value cannot be compared with the previous one
     OVER_RANGE = 0x20  # analogs: the value does not fit its variation or its measuring range
-    REFERENCE_ERROR = 0x40  # analogs: the reference of the converter is off
+    REFERENCE_ERROR = 0x40  # analogs: the converter's reference is out of tolerance
 
 
-STATE: Final = 0x80  # of binary inputs and outputs, in the octet of their flags
-DOUBLE_SHIFT: Final = 6  # of double-bit inputs: `DoubleBit` in bits 6 and 7
+STATE: Final = 0x80  # state bit in the flags octet of binary inputs and outputs
+DOUBLE_SHIFT: Final = 6  # double-bit inputs hold a `DoubleBit` in bits 6 and 7
 
 
 class DoubleBit(enum.IntEnum):
@@ -157,10 +158,10 @@ class DoubleBit(enum.IntEnum):
 
 
 class Status(enum.IntEnum):
-    """What became of a control (status octet of groups 12, 13, 41 and 43)."""
+    """Result of a control operation (the status octet of groups 12, 13, 41 and 43)."""
 
     SUCCESS = 0
-    TIMEOUT = 1  # the OPERATE came too late after its SELECT
+    TIMEOUT = 1  # the OPERATE arrived too late after its SELECT
     NO_SELECT = 2
     FORMAT_ERROR = 3
     NOT_SUPPORTED = 4
@@ -209,18 +210,18 @@ TRIP_CLOSE_SHIFT: Final = 6
 def control_code(
     operation: Operation, *, trip_close: TripClose = TripClose.NUL, clear: bool = False, queue: bool = False
 ) -> int:
-    """The first octet of a CROB."""
+    """Return the control code, which is the first octet of a CROB."""
     return operation | (QUEUE if queue else 0) | (CLEAR if clear else 0) | trip_close << TRIP_CLOSE_SHIFT
 
 
 class Qualifier(enum.IntEnum):
-    """Qualifiers of object headers that are written here; more are read."""
+    """Object header qualifiers used for encoding. The decoder accepts more."""
 
-    RANGE_8 = 0x00  # start and stop, one octet each
+    RANGE_8 = 0x00  # start and stop index, one octet each
     RANGE_16 = 0x01
     ALL = 0x06
     COUNT_8 = 0x07
     COUNT_16 = 0x08
-    INDEX_8 = 0x17  # a count, and an index in front of each object
+    INDEX_8 = 0x17  # a count, and an index prefix before each object
     INDEX_16 = 0x28
-    SIZED = 0x5B  # a count, and the size of each object in front of it
+    SIZED = 0x5B  # a count, and a size prefix before each object

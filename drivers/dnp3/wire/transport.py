@@ -1,6 +1,7 @@
-"""The transport function: fragments of the application layer in segments of up to 249 octets, and back.
+"""DNP3 transport function: splits application fragments into segments of up to 249 octets and reassembles
+them.
 
-One octet in front of each segment: FIN, FIR and a sequence number of six bits.
+Each segment has a one-octet header with FIN, FIR and a six-bit sequence number.
 """
 
 from __future__ import annotations
@@ -16,35 +17,35 @@ SEGMENT_SIZE_MAX: Final = DATA_SIZE_MAX - 1
 
 
 def segments(fragment: bytes, sequence: int) -> list[bytes]:
-    """A fragment with at least one octet, cut up; `sequence` is the number of the first segment."""
-    found = []
+    """Split a non-empty fragment into segments. `sequence` is the number of the first segment."""
+    result = []
     end = len(fragment)
     for at in range(0, end, SEGMENT_SIZE_MAX):
         header = sequence & SEQUENCE_MASK | (0 if at else FIR) | (FIN if at + SEGMENT_SIZE_MAX >= end else 0)
-        found.append(bytes((header,)) + fragment[at : at + SEGMENT_SIZE_MAX])
+        result.append(bytes((header,)) + fragment[at : at + SEGMENT_SIZE_MAX])
         sequence += 1
-    return found
+    return result
 
 
 class Reassembler:
-    """Segments of one sender to whole fragments.
+    """Reassembler that joins the segments from one sender into fragments.
 
-    A first segment always begins anew. One that repeats the last is ignored (the link layer sent it twice).
-    Any other that does not follow ends what was begun: the application layer will ask again. Holds one
-    fragment of `size_max` octets at the most.
+    A first segment always starts a new fragment. A duplicate of the last segment (a link layer
+    retransmission) is ignored. Any other out-of-sequence segment discards the partial fragment, and the
+    application layer then retries. At most one fragment of `size_max` octets is buffered.
     """
 
     def __init__(self, size_max: int) -> None:
         self.size_max: Final = size_max
-        self._parts: list[bytes] = []  # together at most size_max
+        self._parts: list[bytes] = []  # at most size_max octets in total
         self._size = 0
         self._next = 0
         self._last = b""
-        self.dropped = 0  # segments that did not follow, fragments that were begun and never ended, ever
-        self.oversize = 0  # fragments beyond size_max, ever
+        self.dropped = 0  # total out-of-sequence segments and incomplete fragments
+        self.oversize = 0  # total fragments larger than size_max
 
     def feed(self, segment: bytes) -> bytes | None:
-        """The fragment that this segment completes, or None."""
+        """Add a segment and return the fragment that it completes, or None."""
         if len(segment) < 2:
             self.dropped += 1
             return None
@@ -75,5 +76,5 @@ class Reassembler:
         return fragment
 
     def reset(self) -> None:
-        """Forget what was begun."""
+        """Discard the partial fragment."""
         self._parts, self._size, self._last = [], 0, b""

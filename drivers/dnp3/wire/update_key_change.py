@@ -1,4 +1,4 @@
-"""A master that brings its outstation a user's new update key: what it says, and what the answers mean."""
+"""Master side of an update key change: builds the messages and verifies the outstation's responses."""
 
 from __future__ import annotations
 
@@ -26,10 +26,13 @@ from drivers.dnp3.wire.update_keys import (
 
 
 class UpdateKeyChange:
-    """One new key. The master speaks for the authority, too."""
+    """One change of a user's update key. The master also acts as the authority."""
 
     def __init__(self, name: bytes, authority: Authority, sequence: int, cipher: Cipher) -> None:
-        """`name`: of the user. `sequence`: higher than for any key of his before."""
+        """Generate a new key for the user `name`.
+
+        `sequence` must be higher than for any earlier key of that user.
+        """
         self.key: Final = cipher.random(KEY_SIZE)
         self._name: Final = name
         self._authority: Final = authority
@@ -39,33 +42,35 @@ class UpdateKeyChange:
         self._parties: Parties | None = None
 
     def certify(self) -> Objects:
-        """First: who he is."""
+        """Return the first message: the user's status, certified by the authority."""
         status = UserStatus(METHOD, Operation.CHANGE, self._sequence, SINGLE_USER, FOREVER, self._name)
         proof = update_keys.certify(self._authority.key, status)
         return security.objects_of(status._replace(proof=proof))
 
     def request(self) -> Objects:
-        """Then: that his key is to change."""
+        """Return the second message: the request to change the user's update key."""
         return security.objects_of(KeyRequest(METHOD, self._name, self._challenge))
 
     def meet(self, reply: KeyReply) -> None:
-        """The outstation has said what the change has to quote."""
-        station, ours = self._authority.outstation, self._challenge
-        self._parties = Parties(station, self._name, reply.user, reply.sequence, ours, reply.challenge)
+        """Record the user number, sequence number and challenge from the outstation's reply."""
+        station, master_challenge = self._authority.outstation, self._challenge
+        self._parties = Parties(
+            station, self._name, reply.user, reply.sequence, master_challenge, reply.challenge
+        )
 
     def change(self) -> tuple[Objects, Objects]:
-        """Last: the key, and that we have it, too."""
+        """Return the last message: the wrapped key, and the confirmation that the master has it."""
         parties = self._parties
-        assert parties is not None  # they have met
+        assert parties is not None  # the outstation's reply has been recorded
         packed = update_keys.pack_key(self._name, self.key, parties.from_outstation)
         wrapped = self._cipher.wrap(self._authority.key, packed)
         proof = update_keys.confirm(self.key, parties, is_master=True)
         change = NewKey(parties.sequence, parties.user, wrapped)
         return security.objects_of(change), security.objects_of(Confirmation(proof))
 
-    def is_confirmed(self, found: Confirmation) -> bool:
-        """Whether the outstation has it."""
-        assert self._parties is not None  # they have met
+    def is_confirmed(self, confirmation: Confirmation) -> bool:
+        """Return whether the outstation's confirmation proves that it has the new key."""
+        assert self._parties is not None  # the outstation's reply has been recorded
         return update_keys.is_proof(
-            found.proof, update_keys.confirm(self.key, self._parties, is_master=False)
+            confirmation.proof, update_keys.confirm(self.key, self._parties, is_master=False)
         )

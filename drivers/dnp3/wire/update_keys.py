@@ -1,8 +1,8 @@
-"""Update keys that change over the wire: what is said of them (group 120), and how it is proven.
+"""Remote change of update keys: the group 120 objects and their MACs.
 
-An authority, whose key the outstation knows, certifies a user and wraps the new key; the master passes both
-on. Layouts and what is proven as opendnp3's secauth library has them; where other sources differ is said in
-`quality.yaml`. Only the method that everybody has to know is here: AES-256 key wrap with HMAC-SHA-256.
+An authority, whose key the outstation knows, certifies a user and wraps the new key; the master forwards
+both. The layouts and MAC inputs follow opendnp3's secauth library; `quality.yaml` notes where other sources
+differ. Only the mandatory method is implemented: AES-256 key wrap with HMAC-SHA-256.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from gateway.core.errors import RemoteProtocolError
 
 METHOD: Final = 4
-KEY_SIZE: Final = 32  # octets, of update keys and of the authority's
+KEY_SIZE: Final = 32  # size in octets of update keys and of the authority's key
 CHALLENGE_SIZE: Final = 32
-PROOF_SIZES: Final = (16, 32)  # a proof may come cut
-KEYS_MAX: Final = 4  # that a user may have, until one was used
-FOREVER: Final = 0xFFFF  # days, the most that can be said
-SINGLE_USER: Final = 32_768  # the role of who may do everything
+PROOF_SIZES: Final = (16, 32)  # a MAC may be truncated
+KEYS_MAX: Final = 4  # update keys that a user may have until one of them is used
+FOREVER: Final = 0xFFFF  # the longest validity that can be encoded, in days
+SINGLE_USER: Final = 32_768  # the role that has all permissions
 _PADDING: Final = 8
 
 
 class Credential(NamedTuple):
-    """Of a user: update keys, newest first. Several are good until one was used.
+    """A user's update keys, newest first. Several are valid until one of them is used.
 
-    `name`: as the authority knows him. `until_ms`: when he may do nothing more, UTC; 0: never.
+    `name`: the user's name at the authority. `until_ms`: when the user's access expires (UTC); 0 means never.
     """
 
     keys: tuple[bytes, ...]
@@ -37,11 +37,11 @@ class Credential(NamedTuple):
     until_ms: int = 0
 
     def __repr__(self) -> str:
-        return f"Credential({len(self.keys)} keys, {self.name!r}, {self.until_ms})"  # a key is in no log
+        return f"Credential({len(self.keys)} keys, {self.name!r}, {self.until_ms})"  # keep keys out of logs
 
 
 class Authority(NamedTuple):
-    """Who certifies users. `outstation`: its name for the outstation."""
+    """The authority that certifies users. `outstation` is the name by which it knows the outstation."""
 
     key: bytes
     outstation: bytes
@@ -51,7 +51,7 @@ class Authority(NamedTuple):
 
 
 class Operation(enum.IntEnum):
-    """What becomes of a user."""
+    """The operation in a user status change."""
 
     ADD = 1
     DELETE = 2
@@ -59,7 +59,10 @@ class Operation(enum.IntEnum):
 
 
 class UserStatus(NamedTuple):
-    """Variation 10: an authority's word on a user, good for so many `days`. `sequence`: higher each time."""
+    """Variation 10: a user status certified by the authority and valid for `days`.
+
+    `sequence` increases with each change.
+    """
 
     method: int
     operation: int
@@ -72,7 +75,7 @@ class UserStatus(NamedTuple):
 
 
 class KeyRequest(NamedTuple):
-    """Variation 11: the master wants to change the key of a user."""
+    """Variation 11: the master's request to change a user's update key."""
 
     method: int
     name: bytes
@@ -80,7 +83,7 @@ class KeyRequest(NamedTuple):
 
 
 class KeyReply(NamedTuple):
-    """Variation 12: the number of that user, and what the change has to quote."""
+    """Variation 12: the user's number, and the sequence number and challenge that the key change must use."""
 
     sequence: int
     user: int
@@ -88,7 +91,7 @@ class KeyReply(NamedTuple):
 
 
 class NewKey(NamedTuple):
-    """Variation 13: the new key, wrapped with the authority's."""
+    """Variation 13: the new key, wrapped with the authority's key."""
 
     sequence: int
     user: int
@@ -96,7 +99,7 @@ class NewKey(NamedTuple):
 
 
 class Confirmation(NamedTuple):
-    """Variation 15: who says this has the new key."""
+    """Variation 15: proof that the sender has the new key."""
 
     proof: bytes
 
@@ -110,82 +113,94 @@ _SHAPES: Final = MappingProxyType(
         13: (NewKey, struct.Struct("<IHH"), 1),
     }
 )
-"""By variation: the fixed part, whose last numbers are the sizes of so many octet strings behind it."""
+"""For each variation: its class, its fixed header, and the number of octet strings whose sizes end that
+header.
+"""
 VARIATIONS: Final[dict[type[Any], int]] = {
     UserStatus: 10, KeyRequest: 11, KeyReply: 12, NewKey: 13, Confirmation: 15
 }  # fmt: skip
 
 
-def encode(found: Object) -> bytes:
-    """The octets of one object. Raises struct.error for numbers that do not fit."""
-    if isinstance(found, Confirmation):
-        return found.proof
-    _kind, head, count = _SHAPES[VARIATIONS[type(found)]]
-    numbers: tuple[Any, ...] = found[:-count]
-    strings: tuple[Any, ...] = found[-count:]
+def encode(message: Object) -> bytes:
+    """Encode one object. Raises struct.error if a number does not fit its field."""
+    if isinstance(message, Confirmation):
+        return message.proof
+    _kind, head, count = _SHAPES[VARIATIONS[type(message)]]
+    numbers: tuple[Any, ...] = message[:-count]
+    strings: tuple[Any, ...] = message[-count:]
     return head.pack(*numbers, *map(len, strings)) + b"".join(strings)
 
 
 def decode(variation: int, octets: bytes) -> Object:
-    """An object of `VARIATIONS`. Raises RemoteProtocolError where its sizes are not those of its octets."""
+    """Decode an object of one of the `VARIATIONS`.
+
+    Raises RemoteProtocolError if its size fields do not match its length.
+    """
     if variation == VARIATIONS[Confirmation]:
         return Confirmation(octets)
     kind, head, count = _SHAPES[variation]
     if len(octets) < head.size:
-        raise RemoteProtocolError(f"g120v{variation}: found only {len(octets)} octets")
+        raise RemoteProtocolError(f"g120v{variation}: too short ({len(octets)} octets)")
     numbers = head.unpack_from(octets)
     sizes, at = numbers[-count:], head.size
     if at + sum(sizes) != len(octets):
         raise RemoteProtocolError(
-            f"g120v{variation}: found {len(octets)} octets, expected {at + sum(sizes)} as its sizes say"
+            f"g120v{variation}: found {len(octets)} octets, expected {at + sum(sizes)} according to its "
+            "size fields"
         )
     strings = []
     for size in sizes:
         strings.append(octets[at : at + size])
         at += size
-    return kind._make((*numbers[:-count], *strings))  # type: ignore[no-any-return, attr-defined]  # as in `_SHAPES`
+    return kind._make((*numbers[:-count], *strings))  # type: ignore[no-any-return, attr-defined]  # `_SHAPES`
 
 
-# --- proofs -------------------------------------------------------------------------------------------------
+# --- MACs ---------------------------------------------------------------------------------------------------
 
 
 class Parties(NamedTuple):
-    """Who changes a key, and what both have quoted. Names as the authority knows them."""
+    """The parties to a key change and the values that they exchanged.
+
+    Names are those known to the authority.
+    """
 
     outstation: bytes
     user_name: bytes
     user: int
     sequence: int
-    from_master: bytes  # its challenge
+    from_master: bytes  # the master's challenge
     from_outstation: bytes
 
 
 def certify(authority: bytes, status: UserStatus) -> bytes:
-    """The authority's proof for a user's status."""
+    """Return the authority's MAC for a user status."""
     head = struct.pack("<BIHHH", *status[1:5], len(status.name))
     return hmac.new(authority, head + status.name, hashlib.sha256).digest()
 
 
 def confirm(key: bytes, parties: Parties, *, is_master: bool) -> bytes:
-    """How a station proves to the other that it has the new key."""
+    """Return the MAC with which a station proves to its peer that it has the new key."""
     challenges = (parties.from_master, parties.from_outstation)
-    said = (parties.outstation, *challenges) if is_master else (parties.user_name, *reversed(challenges))
+    parts = (parties.outstation, *challenges) if is_master else (parties.user_name, *reversed(challenges))
     numbers = struct.pack("<IH", parties.sequence, parties.user)
-    return hmac.new(key, b"".join((*said, numbers)), hashlib.sha256).digest()
+    return hmac.new(key, b"".join((*parts, numbers)), hashlib.sha256).digest()
 
 
 def is_proof(proof: bytes, expected: bytes) -> bool:
-    """Whether it is the expected one, whole or cut; takes as long either way."""
+    """Return whether a full or truncated MAC matches the expected one, comparing in constant time."""
     return len(proof) in PROOF_SIZES and hmac.compare_digest(proof, expected[: len(proof)])
 
 
 def pack_key(name: bytes, key: bytes, challenge: bytes) -> bytes:
-    """What the authority wraps."""
+    """Return the padded plaintext that the authority wraps: user name, key and challenge."""
     packed = name + key + challenge
     return packed + bytes(-len(packed) % _PADDING)
 
 
 def unpack_key(packed: bytes, name: bytes, challenge: bytes) -> bytes | None:
-    """The key; None where anything else is in there, or it is for another."""
+    """Extract the key from the unwrapped plaintext.
+
+    Return None if the name, challenge or padding does not match.
+    """
     key = packed[len(name) : len(name) + KEY_SIZE]
     return key if hmac.compare_digest(pack_key(name, key, challenge), packed) else None

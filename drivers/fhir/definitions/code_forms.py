@@ -1,4 +1,4 @@
-"""What can be said of a code whose system is not here as a whole."""
+"""Syntax checks for codes whose code system is not fully included in the definitions."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ from typing import Final, TypeAlias
 from drivers.fhir.fhirpath.units import read_unit
 
 HasCode: TypeAlias = Callable[[str], bool | None]
-"""Whether a system or value set has a code. None: nobody here can say."""
+"""Predicate for whether a system or value set contains a code.
+
+It returns None if that cannot be determined.
+"""
 
 MEDIA_TYPES: Final = "urn:ietf:bcp:13"
 LANGUAGES: Final = "urn:ietf:bcp:47"
@@ -20,11 +23,11 @@ LISTED: Final[Mapping[str, str]] = {
     COUNTRIES: "http://hl7.org/fhir/ValueSet/iso3166-1-2",
     UNITS: "http://hl7.org/fhir/ValueSet/ucum-common",
 }
-"""Value sets of the standard that list codes of such a system."""
+"""For each of these systems, the standard value set that lists some of its codes."""
 
 _MEDIA_TYPE: Final = re.compile(r"[\w!#$&^.+-]+/[\w!#$&^.+*-]+(?:\s*;.*)?|json|xml|ttl", re.ASCII)
 _LANGUAGE: Final = re.compile(r"(?:[a-zA-Z]{2,8}|[xi])(?:-[a-zA-Z0-9]{1,8})*", re.ASCII)
-_OTHER_COUNTRY: Final = re.compile(  # ISO 3166-1: also codes for users, reserved and former ones
+_OTHER_COUNTRY: Final = re.compile(  # ISO 3166-1: includes user-assigned, reserved and former codes
     r"[A-Z]{3}|\d{3}|AA|Q[M-Z]|X[A-Z]|ZZ"
     r"|A[CN]|BU|C[PQS]|DG|E[AUZ]|FX|IC|NT|SU|T[AP]|U[KN]|YU|ZR",
     re.ASCII,
@@ -40,12 +43,12 @@ _CURRENCIES_NOW: Final = (
     "SDG SEK SGD SHP SLE SLL SOS SRD SSP STN SVC SYP SZL THB TJS TMT TND TOP TRY TTD TWD TZS UAH UGX USD "
     "USN UYI UYU UYW UZS VED VES VND VUV WST XAF XAG XAU XBA XBB XBC XBD XCD XCG XDR XOF XPD XPF XPT XSU "
     "XTS XUA XXX YER ZAR ZMW ZWG ZWL"
-)  # and some that were in use lately; a newer one is not checked
+)  # includes some recently withdrawn codes; a newer code is left unchecked
 _KNOWN_CURRENCIES: Final = frozenset(_CURRENCIES_NOW.split())
 
 
 def nobody_knows(_code: str) -> None:
-    """Of a system that is not here."""
+    """Return None (undetermined) for any code of an unavailable system."""
 
 
 def _has_media_type(code: str) -> bool:
@@ -79,4 +82,4 @@ BY_FORM: Final[Mapping[str, HasCode]] = {
     CURRENCIES: _has_currency,
     UNITS: _has_unit,
 }
-"""Of a code that is not among the `LISTED` ones."""
+"""For each system, the check for a code that is not in its `LISTED` value set."""

@@ -1,4 +1,4 @@
-"""The definitions of FHIR R4, and those that users bring. Each is read on first use."""
+"""The FHIR R4 definitions and user-supplied ones. Each is loaded on first use."""
 
 from __future__ import annotations
 
@@ -16,52 +16,65 @@ class Definitions:
     """StructureDefinitions, ValueSets and CodeSystems by their canonical URL."""
 
     def __init__(self, resources: Iterable[Mapping[str, Any]] = ()) -> None:
-        """`resources`: of users' packages, StructureDefinitions with their snapshots."""
-        self._added: Final[dict[str, Mapping[str, Any]]] = {one["url"]: one for one in resources}
+        """Add `resources` from user packages to the standard definitions.
+
+        StructureDefinitions need snapshots.
+        """
+        self._added: Final[dict[str, Mapping[str, Any]]] = {
+            resource["url"]: resource for resource in resources
+        }
         self._structures: Final[dict[str, Structure]] = {}
 
     def urls(self) -> Iterable[str]:
-        """Of all there are."""
+        """Return the URLs of all definitions."""
         return standard_urls().keys() | self._added.keys()
 
     def resource(self, canonical: str) -> Mapping[str, Any] | None:
-        """The definition with this `url` or `url|version`, as FHIR writes it; the standard's are reduced."""
+        """Return the definition with this `url` or `url|version` as a FHIR resource.
+
+        Standard definitions are reduced.
+        """
         url, _, version = canonical.partition("|")
         if version and canonical in standard_urls():
-            url, version = canonical, ""  # old tables of HL7 v2 have the version in their url
-        found = self._added.get(url)
-        if found is None:
-            found = read_standard(url)
-        if found is not None and version and found.get("version", version) != version:
+            url, version = canonical, ""  # old HL7 v2 tables have the version in their URL
+        definition = self._added.get(url)
+        if definition is None:
+            definition = read_standard(url)
+        if definition is not None and version and definition.get("version", version) != version:
             return None
-        return found
+        return definition
 
     def has(self, url: str) -> bool:
-        """Whether there is one. Resources name many that are not here: nothing is kept of those."""
+        """Return whether a definition exists.
+
+        Resources refer to many unknown URLs, so misses are not cached.
+        """
         return url in self._added or url in standard_urls()
 
     def type(self, name: str) -> Structure | None:
-        """A type or profile by its name (Patient, HumanName, string) or canonical URL."""
-        known = self._structures.get(name)
-        if known is not None:
-            return known
-        found = self.resource(name if ":" in name else CORE + name)
-        if found is None or found["resourceType"] != "StructureDefinition":
+        """Return a type or profile by its name (Patient, HumanName, string) or canonical URL."""
+        cached = self._structures.get(name)
+        if cached is not None:
+            return cached
+        definition = self.resource(name if ":" in name else CORE + name)
+        if definition is None or definition["resourceType"] != "StructureDefinition":
             return None
-        is_profile = found.get("derivation") == "constraint"
-        base = self.type(found["type"].rpartition("/")[2]) if is_profile else None
-        made = Structure(found, base)
-        return self._structures.setdefault(name, made)  # another thread may have been quicker
+        is_profile = definition.get("derivation") == "constraint"
+        base = self.type(definition["type"].rpartition("/")[2]) if is_profile else None
+        structure = Structure(definition, base)
+        return self._structures.setdefault(name, structure)  # another thread may have cached it first
 
     def children(self, element: Element, type_name: str) -> Mapping[str, Element]:
-        """What can stand below an element that has this type: its own children, else those of the type."""
+        """Return the possible children of an element of this type: its own if it defines any, otherwise the
+        type's.
+        """
         if element.children:
             return element.children
-        found = self.type(type_name)
-        return {} if found is None else found.root.children
+        structure = self.type(type_name)
+        return {} if structure is None else structure.root.children
 
 
 @functools.cache
 def standard_definitions() -> Definitions:
-    """Those of the standard alone, for all threads: each is read once."""
+    """Return the standard definitions alone, shared by all threads so that each is loaded once."""
     return Definitions()

@@ -1,4 +1,4 @@
-"""Leaves of definitions what validation, paths and XML need. They stay resources as FHIR writes them."""
+"""Reduces definitions to what validation, FHIRPath and XML need. The results are still FHIR resources."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ _ELEMENT: Final = {
 }
 _VALUES: Final = ("fixed", "pattern", "minValue", "maxValue")
 _CODES: Final = {"resourceType", "url", "version", "name", "caseSensitive", "content", "supplements"}
-CHECKED_EVERYWHERE: Final = "ele-1"  # each element has it: a value or children
+CHECKED_EVERYWHERE: Final = "ele-1"  # invariant of every element: it has a value or children
 MAX_VALUE_SET: Final = "http://hl7.org/fhir/StructureDefinition/elementdefinition-maxValueSet"
 _SNOMED: Final = "http://snomed.info/sct"
 LEFT_OUT: Final = {"property": "left out", "op": "in", "value": "the codes that the value set lists"}
-"""Stands in a rule of a value set where the standard lists codes that are not here. Nobody can decide it."""
+"""Placeholder filter in a value set rule whose listed codes are omitted here. It cannot be evaluated."""
 
 
 def reduce_structure(resource: dict[str, Any]) -> dict[str, Any]:
-    """A StructureDefinition with its snapshot."""
+    """Return a reduced StructureDefinition with its snapshot."""
     reduced: dict[str, Any] = {name: value for name, value in resource.items() if name in _STRUCTURE}
-    reduced["snapshot"] = {"element": [_element(one) for one in resource["snapshot"]["element"]]}
+    reduced["snapshot"] = {"element": [_element(element) for element in resource["snapshot"]["element"]]}
     return reduced
 
 
@@ -35,51 +35,61 @@ def _element(element: dict[str, Any]) -> dict[str, Any]:
     if not reduced.get("isModifier"):
         reduced.pop("isModifier", None)
     if element.get("base", {}).get("max") != element.get("max") and "base" in element:
-        reduced["base"] = {"max": element["base"]["max"]}  # in JSON it stays a list where a profile has one
+        # it remains a JSON array even if a profile allows only one item
+        reduced["base"] = {"max": element["base"]["max"]}
     if "type" in element:
         reduced["type"] = element["type"]
     constraints = [
-        {name: one[name] for name in ("key", "severity", "human", "expression") if name in one}
-        for one in element.get("constraint", ())
-        if one["key"] != CHECKED_EVERYWHERE
+        {name: constraint[name] for name in ("key", "severity", "human", "expression") if name in constraint}
+        for constraint in element.get("constraint", ())
+        if constraint["key"] != CHECKED_EVERYWHERE
     ]
     if constraints:
         reduced["constraint"] = constraints
     binding = element.get("binding", {})
     if "valueSet" in binding:
         reduced["binding"] = {name: binding[name] for name in ("strength", "valueSet")}
-        limits = [one for one in binding.get("extension", ()) if one["url"] == MAX_VALUE_SET]
+        limits = [
+            extension for extension in binding.get("extension", ()) if extension["url"] == MAX_VALUE_SET
+        ]
         if limits:
             reduced["binding"]["extension"] = limits
     return reduced
 
 
 def reduce_code_system(resource: dict[str, Any]) -> dict[str, Any]:
-    """A CodeSystem with its codes, how they stand below each other, and their names."""
+    """Return a CodeSystem reduced to its codes, their hierarchy and their display names."""
     reduced: dict[str, Any] = {name: value for name, value in resource.items() if name in _CODES}
     if "concept" in resource:
-        reduced["concept"] = [_concept(one) for one in resource["concept"]]
+        reduced["concept"] = [_concept(concept) for concept in resource["concept"]]
     return reduced
 
 
 def _concept(concept: dict[str, Any]) -> dict[str, Any]:
     reduced: dict[str, Any] = {name: concept[name] for name in ("code", "display") if name in concept}
-    names = [{"value": one["value"]} for one in concept.get("designation", ()) if "value" in one]
+    names = [
+        {"value": designation["value"]}
+        for designation in concept.get("designation", ())
+        if "value" in designation
+    ]
     if names:
         reduced["designation"] = names
-    parents = [one for one in concept.get("property", ()) if one["code"] in {"subsumedBy", "parent"}]
+    parents = [prop for prop in concept.get("property", ()) if prop["code"] in {"subsumedBy", "parent"}]
     if parents:
         reduced["property"] = parents
     if "concept" in concept:
-        reduced["concept"] = [_concept(one) for one in concept["concept"]]
+        reduced["concept"] = [_concept(child) for child in concept["concept"]]
     return reduced
 
 
 def reduce_value_set(resource: dict[str, Any]) -> dict[str, Any]:
-    """A ValueSet with its rules. Codes of SNOMED CT are left out: each user needs a licence."""
+    """Return a ValueSet reduced to its rules.
+
+    SNOMED CT codes are omitted because each user needs a licence.
+    """
     reduced: dict[str, Any] = {name: value for name, value in resource.items() if name in _CODES}
     for part in ("include", "exclude"):
-        rules = [_rule(one) for one in resource.get("compose", {}).get(part, ())]
+        rules = [_rule(rule) for rule in resource.get("compose", {}).get(part, ())]
         if rules:
             reduced.setdefault("compose", {})[part] = rules
     return reduced
@@ -90,7 +100,7 @@ def _rule(rule: dict[str, Any]) -> dict[str, Any]:
         name: rule[name] for name in ("system", "version", "filter", "valueSet") if name in rule
     }
     if "concept" in rule and rule.get("system") != _SNOMED:
-        reduced["concept"] = [{"code": one["code"]} for one in rule["concept"]]
+        reduced["concept"] = [{"code": concept["code"]} for concept in rule["concept"]]
     elif "concept" in rule:
         reduced["filter"] = [LEFT_OUT]
     return reduced

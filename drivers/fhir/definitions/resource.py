@@ -1,6 +1,6 @@
-"""FHIR resources as Python sees them: what JSON has, with numbers that keep all their digits.
+"""Reading and writing FHIR resources as JSON, preserving the precision of numbers.
 
-A resource is a `dict`. Whole numbers are `int`, all others `Decimal`: 4.10 stays 4.10.
+A resource is a `dict`. Integers are `int` and other numbers are `Decimal`, so 4.10 stays 4.10.
 """
 
 from __future__ import annotations
@@ -18,13 +18,14 @@ from gateway.core.large_json import WHOLE_BYTES_MAX, decode_in_slices
 Resource: TypeAlias = dict[str, Any]
 
 # Limit (FHIR): One resource or bundle, as JSON or XML.
-# Beyond: It is refused as unreadable.
+# Beyond: It is rejected as unreadable.
 BYTES_MAX: Final = 64 * 1024 * 1024
 # Limit (FHIR): Levels of nesting in a resource.
-# Beyond: It is refused as invalid.
+# Beyond: It is rejected as invalid.
 LEVELS_MAX: Final = 100
-_NESTING_MAX: Final = 4 * LEVELS_MAX  # of objects and lists; up to here the validator names the place
-ID: Final = re.compile(r"[A-Za-z0-9.-]{1,64}", re.ASCII)  # of a resource
+# nesting of objects and arrays; up to this depth the validator reports the location
+_NESTING_MAX: Final = 4 * LEVELS_MAX
+ID: Final = re.compile(r"[A-Za-z0-9.-]{1,64}", re.ASCII)  # a valid resource ID
 _BYTE_ORDER_MARK: Final = b"\xef\xbb\xbf"
 _decode: Final = msgspec.json.Decoder(float_hook=Decimal).decode
 _encode: Final = msgspec.json.Encoder(decimal_format="number").encode
@@ -37,12 +38,18 @@ _ESCAPED_NAME: Final = re.compile(rb"\\u00(?:22|3[aA])")
 
 
 class UnreadableResource(ValueError):
-    """Bytes that are no resource: what was found and expected, and where."""
+    """The data is not a readable resource.
+
+    The error holds what was found, what was expected, and the location.
+    """
 
     def __init__(
         self, found: str, expected: str, *, line: int = 0, place: str = "", resource: Resource | None = None
     ) -> None:
-        """`line`: counted from 1; 0 is the file as a whole. `resource`: what was read in spite of it."""
+        """Create the error.
+
+        `line` starts at 1; 0 means the whole file. `resource` is what was parsed despite the error.
+        """
         super().__init__(f"found {found}, expected {expected}")
         self.found: Final = found
         self.expected: Final = expected
@@ -52,9 +59,9 @@ class UnreadableResource(ValueError):
 
 
 def read_json(data: bytes) -> Resource:
-    """The object in `data`. Raises `UnreadableResource`."""
+    """Parse the JSON object in `data`. Raises `UnreadableResource`."""
     if len(data) > BYTES_MAX:
-        raise UnreadableResource(f"{len(data)} bytes", f"{BYTES_MAX} at most")
+        raise UnreadableResource(f"{len(data)} bytes", f"at most {BYTES_MAX}")
     data = data.removeprefix(_BYTE_ORDER_MARK)
     try:
         resource = decode_in_slices(data, _decode)
@@ -62,12 +69,12 @@ def read_json(data: bytes) -> Resource:
         raise _too_deep() from None
     except ArithmeticError:
         raise UnreadableResource(
-            "a number whose exponent has no end", "one that can be worked with"
+            "a number with an excessively large exponent", "a number within the supported range"
         ) from None
     except (msgspec.DecodeError, ValueError):
         raise _explained(data) from None
     if not isinstance(resource, dict):
-        raise UnreadableResource("other JSON", "an object with a resourceType")
+        raise UnreadableResource("JSON that is not an object", "an object with a resourceType")
     if data.count(b"{") + data.count(b"[") > _NESTING_MAX and _is_too_deep(resource):
         raise _too_deep()
     if _may_repeat(data, resource):
@@ -76,11 +83,14 @@ def read_json(data: bytes) -> Resource:
 
 
 def _too_deep() -> UnreadableResource:
-    return UnreadableResource("no JSON that can be read: too many levels", f"{LEVELS_MAX} at most")
+    return UnreadableResource("JSON with too many levels of nesting", f"at most {LEVELS_MAX}")
 
 
 def _is_too_deep(resource: Resource) -> bool:
-    """From Python 3.12 on, the decoder goes deeper than the code that gets its result."""
+    """Return whether a resource is nested too deeply.
+
+    Since Python 3.12, the decoder accepts deeper nesting than the code that processes its result.
+    """
     level: list[Any] = [resource]
     for _ in range(_NESTING_MAX):
         level = [
@@ -95,42 +105,44 @@ def _is_too_deep(resource: Resource) -> bool:
 
 
 def write_json(resource: Mapping[str, Any]) -> bytes:
-    """The resource without blanks, all digits as they were read."""
+    """Serialise a resource as compact JSON, preserving all digits of its numbers."""
     return _encode(resource)
 
 
 def write_sorted(resource: Mapping[str, Any]) -> bytes:
-    """As `write_json`, and the same bytes in whichever order the elements came."""
+    """Serialise like `write_json`, but with sorted keys so that the output does not depend on
+    element order.
+    """
     return _encode_sorted(resource)
 
 
 def _explained(data: bytes) -> UnreadableResource:
-    """Why `data` is no JSON."""
+    """Return an error that explains why `data` is not valid JSON."""
     if data[:2] in {b"\xff\xfe", b"\xfe\xff"}:
-        return UnreadableResource("a text in UTF-16", "one in UTF-8", line=1)
+        return UnreadableResource("text in UTF-16", "UTF-8", line=1)
     try:
         text = data.decode("utf-8")
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
-        return UnreadableResource("a character that is not written in UTF-8", "a file in UTF-8", line=line)
+        return UnreadableResource("a byte sequence that is not valid UTF-8", "a file in UTF-8", line=line)
     if not text.strip():
         return UnreadableResource("an empty file", "a resource as JSON", line=1, place="column 1")
     try:
         json.loads(text, object_pairs_hook=lambda _pairs: None)  # the callback lets other threads run
     except json.JSONDecodeError as error:
-        found = f"no JSON ({error.msg})"
+        problem = f"invalid JSON ({error.msg})"
         return UnreadableResource(
-            found, "a resource as JSON", line=error.lineno, place=f"column {error.colno}"
+            problem, "a resource as JSON", line=error.lineno, place=f"column {error.colno}"
         )
     except (RecursionError, ValueError):
         pass
-    return UnreadableResource("no JSON that can be read", "a resource as JSON")
+    return UnreadableResource("unreadable JSON", "a resource as JSON")
 
 
 def _may_repeat(data: bytes, resource: Resource) -> bool:
-    """Whether a name may stand twice in an object: of two, the decoder keeps the last.
+    """Return whether an object may have a duplicate key, of which the decoder silently keeps the last.
 
-    Texts can look like names, never the other way round.
+    Strings can look like keys, so false positives are possible, but false negatives are not.
     """
     if _ESCAPED_NAME.search(data) is not None:
         return True
@@ -139,12 +151,12 @@ def _may_repeat(data: bytes, resource: Resource) -> bool:
 
 
 def _check_names(data: bytes, resource: Resource) -> None:
-    """Raises `UnreadableResource` with the place of the first name that an object has twice."""
+    """Raise `UnreadableResource` with the location of the first duplicate key, if there is one."""
     text = data.decode()
-    names: list[set[str]] = []  # of each object that is open; of a list it stays empty
-    steps: list[str | int] = []  # the element of each that is read now
-    for found in _TOKEN.finditer(text):
-        part = found[0]
+    names: list[set[str]] = []  # keys seen in each open object; empty for an array
+    steps: list[str | int] = []  # current key or index in each open container
+    for token in _TOKEN.finditer(text):
+        part = token[0]
         if part in "{[":
             names.append(set())
             steps.append(0 if part == "[" else "")
@@ -154,17 +166,19 @@ def _check_names(data: bytes, resource: Resource) -> None:
         elif part == ",":
             step = steps[-1]
             steps[-1] = step + 1 if isinstance(step, int) else ""
-        elif found["name"] is not None:
-            name = json.loads(found["name"])
+        elif token["name"] is not None:
+            name = json.loads(token["name"])
             steps[-1] = name
             if name in names[-1]:
-                place = "".join(f"[{one}]" if isinstance(one, int) else f".{one}" for one in steps)
+                path = "".join(
+                    f"[{segment}]" if isinstance(segment, int) else f".{segment}" for segment in steps
+                )
                 type_name = resource.get("resourceType")
                 raise UnreadableResource(
                     f"{name!r} twice",
                     "each name once",
-                    line=text.count("\n", 0, found.start()) + 1,
-                    place=f"{type_name if isinstance(type_name, str) else ''}{place}",
+                    line=text.count("\n", 0, token.start()) + 1,
+                    place=f"{type_name if isinstance(type_name, str) else ''}{path}",
                     resource=resource,
                 )
             names[-1].add(name)

@@ -1,7 +1,7 @@
-"""The file with the definitions of the standard: JSON, one a line, packed in blocks.
+"""The file of standard definitions: JSON Lines, compressed in blocks.
 
-Only the blocks that are needed are unpacked. The first one is a line that says what the others have.
-`script/fhir-definitions` writes the file, `zstd -dc` shows it.
+Only the blocks that are needed are decompressed. The first block is a single line that indexes the others.
+`script/fhir-definitions` writes the file, and `zstd -dc` prints it.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 FILE: Final = Path(__file__).with_name("r4.jsonl.zst")
-BLOCK_BYTES: Final = 128 * 1024  # before it is packed: larger ones pack better, smaller ones are read sooner
+BLOCK_BYTES: Final = 128 * 1024  # uncompressed size: larger blocks compress better, smaller ones load faster
 _BLOCKS_KEPT: Final = 4
 _decode: Final = msgspec.json.Decoder(float_hook=Decimal).decode
 
 
 class Line(NamedTuple):
-    """Where a definition stands."""
+    """The location of a definition in the file."""
 
     block: int
     start: int
@@ -29,12 +29,12 @@ class Line(NamedTuple):
 
 
 class _Standard(NamedTuple):
-    blocks: Sequence[bytes]  # packed
+    blocks: Sequence[bytes]  # compressed
     lines: Mapping[str, Line]  # by URL
 
 
 def pack(lines: Mapping[str, bytes]) -> bytes:
-    """The file's content. `lines`: definitions as JSON by their URLs."""
+    """Return the content of the file. `lines` maps URLs to definitions in JSON."""
     import zstandard
 
     blocks: list[dict[str, bytes]] = [{}]
@@ -52,17 +52,17 @@ def pack(lines: Mapping[str, bytes]) -> bytes:
 
 
 def standard_urls() -> Mapping[str, object]:
-    """The URLs of all definitions."""
+    """Return a mapping whose keys are the URLs of all standard definitions."""
     return _standard().lines
 
 
 def read_standard(url: str) -> dict[str, Any] | None:
-    """A definition of the standard, which `reduction` has reduced."""
+    """Return a standard definition as reduced by `reduction`, or None if the URL is unknown."""
     line = _standard().lines.get(url)
     if line is None:
         return None
-    found: dict[str, Any] = _decode(_unpacked(line.block)[line.start : line.start + line.size])
-    return found
+    definition: dict[str, Any] = _decode(_unpacked(line.block)[line.start : line.start + line.size])
+    return definition
 
 
 @functools.cache

@@ -1,4 +1,4 @@
-"""What a type or profile says of its elements, as a tree."""
+"""The element definitions of a FHIR type or profile, as a tree."""
 
 from __future__ import annotations
 
@@ -18,28 +18,28 @@ class ElementType(msgspec.Struct, frozen=True):
 
     code: str  # such as string, HumanName, BackboneElement, Resource
     profiles: tuple[str, ...] = ()
-    target_profiles: tuple[str, ...] = ()  # of a Reference or canonical
+    target_profiles: tuple[str, ...] = ()  # for a Reference or canonical
 
 
 class Binding(msgspec.Struct, frozen=True):
-    """Which codes an element can have."""
+    """The binding of an element to a value set, which determines its allowed codes."""
 
     strength: str  # required, extensible, preferred or example
     value_set: str  # canonical: `url` or `url|version`
-    max_value_set: str = ""  # of an extensible or preferred one: the codes that are allowed at all
+    max_value_set: str = ""  # for an extensible or preferred binding: the outer limit of allowed codes
 
 
 class Constraint(msgspec.Struct, frozen=True):
-    """An invariant."""
+    """An invariant that an element must satisfy."""
 
-    key: str  # dom-6
+    key: str  # such as dom-6
     is_warning: bool
     human: str
-    expression: str  # FHIRPath; empty: there is none
+    expression: str  # FHIRPath; empty if there is none
 
 
 class Slicing(msgspec.Struct, frozen=True):
-    """How the items of a list are told apart."""
+    """The rules that assign the items of a list to slices."""
 
     discriminators: tuple[tuple[str, str], ...]  # type and path
     rules: str  # open, closed or openAtEnd
@@ -47,7 +47,7 @@ class Slicing(msgspec.Struct, frozen=True):
 
 
 class Element:
-    """An element with what is below it."""
+    """An element definition with its children and slices."""
 
     __slots__ = (
         "binding",
@@ -76,31 +76,32 @@ class Element:
     )
 
     def __init__(self, definition: Mapping[str, Any], profile: str = "") -> None:
-        """Of an ElementDefinition. `profile`: the URL of the one that has it; empty: a type."""
+        """Build from an ElementDefinition. `profile` is the URL of its profile, or empty for a base type."""
         self.profile: Final = profile
         path: str = definition["path"]
         last = path.rpartition(".")[2]
         self.id: Final[str] = definition.get(
             "id", path
-        )  # a path that names slices: Patient.name:official.given
+        )  # a path that includes slice names: Patient.name:official.given
         self.path: Final = path
         self.is_choice: Final = last.endswith(_CHOICE)
-        self.name: Final = last.removesuffix(_CHOICE)  # value of value[x]
+        self.name: Final = last.removesuffix(_CHOICE)  # "value" for value[x]
         self.min: Final[int] = definition.get("min", 0)
         most = definition.get("max", "*")
         self.max: Final[int | None] = None if most == "*" else int(most)  # None: no limit
-        self.is_list: Final = definition.get("base", {}).get("max", most) not in {"0", "1"}  # in JSON
+        # whether it is an array in JSON
+        self.is_list: Final = definition.get("base", {}).get("max", most) not in {"0", "1"}
         self.types: tuple[ElementType, ...] = tuple(map(_type, definition.get("type", ())))
         self.binding: Final = _binding(definition.get("binding", {}))
         self.constraints: Final = tuple(
             Constraint(
-                key=one["key"],
-                is_warning=one.get("severity") == "warning",
-                human=one.get("human", ""),
-                expression=one.get("expression", ""),
+                key=constraint["key"],
+                is_warning=constraint.get("severity") == "warning",
+                human=constraint.get("human", ""),
+                expression=constraint.get("expression", ""),
             )
-            for one in definition.get("constraint", ())
-            if one["key"] != CHECKED_EVERYWHERE
+            for constraint in definition.get("constraint", ())
+            if constraint["key"] != CHECKED_EVERYWHERE
         )
         self.fixed: Final = _value(definition, "fixed")  # None: any value
         self.pattern: Final = _value(definition, "pattern")
@@ -112,25 +113,33 @@ class Element:
         self.slice_name: Final[str] = definition.get("sliceName", "")
         self.slicing: Final = _slicing(definition.get("slicing"))
         self.content_reference: Final[str] = definition.get("contentReference", "").rpartition("#")[2]
-        self.children: dict[str, Element] = {}  # in their order; empty: those of its type
+        # in definition order; if empty, the children of its type apply
+        self.children: dict[str, Element] = {}
         self.slices: list[Element] = []
 
     def __repr__(self) -> str:
-        """For logs of tests."""
         return f"Element({self.id})"
 
     def keys(self) -> Mapping[str, ElementType]:
-        """The names that it can have in JSON: valueQuantity and valueString of value[x]."""
+        """Return the element's possible JSON keys with their types, such as valueQuantity and valueString for
+        value[x].
+        """
         if not self.is_choice:
             return {self.name: self.types[0]} if self.types else {}
-        return {f"{self.name}{one.code[0].upper()}{one.code[1:]}": one for one in self.types}
+        return {
+            f"{self.name}{element_type.code[0].upper()}{element_type.code[1:]}": element_type
+            for element_type in self.types
+        }
 
 
 class Structure:
     """A StructureDefinition with its snapshot."""
 
     def __init__(self, definition: Mapping[str, Any], base: Structure | None = None) -> None:
-        """`base`: of a profile, its type. Raises `KeyError` or `ValueError` without a snapshot."""
+        """Build from a definition.
+
+        `base` is a profile's base type. Raises `KeyError` or `ValueError` without a snapshot.
+        """
         self.url: Final[str] = definition["url"]
         self.version: Final[str] = definition.get("version", "")
         self.name: Final[str] = definition.get("name", "")
@@ -140,8 +149,8 @@ class Structure:
         self.is_profile: Final = definition.get("derivation") == "constraint"
         self.base: Final[str] = definition.get("baseDefinition", "")
         self.contexts: Final = tuple(
-            (one["type"], one["expression"]) for one in definition.get("context", ())
-        )  # of an extension: where it can stand
+            (context["type"], context["expression"]) for context in definition.get("context", ())
+        )  # for an extension: where it may be used
         self.context_invariants: Final[Sequence[str]] = tuple(definition.get("contextInvariant", ()))
         url = self.url if self.is_profile else ""
         self.root: Final[Element] = _tree(
@@ -149,59 +158,64 @@ class Structure:
         )
 
     def __repr__(self) -> str:
-        """For logs of tests."""
         return f"Structure({self.url})"
 
 
 def _tree(definitions: Sequence[Mapping[str, Any]], profile: str, base: Element | None) -> Element:
-    """The root of a snapshot. Its elements stand in the order of the tree.
+    """Build the element tree of a snapshot, whose elements are in tree order, and return its root.
 
-    What refers to the content of another element gets it as the type has it, without what a profile says.
+    An element with a content reference gets the content as the base type defines it, without profile
+    constraints.
     """
     root = Element(definitions[0], profile)
-    above: list[Element] = [root]  # where the next element can hang: one of each level
+    ancestors: list[Element] = [root]  # possible parents of the next element, one per level
     for definition in definitions[1:]:
         element = Element(definition, profile)
         level = element.path.count(".")
-        if not 0 < level <= len(above):
-            raise ValueError(f"{element.path} stands below no element")
-        parent = above[level - 1]
+        if not 0 < level <= len(ancestors):
+            raise ValueError(f"{element.path} has no parent element")
+        parent = ancestors[level - 1]
         if element.slice_name and element.name in parent.children:
             parent.children[element.name].slices.append(element)
         else:
             parent.children[element.name] = element
-        del above[level:]
-        above.append(element)
+        del ancestors[level:]
+        ancestors.append(element)
     everything = list(_all(root))
-    has_references = any(one.content_reference for one in everything)
+    has_references = any(node.content_reference for node in everything)
     sources = [*(_all(base) if base is not None and has_references else ()), *everything]
-    named = {name: one for one in reversed(sources) for name in (one.path, one.id)}  # the first counts
-    for one in everything:
-        for slice_ in one.slices:
-            if slice_.children:  # what it does not repeat
-                slice_.children = {**one.children, **slice_.children}
-        if one.content_reference:
-            target = named[one.content_reference]
-            one.children, one.types = target.children, target.types
+    # the first occurrence wins
+    named = {name: node for node in reversed(sources) for name in (node.path, node.id)}
+    for node in everything:
+        for slice_ in node.slices:
+            if slice_.children:  # inherit the children that the slice does not redefine
+                slice_.children = {**node.children, **slice_.children}
+        if node.content_reference:
+            target = named[node.content_reference]
+            node.children, node.types = target.children, target.types
     return root
 
 
 def _all(element: Element) -> Iterator[Element]:
-    """Itself and all below it, each once: what refers to the element around it has it below."""
+    """Yield the element and each of its descendants once. Content references can make the tree cyclic."""
     waiting, seen = [element], set()
-    for one in waiting:
-        if id(one) not in seen:
-            seen.add(id(one))
-            yield one
-            waiting += one.children.values()
-            waiting += one.slices
+    for node in waiting:
+        if id(node) not in seen:
+            seen.add(id(node))
+            yield node
+            waiting += node.children.values()
+            waiting += node.slices
 
 
 def _type(definition: Mapping[str, Any]) -> ElementType:
     code: str = definition["code"]
     if code.startswith("http://hl7.org/fhirpath/"):
-        found = [one["valueUrl"] for one in definition.get("extension", ()) if one["url"] == _FHIR_TYPE]
-        code = found[0] if found else code.rpartition(".")[2].lower()
+        type_names = [
+            extension["valueUrl"]
+            for extension in definition.get("extension", ())
+            if extension["url"] == _FHIR_TYPE
+        ]
+        code = type_names[0] if type_names else code.rpartition(".")[2].lower()
     return ElementType(
         code=code,
         profiles=tuple(definition.get("profile", ())),
@@ -212,7 +226,11 @@ def _type(definition: Mapping[str, Any]) -> ElementType:
 def _binding(definition: Mapping[str, Any]) -> Binding | None:
     if "valueSet" not in definition:
         return None
-    limits = [one["valueCanonical"] for one in definition.get("extension", ()) if one["url"] == MAX_VALUE_SET]
+    limits = [
+        extension["valueCanonical"]
+        for extension in definition.get("extension", ())
+        if extension["url"] == MAX_VALUE_SET
+    ]
     return Binding(
         strength=definition["strength"],
         value_set=definition["valueSet"],
@@ -224,12 +242,17 @@ def _slicing(definition: Mapping[str, Any] | None) -> Slicing | None:
     if definition is None:
         return None
     return Slicing(
-        discriminators=tuple((one["type"], one["path"]) for one in definition.get("discriminator", ())),
+        discriminators=tuple(
+            (discriminator["type"], discriminator["path"])
+            for discriminator in definition.get("discriminator", ())
+        ),
         rules=definition["rules"],
         is_ordered=definition.get("ordered", False),
     )
 
 
 def _value(definition: Mapping[str, Any], name: str) -> Any:
-    """Of `fixedCode`, `patternCodeableConcept` and so on."""
+    """Return the value of the key that starts with `name`, such as `fixedCode` or
+    `patternCodeableConcept`.
+    """
     return next((value for key, value in definition.items() if key.startswith(name)), None)

@@ -1,4 +1,4 @@
-"""Which codes a value set has, as far as the definitions here can say."""
+"""Value set membership, as far as the available definitions can determine it."""
 
 from __future__ import annotations
 
@@ -13,31 +13,39 @@ from drivers.fhir.fhirpath.errors import EvaluationError
 from drivers.fhir.fhirpath.patterns import is_full_match
 
 _MEDIA_TYPES: Final = "http://www.rfc-editor.org/bcp/bcp13.txt"  # the standard uses it like a value set
-_IMPORTS_MAX: Final = 20  # value sets within value sets
+_IMPORTS_MAX: Final = 20  # maximum nesting of imported value sets
 _PARENT: Final = frozenset({"parent", "subsumedBy"})
 
 
 class ValueSet:
-    """The codes of each system, and for some systems what can be said of other codes."""
+    """The listed codes of a value set by system, plus predicates for systems whose codes cannot all be
+    listed.
+    """
 
     __slots__ = ("codes", "every_code", "unknown")
 
     def __init__(self, codes: Mapping[str, Collection[str]], unknown: Mapping[str, HasCode]) -> None:
-        """`unknown`: of these systems, other codes than those in `codes` may belong to it too."""
+        """Create a value set.
+
+        `unknown` has a predicate for each system that may have members besides `codes`.
+        """
         self.codes: Final = codes
         self.unknown: Final = unknown
         self.every_code: Final = frozenset().union(*codes.values())
 
     def contains(self, system: str | None, code: str) -> bool | None:
-        """None: nobody here can say. `system` None: that of the element, a `code`."""
+        """Return whether a code is a member, or None if undetermined.
+
+        `system` is None for an element of type `code`.
+        """
         if code in (self.every_code if system is None else self.codes.get(system, ())):
             return True
-        asked = self.unknown.values() if system is None else [self.unknown.get(system, _has_none)]
-        return _any(has_code(code) for has_code in asked)
+        predicates = self.unknown.values() if system is None else [self.unknown.get(system, _has_none)]
+        return _any(has_code(code) for has_code in predicates)
 
 
 class ValueSets:
-    """Those of the definitions. Each is worked out on first use."""
+    """The value sets of a `Definitions` object. Each is expanded on first use."""
 
     def __init__(self, definitions: Definitions) -> None:
         self._definitions: Final = definitions
@@ -50,38 +58,41 @@ class ValueSets:
         self._names: Final[dict[str, Mapping[str, Sequence[str]]]] = {}
 
     def find(self, canonical: str) -> ValueSet | None:
-        """By `url` or `url|version`. None: it is not here."""
+        """Return the value set with this `url` or `url|version`, or None if it is unavailable."""
         return self._find(canonical, 0)
 
     def is_member(self, canonical: str, value: Any) -> bool | None:
-        """Whether a code, or one coding of a Coding, CodeableConcept or Quantity, is in a value set."""
-        found = self.find(canonical)
-        if found is None:
+        """Return whether a code, or any coding of a Coding, CodeableConcept or Quantity, is in a value set.
+
+        Return None if that cannot be determined.
+        """
+        value_set = self.find(canonical)
+        if value_set is None:
             return None
         if isinstance(value, str):
-            return found.contains(None, value)
+            return value_set.contains(None, value)
         codings = value.get("coding", (value,)) if isinstance(value, dict) else ()
         pairs = [
-            (one.get("system", ""), one.get("code"))
-            for one in (codings if isinstance(codings, list | tuple) else ())
-            if isinstance(one, dict)
+            (coding.get("system", ""), coding.get("code"))
+            for coding in (codings if isinstance(codings, list | tuple) else ())
+            if isinstance(coding, dict)
         ]
-        answers = [
-            found.contains(system, code)
+        results = [
+            value_set.contains(system, code)
             for system, code in pairs
             if isinstance(system, str) and isinstance(code, str)
         ]
-        return True if True in answers else None if None in answers else False
+        return True if True in results else None if None in results else False
 
     def codes_of(self, system: str) -> frozenset[str] | None:
-        """All codes of a code system. None: they are not here."""
+        """Return all codes of a code system, or None if the complete system is unavailable."""
         if system not in self._systems:
-            is_whole = self._content_of(system) == "complete"
-            self._systems[system] = frozenset(self._concepts(system)) if is_whole else None
+            is_complete = self._content_of(system) == "complete"
+            self._systems[system] = frozenset(self._concepts(system)) if is_complete else None
         return self._systems[system]
 
     def has_code(self, system: str, code: str) -> bool | None:
-        """None: nobody here can say."""
+        """Return whether a code system contains a code, or None if that cannot be determined."""
         if not self._is_here(system):
             return BY_FORM.get(system, nobody_knows)(code)
         codes = self.codes_of(system)
@@ -90,7 +101,7 @@ class ValueSets:
         return code in self.some_codes_of(system) or BY_FORM.get(system, nobody_knows)(code)
 
     def some_codes_of(self, system: str) -> frozenset[str]:
-        """Those that are here."""
+        """Return the codes of a system that are available, which may be only some of them."""
         if not self._is_here(system):
             return frozenset()
         if system not in self._some_codes:
@@ -101,25 +112,29 @@ class ValueSets:
         return self._some_codes[system]
 
     def names_of(self, system: str, code: str) -> Sequence[str]:
-        """What a code can be called. Empty: nobody here can say."""
+        """Return the display names of a code, or an empty sequence if they are unknown."""
         if system not in self._names:
-            self._names[system] = {code: _names_of(one) for code, one in self._concepts(system).items()}
+            self._names[system] = {
+                code: _names_of(concept) for code, concept in self._concepts(system).items()
+            }
         return self._names[system].get(code, ())
 
     def code_called(self, system: str, name: str) -> str:
-        """The code of a code system that has this name, such as M for Married. Empty: there is none."""
-        wanted = plain_name(name)
+        """Return the code with this display name, such as M for Married, or an empty string if
+        there is none.
+        """
+        normalised = plain_name(name)
         return next(
             (
                 code
                 for code in self._concepts(system)
-                if wanted in map(plain_name, self.names_of(system, code))
+                if normalised in map(plain_name, self.names_of(system, code))
             ),
             "",
         )
 
     def _in_any_case(self, system: str) -> frozenset[str]:
-        """The codes in small letters, if that makes no difference; else none."""
+        """Return the case-folded codes of a case-insensitive system, otherwise an empty set."""
         if system not in self._small_codes:
             is_same = (self._definitions.resource(system) or {}).get("caseSensitive") is False
             codes = (self.codes_of(system) or frozenset()) if is_same else ()
@@ -127,30 +142,37 @@ class ValueSets:
         return self._small_codes[system]
 
     def _is_here(self, system: str) -> bool:
-        """At least some of its codes."""
+        """Return whether at least some codes of the system are available."""
         return system in LISTED or self._definitions.has(system)
 
     def _content_of(self, system: str) -> str:
-        found = self._definitions.resource(system)
-        is_system = found is not None and found["resourceType"] == "CodeSystem"
-        return str(found.get("content", "")) if found is not None and is_system else ""
+        definition = self._definitions.resource(system)
+        is_system = definition is not None and definition["resourceType"] == "CodeSystem"
+        return str(definition.get("content", "")) if definition is not None and is_system else ""
 
     def _concepts(self, system: str) -> Mapping[str, Mapping[str, Any]]:
         definition = self._definitions.resource(system) or {}
-        return {one["code"]: one for one in _below(definition.get("concept", ()))}
+        return {concept["code"]: concept for concept in _below(definition.get("concept", ()))}
 
     def _find(self, canonical: str, depth: int) -> ValueSet | None:
         if canonical not in self._value_sets:
-            found = self._definitions.resource(canonical)
-            is_value_set = found is not None and found["resourceType"] == "ValueSet" and depth < _IMPORTS_MAX
+            definition = self._definitions.resource(canonical)
+            is_value_set = (
+                definition is not None and definition["resourceType"] == "ValueSet" and depth < _IMPORTS_MAX
+            )
             try:
-                self._value_sets[canonical] = self._read(found, depth) if found and is_value_set else None
-            except (KeyError, TypeError, AttributeError, ValueError):  # a user's, with values of other types
+                self._value_sets[canonical] = (
+                    self._read(definition, depth) if definition and is_value_set else None
+                )
+            # a user-supplied definition with values of the wrong type
+            except (KeyError, TypeError, AttributeError, ValueError):
                 self._value_sets[canonical] = None
         return self._value_sets[canonical]
 
     def _read(self, definition: Mapping[str, Any], depth: int) -> ValueSet | None:
-        """By its rules, or as somebody else has worked it out who has more code systems."""
+        """Build a value set from its rules, or from its precomputed expansion if the rules need unavailable
+        systems.
+        """
         composed = self._composed(definition.get("compose"), depth)
         if composed is not None and not composed.unknown:
             return composed
@@ -159,34 +181,34 @@ class ValueSets:
     def _composed(self, compose: Mapping[str, Any] | None, depth: int) -> ValueSet | None:
         if compose is None:
             return None
-        included = [self._rule(one, depth) for one in compose.get("include", ())]
-        excluded = [self._rule(one, depth) for one in compose.get("exclude", ())]
+        included = [self._rule(rule, depth) for rule in compose.get("include", ())]
+        excluded = [self._rule(rule, depth) for rule in compose.get("exclude", ())]
         if None in included or None in excluded:
             return None
-        wanted = _united(one for one in included if one is not None)
-        gone = _united(one for one in excluded if one is not None)
-        return _without(wanted, gone) if excluded else wanted
+        all_included = _united(part for part in included if part is not None)
+        all_excluded = _united(part for part in excluded if part is not None)
+        return _without(all_included, all_excluded) if excluded else all_included
 
     def _rule(self, rule: Mapping[str, Any], depth: int) -> ValueSet | None:
-        """What an `include` or `exclude` names. All that it says has to be met."""
-        parts = [self._find(one, depth + 1) for one in rule.get("valueSet", ())]
+        """Return the codes that an `include` or `exclude` rule selects. All its conditions must hold."""
+        parts = [self._find(canonical, depth + 1) for canonical in rule.get("valueSet", ())]
         if "system" in rule:
             parts.append(self._of_system(rule))
         if not parts or None in parts:
             return None
-        first, *others = [one for one in parts if one is not None]
-        for one in others:
-            first = _common(first, one)
+        first, *others = [part for part in parts if part is not None]
+        for part in others:
+            first = _common(first, part)
         return first
 
     def _of_system(self, rule: Mapping[str, Any]) -> ValueSet:
         system = rule["system"]
         if "concept" in rule:
-            return ValueSet({system: frozenset(one["code"] for one in rule["concept"])}, {})
+            return ValueSet({system: frozenset(concept["code"] for concept in rule["concept"])}, {})
         codes, filters = self.codes_of(system), rule.get("filter", ())
-        for one in filters:
-            found = None if codes is None else self._filtered(system, one)
-            codes = None if found is None or codes is None else codes & found
+        for code_filter in filters:
+            matching = None if codes is None else self._filtered(system, code_filter)
+            codes = None if matching is None or codes is None else codes & matching
         if codes is not None:
             in_any_case = self._in_any_case(system) & frozenset(map(str.casefold, codes))
             others = {system: partial(_has_in_any_case, in_any_case)} if in_any_case else {}
@@ -194,7 +216,7 @@ class ValueSets:
         return ValueSet({}, {system: nobody_knows if filters else partial(self.has_code, system)})
 
     def _filtered(self, system: str, rule: Mapping[str, Any]) -> frozenset[str] | None:
-        """None: a filter that asks for what is not here."""
+        """Return the codes that pass a filter, or None if it cannot be evaluated."""
         concepts = self._concepts(system)
         codes = frozenset(concepts)
         kind, value = rule["op"], rule["value"]
@@ -202,7 +224,7 @@ class ValueSets:
             return None
         if kind == "regex":
             try:
-                return frozenset(one for one in codes if is_full_match(one, value))
+                return frozenset(code for code in codes if is_full_match(code, value))
             except EvaluationError:
                 return None
         if kind == "=":
@@ -218,7 +240,7 @@ class ValueSets:
 
 
 def plain_name(name: str) -> str:
-    """Without what makes no difference between names."""
+    """Normalise the case and whitespace of a display name for comparison."""
     return " ".join(name.casefold().split())
 
 
@@ -230,63 +252,66 @@ def _has_none(_code: str) -> bool:
     return False
 
 
-def _any(answers: Iterable[bool | None]) -> bool | None:
-    found = list(answers)
-    return True if True in found else None if None in found else False
+def _any(results: Iterable[bool | None]) -> bool | None:
+    values = list(results)
+    return True if True in values else None if None in values else False
 
 
 def _below(concepts: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
-    """These, and all that stand below them."""
+    """Yield these concepts and all their descendants."""
     waiting = list(concepts)
     while waiting:
-        one = waiting.pop()
-        yield one
-        waiting += one.get("concept", ())
+        concept = waiting.pop()
+        yield concept
+        waiting += concept.get("concept", ())
 
 
 def _descendants(concepts: Mapping[str, Mapping[str, Any]], top: str) -> frozenset[str]:
-    """A code with all below it: those that stand in it, or that name it as their parent."""
+    """Return a code and all its descendants: concepts nested in it, or that name it as their parent."""
     children: defaultdict[str, list[str]] = defaultdict(list)
     for code, concept in concepts.items():
-        children[code] += [one["code"] for one in concept.get("concept", ())]
-        for one in concept.get("property", ()):
-            if one["code"] in _PARENT:
-                children[next((value for name, value in one.items() if name != "code"), "")].append(code)
-    found: set[str] = set()
+        children[code] += [child["code"] for child in concept.get("concept", ())]
+        for prop in concept.get("property", ()):
+            if prop["code"] in _PARENT:
+                children[next((value for name, value in prop.items() if name != "code"), "")].append(code)
+    descendants: set[str] = set()
     waiting = [top] if top in concepts else []
     while waiting:
         code = waiting.pop()
-        if code not in found:
-            found.add(code)
+        if code not in descendants:
+            descendants.add(code)
             waiting += children[code]
-    return frozenset(found)
+    return frozenset(descendants)
 
 
 def _names_of(concept: Mapping[str, Any]) -> Sequence[str]:
-    names = [concept.get("display"), *(one.get("value") for one in concept.get("designation", ()))]
+    names = [
+        concept.get("display"),
+        *(designation.get("value") for designation in concept.get("designation", ())),
+    ]
     return tuple(name for name in names if isinstance(name, str))
 
 
 def _expanded(expansion: Mapping[str, Any] | None) -> ValueSet | None:
-    """Somebody else worked it out, perhaps only a page of it."""
+    """Build a value set from a precomputed expansion, which may be only one page of it."""
     if expansion is None:
         return None
     codes: dict[str, set[str]] = {}
     count = 0
-    for one in _contains(expansion):
+    for item in _contains(expansion):
         count += 1
-        if "code" in one and not one.get("abstract"):
-            codes.setdefault(one.get("system", ""), set()).add(one["code"])
-    is_whole = expansion.get("total", count) <= count and not expansion.get("extension")
-    return ValueSet(codes, {} if is_whole else dict.fromkeys(codes, nobody_knows))
+        if "code" in item and not item.get("abstract"):
+            codes.setdefault(item.get("system", ""), set()).add(item["code"])
+    is_complete = expansion.get("total", count) <= count and not expansion.get("extension")
+    return ValueSet(codes, {} if is_complete else dict.fromkeys(codes, nobody_knows))
 
 
 def _contains(expansion: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
     waiting = list(expansion.get("contains", ()))
     while waiting:
-        one = waiting.pop()
-        yield one
-        waiting += one.get("contains", ())
+        item = waiting.pop()
+        yield item
+        waiting += item.get("contains", ())
 
 
 def _united(parts: Iterable[ValueSet]) -> ValueSet:
@@ -296,44 +321,46 @@ def _united(parts: Iterable[ValueSet]) -> ValueSet:
         for system, has_code in part.unknown.items():
             before = unknown.get(system, has_code)
             unknown[system] = has_code if before is has_code else partial(_has_either, before, has_code)
-        for system, found in part.codes.items():
-            codes[system] = frozenset(codes.get(system, ())).union(found)
+        for system, system_codes in part.codes.items():
+            codes[system] = frozenset(codes.get(system, ())).union(system_codes)
     return ValueSet(codes, unknown)
 
 
-def _has_either(one: HasCode, other: HasCode, code: str) -> bool | None:
-    return _any((one(code), other(code)))
+def _has_either(first: HasCode, other: HasCode, code: str) -> bool | None:
+    return _any((first(code), other(code)))
 
 
-def _common(one: ValueSet, other: ValueSet) -> ValueSet:
-    """What both have."""
-    systems = (one.codes.keys() | one.unknown.keys()) & (other.codes.keys() | other.unknown.keys())
-    open_ones = systems & (one.unknown.keys() | other.unknown.keys())
+def _common(first: ValueSet, other: ValueSet) -> ValueSet:
+    """Return the intersection of two value sets."""
+    systems = (first.codes.keys() | first.unknown.keys()) & (other.codes.keys() | other.unknown.keys())
+    open_systems = systems & (first.unknown.keys() | other.unknown.keys())
     codes = {
-        system: frozenset(one.codes[system]).intersection(other.codes[system])
-        for system in systems - open_ones
+        system: frozenset(first.codes[system]).intersection(other.codes[system])
+        for system in systems - open_systems
     }
-    return ValueSet(codes, {system: partial(_has_both, one, other, system) for system in open_ones})
+    return ValueSet(codes, {system: partial(_has_both, first, other, system) for system in open_systems})
 
 
-def _has_both(one: ValueSet, other: ValueSet, system: str, code: str) -> bool | None:
-    answers = (one.contains(system, code), other.contains(system, code))
-    return False if False in answers else None if None in answers else True
+def _has_both(first: ValueSet, other: ValueSet, system: str, code: str) -> bool | None:
+    results = (first.contains(system, code), other.contains(system, code))
+    return False if False in results else None if None in results else True
 
 
-def _without(wanted: ValueSet, gone: ValueSet) -> ValueSet:
-    """What the first has and the second has not."""
-    open_ones = wanted.unknown.keys() | (gone.unknown.keys() & wanted.codes.keys())
+def _without(included: ValueSet, excluded: ValueSet) -> ValueSet:
+    """Return the difference of two value sets."""
+    open_systems = included.unknown.keys() | (excluded.unknown.keys() & included.codes.keys())
     codes = {
-        system: frozenset(found).difference(gone.codes.get(system, ()))
-        for system, found in wanted.codes.items()
-        if system not in open_ones
+        system: frozenset(system_codes).difference(excluded.codes.get(system, ()))
+        for system, system_codes in included.codes.items()
+        if system not in open_systems
     }
-    return ValueSet(codes, {system: partial(_has_first, wanted, gone, system) for system in open_ones})
+    return ValueSet(
+        codes, {system: partial(_has_first, included, excluded, system) for system in open_systems}
+    )
 
 
-def _has_first(wanted: ValueSet, gone: ValueSet, system: str, code: str) -> bool | None:
-    answers = (wanted.contains(system, code), gone.contains(system, code))
-    if answers[0] is False or answers[1] is True:
+def _has_first(included: ValueSet, excluded: ValueSet, system: str, code: str) -> bool | None:
+    results = (included.contains(system, code), excluded.contains(system, code))
+    if results[0] is False or results[1] is True:
         return False
-    return None if None in answers else True
+    return None if None in results else True

@@ -1,4 +1,4 @@
-"""What compiled expressions are made of."""
+"""The building blocks of compiled FHIRPath expressions."""
 
 from __future__ import annotations
 
@@ -12,11 +12,14 @@ from drivers.fhir.fhirpath.syntax import Child, Literal, Node, contains_variable
 
 Items: TypeAlias = Sequence[Any]
 Run: TypeAlias = Callable[[Items, Context], Items]
-"""Gets `$this`, which is one item or none, and gives what the expression finds there. Nobody changes it."""
+"""A compiled expression.
+
+It takes `$this` (one item or none) and returns a result that must not be modified.
+"""
 Truth: TypeAlias = Callable[[Items, Context], bool | None]
-"""The same as one Boolean; None is `{}`."""
+"""A compiled expression that returns a single Boolean, or None for the empty collection `{}`."""
 Kinds: TypeAlias = frozenset[ValueType] | None
-"""The types that values can have; None: any."""
+"""The possible types of a result; None means any type."""
 
 NOTHING: Final[Items] = ()
 _TRUE: Final[Items] = (True,)
@@ -24,7 +27,7 @@ _FALSE: Final[Items] = (False,)
 
 
 class Compiled(NamedTuple):
-    """An expression. One whose answer is a Boolean has `truth`."""
+    """A compiled expression with its possible result types. `truth` is set if the result is a Boolean."""
 
     run: Run
     kinds: Kinds = None
@@ -32,17 +35,19 @@ class Compiled(NamedTuple):
 
 
 def of_truth(truth: Truth) -> Compiled:
-    """An expression whose answer is a Boolean."""
+    """Wrap a Boolean function as a compiled expression."""
 
     def run(this: Items, context: Context) -> Items:
-        found = truth(this, context)
-        return NOTHING if found is None else _TRUE if found else _FALSE
+        result = truth(this, context)
+        return NOTHING if result is None else _TRUE if result else _FALSE
 
     return Compiled(run, frozenset(), truth)
 
 
 def truth_of(compiled: Compiled) -> Truth:
-    """The expression where a Boolean is needed ("Singleton Evaluation of Collections")."""
+    """Return a function that evaluates the expression as a Boolean ("Singleton Evaluation of
+    Collections").
+    """
     if compiled.truth is not None:
         return compiled.truth
     run = compiled.run
@@ -54,7 +59,10 @@ def truth_of(compiled: Compiled) -> Truth:
 
 
 def boolean(items: Items) -> bool | None:
-    """One item that is no Boolean is true. Raises `EvaluationError` for several."""
+    """Convert a collection to a Boolean.
+
+    A single non-Boolean item is true; several items raise `EvaluationError`.
+    """
     if not items:
         return None
     if len(items) > 1:
@@ -64,7 +72,10 @@ def boolean(items: Items) -> bool | None:
 
 
 def single(items: Items) -> Any:
-    """The value of the only item; None: there is none. Raises `EvaluationError` for several."""
+    """Return the value of the only item, or None if there is none.
+
+    Raises `EvaluationError` for several items.
+    """
     if not items:
         return None
     if len(items) > 1:
@@ -73,19 +84,18 @@ def single(items: Items) -> Any:
 
 
 class Numbered(tuple[Any, ...]):
-    """`$this` that knows its place among the others."""
+    """A `$this` that also carries its index in the input collection, for `$index`."""
 
     place: int
 
-    def __new__(cls, item: Any, place: int) -> Self:
-        """Of one item."""
-        made = super().__new__(cls, (item,))
-        made.place = place
-        return made
+    def __new__(cls, item: Any, index: int) -> Self:
+        instance = super().__new__(cls, (item,))
+        instance.place = index
+        return instance
 
 
 class Invocation:
-    """A call of a function while it is compiled."""
+    """A function call that is being compiled."""
 
     def __init__(
         self,
@@ -97,7 +107,7 @@ class Invocation:
         compile_node: Callable[[Node, Kinds], Compiled],
         outer: Kinds,
     ) -> None:
-        """`outer`: of `$this` where the call stands."""
+        """Create the call. `outer` gives the possible types of `$this` at the call site."""
         self.name: Final = name
         self.source: Final = source
         self.arguments: Final = arguments
@@ -106,25 +116,30 @@ class Invocation:
         self._outer: Final = outer
 
     def on_items(self, number: int) -> Compiled:
-        """An argument that is asked of what stands before: of each item, or of all at once."""
+        """Compile an argument that is evaluated on the function's input, either per item or on all items at
+        once.
+        """
         return self._compile(self.arguments[number], self.source.kinds)
 
     def on_any(self, number: int) -> Compiled:
-        """An argument that is asked of items of any type, such as those that it found before."""
+        """Compile an argument that is evaluated on items of any type, such as its own earlier results."""
         return self._compile(self.arguments[number], None)
 
     def outside(self, number: int) -> Compiled:
-        """An argument that is asked once, where the call stands."""
+        """Compile an argument that is evaluated once, in the context of the call site."""
         return self._compile(self.arguments[number], self._outer)
 
     def spread(self) -> Callable[[Items], Iterable[Items]]:
-        """Makes `$this` of each item for its arguments, with `$index` where one asks for it."""
+        """Return a function that wraps each item as `$this`, adding `$index` if an argument uses it."""
         if any(contains_variable(argument, "$index") for argument in self.arguments):
             return lambda items: [Numbered(item, number) for number, item in enumerate(items)]
         return zip
 
     def type_name(self) -> str:
-        """The argument of `ofType(Quantity)`. Raises `ExpressionError`."""
+        """Return the type name that is the first argument, as in `ofType(Quantity)`.
+
+        Raises `ExpressionError`.
+        """
         parts: list[str] = []
         node: Node | None = self.arguments[0]
         if isinstance(node, Literal) and isinstance(node.value, str):
@@ -133,7 +148,7 @@ class Invocation:
             parts.append(node.name)
             node = node.source
         if node is not None:
-            raise ExpressionError(f"expected the name of a type in {self.name}()")
+            raise ExpressionError(f"expected a type name in {self.name}()")
         return ".".join(reversed(parts))
 
 
@@ -141,9 +156,9 @@ Build: TypeAlias = Callable[[Invocation], Compiled]
 
 
 class Function(NamedTuple):
-    """How a function is compiled, and how many arguments it takes."""
+    """A FHIRPath function: how to compile it, and its minimum and maximum number of arguments."""
 
     build: Build
     least: int = 0
     most: int = 0
-    is_iterating: bool = False  # its arguments are asked of each item
+    is_iterating: bool = False  # its arguments are evaluated for each item

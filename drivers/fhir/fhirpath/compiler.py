@@ -46,19 +46,20 @@ _FALSE_OF_NOTHING: Final = frozenset({"is", "startsWith", "endsWith", "contains"
 
 
 class Compiler:
-    """For the types of some definitions."""
+    """Compiler of FHIRPath syntax trees for the types of one set of definitions."""
 
     def __init__(self, types: Types, *, unknown: list[str] | None = None) -> None:
-        """`unknown`: for rules. It gets what is said of elements that no definition has; they are `{}`.
+        """Create a compiler. Pass the list `unknown` to compile invariants.
 
-        A rule raises `Undecidable`, not `{}`, where precision or units leave an answer open.
+        It collects a message for each undefined element, which then evaluates to `{}`. An invariant also
+        raises `Undecidable` instead of returning `{}` if precision or units make the result indeterminate.
         """
         self._types: Final = types
         self._is_rule: Final = unknown is not None
         self._unknown: Final = unknown
 
     def compile(self, node: Node, this: Kinds) -> Compiled:
-        """`this`: what `$this` can be. Raises `ExpressionError`."""
+        """Compile a node. `this` gives the possible types of `$this`. Raises `ExpressionError`."""
         compiled = self._compiled(node, this)
         if isinstance(node, Literal | Variable) or not _is_constant(node):
             return compiled
@@ -66,8 +67,8 @@ class Compiler:
 
     def _compiled(self, node: Node, this: Kinds) -> Compiled:
         if isinstance(node, Literal):
-            answer = () if node.value is None else (node.value,)
-            return Compiled(lambda _items, _context: answer, frozenset())
+            result = () if node.value is None else (node.value,)
+            return Compiled(lambda _items, _context: result, frozenset())
         if isinstance(node, Child):
             return self._child(node, this)
         if isinstance(node, Call):
@@ -75,7 +76,7 @@ class Compiler:
         if isinstance(node, Operation):
             return self._operation(node, this)
         if isinstance(node, Chain):
-            operands = [self.compile(one, this) for one in node.operands]
+            operands = [self.compile(operand, this) for operand in node.operands]
             return _union(operands) if node.operator == "|" else compiled_logic(node.operator, operands)
         if isinstance(node, TypeTest):
             operand = self.compile(node.operand, this)
@@ -94,8 +95,8 @@ class Compiler:
             named = types.named(name) if node.source is None else None
             if name in Quantity._fields and not source.kinds:
                 return _quantity_part(run, name)
-            if named is not None and any(named.name in one.names for one in source.kinds or ()):
-                return source  # Patient.name where a Patient stands
+            if named is not None and any(named.name in kind.names for kind in source.kinds or ()):
+                return source  # a leading type name, such as Patient.name evaluated on a Patient
             reason = _unknown_element(name, source.kinds or ())
             if self._unknown is None or not source.kinds:
                 raise ExpressionError(reason)
@@ -103,18 +104,18 @@ class Compiler:
             return Compiled(lambda _items, _context: ())
 
         def child(items: Items, context: Context) -> Items:
-            found: list[Any] = []
+            children: list[Any] = []
             for item in run(items, context):
                 if type(item) is TypedValue:
-                    add_named(types, found, item, name)
-            return found
+                    add_named(types, children, item, name)
+            return children
 
         if kinds is not None or node.source is not None or not name[0].isupper():
             return Compiled(child, kinds)
         return Compiled(self._child_or_type(child, name), None)
 
     def _child_or_type(self, child: Run, name: str) -> Run:
-        """The first name where nobody knows what stands there."""
+        """Compile a leading name when the input type is unknown: it may be the type's name or a child's."""
         return lambda items, context: (
             items
             if items and type(items[0]) is TypedValue and name in items[0].type.names
@@ -127,11 +128,11 @@ class Compiler:
     def _call(self, node: Call, this: Kinds) -> Compiled:
         function = FUNCTIONS.get(node.name)
         if function is None:
-            raise ExpressionError(f"found the function {node.name}(), which is not known here")
+            raise ExpressionError(f"unknown function {node.name}()")
         if not function.least <= len(node.arguments) <= function.most:
-            expected = " or ".join(str(one) for one in sorted({function.least, function.most}))
+            expected = " or ".join(str(count) for count in sorted({function.least, function.most}))
             raise ExpressionError(
-                f"found {len(node.arguments)} arguments of {node.name}(), expected {expected}"
+                f"found {len(node.arguments)} arguments to {node.name}(), expected {expected}"
             )
         source = self._source(node.source, this)
         call = Invocation(
@@ -140,7 +141,9 @@ class Compiler:
         return self._asked(node.name, function.build(call))
 
     def _asked(self, name: str, compiled: Compiled) -> Compiled:
-        """In a rule, what is missing is of no type and has no text: so ref-1, bdl-8 and ras-2 are written."""
+        """In an invariant, make type and string tests false for an empty input, as ref-1, bdl-8 and ras-2
+        assume.
+        """
         if not self._is_rule or name not in _FALSE_OF_NOTHING:
             return compiled
         truth = truth_of(compiled)
@@ -182,9 +185,9 @@ class Compiler:
 
         def variable(_items: Items, context: Context) -> Items:
             if name[1:] not in context.variables:
-                raise EvaluationError(f"found the variable {name}, which has no value here")
-            found = context.variables[name[1:]]
-            return found if isinstance(found, list | tuple) else (found,)
+                raise EvaluationError(f"the variable {name} is not defined")
+            value = context.variables[name[1:]]
+            return value if isinstance(value, list | tuple) else (value,)
 
         return Compiled(variable)
 
@@ -193,19 +196,19 @@ class Compiler:
         any_resource = types.at("Resource")
 
         def resource(_items: Items, context: Context) -> Items:
-            found = context.root if is_root else context.resource
-            return (TypedValue(types.actual(any_resource, found), found),)
+            content = context.root if is_root else context.resource
+            return (TypedValue(types.actual(any_resource, content), content),)
 
         return resource
 
     def _index(self, node: Index, this: Kinds) -> Compiled:
-        source, place = self.compile(node.source, this), self.compile(node.index, this).run
+        source, run_index = self.compile(node.source, this), self.compile(node.index, this).run
         run = source.run
 
         def index(items: Items, context: Context) -> Items:
-            number = single(place(items, context))
+            number = single(run_index(items, context))
             if not isinstance(number, int) or isinstance(number, bool):
-                raise EvaluationError("found no whole number in [ ]")
+                raise EvaluationError("the index in [ ] is not an integer")
             return run(items, context)[number : number + 1] if number >= 0 else ()
 
         return Compiled(index, source.kinds)
@@ -220,35 +223,35 @@ class Compiler:
             if isinstance(value, Quantity):
                 return (Quantity(-value.value if is_minus else value.value, value.unit),)
             if not is_number(value):
-                raise EvaluationError(f"found another type of value behind {node.operator}")
+                raise EvaluationError(f"the operand of unary {node.operator} is not a number or quantity")
             return (-value if is_minus else value,)
 
         return Compiled(signed, frozenset())
 
 
 def _url_of(name: str) -> str:
-    """Of `%ucum` or `%vs-name`; empty: it is no such variable."""
-    found = _CONSTANTS.get(name, "")
+    """Return the URL for a constant such as `%ucum` or `%vs-name`, or an empty string for other variables."""
+    result = _CONSTANTS.get(name, "")
     for prefix, url in _PREFIXES.items():
         if name.startswith(prefix):
-            found = url + name.removeprefix(prefix)
-    return found
+            result = url + name.removeprefix(prefix)
+    return result
 
 
 def _once(run: Run) -> Run:
-    """For each resource."""
+    """Wrap an expression so that it is evaluated only once per resource."""
 
     def once(items: Items, context: Context) -> Items:
-        known = context.constants.get(run)
-        if known is None:
-            known = context.constants[run] = run(items, context)
-        return known
+        cached = context.constants.get(run)
+        if cached is None:
+            cached = context.constants[run] = run(items, context)
+        return cached
 
     return once
 
 
 def _is_constant(node: Node | None) -> bool:
-    """Whether it is the same for each `$this` in a resource."""
+    """Return whether a node has the same result for every `$this` within a resource."""
     if isinstance(node, Literal):
         return True
     if isinstance(node, Variable):
@@ -258,7 +261,7 @@ def _is_constant(node: Node | None) -> bool:
         is_iterating = function is not None and function.is_iterating
         return (
             _is_constant(node.source)
-            and (is_iterating or all(_is_constant(one) for one in node.arguments))
+            and (is_iterating or all(_is_constant(argument) for argument in node.arguments))
             and not contains_variable(node.arguments, "%context")
             and not contains_variable(node.arguments, "$total")
         )
@@ -269,39 +272,43 @@ def _is_constant(node: Node | None) -> bool:
     if isinstance(node, Operation):
         return _is_constant(node.left) and _is_constant(node.right)
     if isinstance(node, Chain):
-        return all(_is_constant(one) for one in node.operands)
+        return all(_is_constant(operand) for operand in node.operands)
     return node is not None and _is_constant(node.operand)
 
 
 def _quantity_part(run: Run, name: str) -> Compiled:
-    """`value` or `unit` of a Quantity that the expression made."""
+    """Compile access to the `value` or `unit` of a Quantity that the expression computed."""
     return Compiled(
         lambda items, context: [
-            getattr(one, name) for one in run(items, context) if isinstance(one, Quantity)
+            getattr(item, name) for item in run(items, context) if isinstance(item, Quantity)
         ],
         frozenset(),
     )
 
 
 def _union(operands: list[Compiled]) -> Compiled:
-    runs = [one.run for one in operands]
-    kinds = [one.kinds for one in operands]
-    joined = None if None in kinds else frozenset(kind for one in kinds if one is not None for kind in one)
+    runs = [operand.run for operand in operands]
+    kinds = [operand.kinds for operand in operands]
+    joined = (
+        None
+        if None in kinds
+        else frozenset(kind for operand_kinds in kinds if operand_kinds is not None for kind in operand_kinds)
+    )
     return Compiled(
-        lambda items, context: distinct([one for run in runs for one in run(items, context)]), joined
+        lambda items, context: distinct([item for run in runs for item in run(items, context)]), joined
     )
 
 
 def _kinds_of(source: Kinds, name: str) -> Kinds:
-    """Those of an element; None where the source can be anything."""
-    if source is None or any(one.is_abstract for one in source):
+    """Return the possible types of the child element `name`, or None if the source can have any type."""
+    if source is None or any(kind.is_abstract for kind in source):
         return None
-    return frozenset(step.type for one in source for step in one.step(name))
+    return frozenset(step.type for kind in source for step in kind.step(name))
 
 
 def _unknown_element(name: str, kinds: Iterable[ValueType]) -> str:
-    known = sorted({child.name for kind in kinds for child in kind.keys.values()})
-    near = difflib.get_close_matches(name, known, n=1)
+    element_names = sorted({child.name for kind in kinds for child in kind.keys.values()})
+    near = difflib.get_close_matches(name, element_names, n=1)
     hint = f" (did you mean {near[0]}?)" if near else ""
-    where = " or ".join(sorted(kind.path for kind in kinds)[:3]) or "a value"
-    return f"found {name!r}, expected an element of {where}{hint}"
+    parents = " or ".join(sorted(kind.path for kind in kinds)[:3]) or "a value"
+    return f"found {name!r}, expected an element of {parents}{hint}"

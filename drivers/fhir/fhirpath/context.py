@@ -1,4 +1,4 @@
-"""What an expression can ask for beside the value that it stands at."""
+"""The evaluation context: what an expression can access besides its current value."""
 
 from __future__ import annotations
 
@@ -8,13 +8,16 @@ from typing import Any, Final
 from drivers.fhir.fhirpath.errors import Undecidable
 from drivers.fhir.fhirpath.temporal import Temporal
 
-# Limit (FHIR): Values that the FHIRPath rules of one resource may touch.
-# Beyond: The remaining rules are reported as not checked.
+# Limit (FHIR): Values that the FHIRPath invariants of one resource may visit.
+# Beyond: The remaining invariants are reported as not checked.
 STEPS_MAX: Final = 500_000
 
 
 class Context:
-    """Of one resource. Expressions keep in it what is the same for each of its elements."""
+    """The evaluation context for one resource.
+
+    It caches results that are the same for all of its elements.
+    """
 
     __slots__ = (
         "conforms", "constants", "is_member", "now", "resolve", "resource", "root", "start", "steps_left",
@@ -32,12 +35,14 @@ class Context:
         variables: Mapping[str, Any] | None = None,
         now: Temporal | None = None,
     ) -> None:
-        """`%resource` is `resource`, `%rootResource` is `root`: the one that contains it, else itself.
+        """Create a context.
 
-        `resolve`: the resource that a reference names, None where it is not here; `#id` is found without it.
-        `is_member`: whether a code, Coding or CodeableConcept (as JSON) is in the value set of this URL.
-        `conforms`: whether a resource or element follows the profile of this URL.
-        Both: None where nobody can say.
+        `%resource` is `resource`; `%rootResource` is `root`, its container or else itself.
+
+        `resolve` returns the target of a reference, or None if it is unavailable; `#id` is resolved without
+        it. `is_member` returns whether a code, Coding or CodeableConcept (as JSON) is in the value set with
+        this URL. `conforms` returns whether a resource or element conforms to the profile with this URL. The
+        last two return None if the result cannot be determined.
         """
         self.resource: Final = resource
         self.root: Final = resource if root is None else root
@@ -52,7 +57,7 @@ class Context:
         self.steps_left = STEPS_MAX
 
     def spend(self, steps: int) -> None:
-        """Count work. Raises `Undecidable` when it gets too much."""
+        """Deduct steps from the evaluation budget. Raises `Undecidable` when it is exhausted."""
         self.steps_left -= steps
         if self.steps_left < 0:
-            raise Undecidable(f"found more than {STEPS_MAX} steps of work, expected a smaller resource")
+            raise Undecidable(f"found more than {STEPS_MAX} evaluation steps, expected a smaller resource")

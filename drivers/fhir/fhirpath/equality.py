@@ -1,4 +1,4 @@
-"""Which values are equal, equivalent, less or greater. FHIRPath N1, "Equality" and "Comparison"."""
+"""Equality, equivalence and ordering of values. FHIRPath N1, "Equality" and "Comparison"."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ _NUMBERS: Final = (int, Decimal)
 
 
 def is_number(value: Any) -> bool:
-    """Integer or Decimal."""
+    """Return whether a value is an Integer or a Decimal."""
     return isinstance(value, _NUMBERS) and not isinstance(value, bool)
 
 
 def _matched(left: Any, right: Any) -> tuple[Any, Any]:
-    """The implicit conversions: a number to a Quantity, and a text that is compared with a time."""
+    """Apply implicit conversions to two operands: a number to a Quantity, and a string to a date or time."""
     if isinstance(left, Quantity) and is_number(right):
         return left, Quantity(Decimal(right))
     if isinstance(right, Quantity) and is_number(left):
@@ -37,7 +37,7 @@ def _matched(left: Any, right: Any) -> tuple[Any, Any]:
 
 
 def are_equal(left: Any, right: Any) -> bool | None:
-    """`=` of two items. None: their precision or their units leave it open."""
+    """Evaluate `=` for two items. Return None if their precision or units make the result indeterminate."""
     left, right = system_value(left), system_value(right)
     if type(left) is type(right) is str:
         return bool(left == right)
@@ -45,31 +45,35 @@ def are_equal(left: Any, right: Any) -> bool | None:
     if isinstance(left, Temporal) and isinstance(right, Temporal):
         if (left.kind == "Time") != (right.kind == "Time"):
             return False
-        found = left.compare(right)
+        order = left.compare(right)
     elif isinstance(left, Quantity) and isinstance(right, Quantity):
-        found = compare_quantities(left, right)
+        order = compare_quantities(left, right)
     else:
         return bool(equality_key(left) == equality_key(right))
-    return None if found is None else found == 0
+    return None if order is None else order == 0
 
 
 def are_collections_equal(left: Sequence[Any], right: Sequence[Any]) -> bool | None:
-    """`=`. None where one of them is empty."""
+    """Evaluate `=` for two collections. Return None if either is empty."""
     if not left or not right:
         return None
     if len(left) != len(right):
         return False
-    found: bool | None = True
-    for one, two in zip(left, right, strict=True):
-        is_equal = are_equal(one, two)
+    result: bool | None = True
+    for left_item, right_item in zip(left, right, strict=True):
+        is_equal = are_equal(left_item, right_item)
         if is_equal is False:
             return False
-        found = found and is_equal
-    return found
+        result = result and is_equal
+    return result
 
 
 def compare(left: Any, right: Any) -> int | None:
-    """-1, 0 or 1 of two items; None: their precision or units leave it open. Raises `EvaluationError`."""
+    """Compare two items and return -1, 0 or 1, or None if their precision or units make the order
+    indeterminate.
+
+    Raises `EvaluationError` for types that cannot be compared.
+    """
     left, right = _matched(system_value(left), system_value(right))
     if left is None or right is None:
         return None
@@ -80,11 +84,11 @@ def compare(left: Any, right: Any) -> int | None:
         return compare_quantities(left, right)
     elif (isinstance(left, str) and isinstance(right, str)) or (is_number(left) and is_number(right)):
         return int(left > right) - int(left < right)
-    raise EvaluationError("found values of types that have no common order")
+    raise EvaluationError("the types of these values cannot be compared")
 
 
 def equality_key(item: Any) -> Any:
-    """Equal for equal items, and for no others; it can be a key of a set."""
+    """Return a hashable key that is equal for two items exactly if the items are equal."""
     value = system_value(item)
     kind = type(value)
     if kind is str:
@@ -100,24 +104,24 @@ def equality_key(item: Any) -> Any:
 
 def _json_key(value: Any) -> Any:
     if isinstance(value, dict):
-        return frozenset((name, _json_key(one)) for name, one in value.items())
+        return frozenset((name, _json_key(child)) for name, child in value.items())
     if isinstance(value, list):
-        return tuple(_json_key(one) for one in value)
+        return tuple(_json_key(item) for item in value)
     return ("boolean", value) if isinstance(value, bool) else value
 
 
 def distinct(items: Sequence[Any]) -> list[Any]:
-    """The first of each that are equal."""
+    """Return the items without duplicates, keeping the first occurrence of each."""
     if len(items) < 2:
         return list(items)
-    found: dict[Any, Any] = {}
+    by_key: dict[Any, Any] = {}
     for item in items:
-        found.setdefault(equality_key(item), item)
-    return list(found.values())
+        by_key.setdefault(equality_key(item), item)
+    return list(by_key.values())
 
 
 def are_equivalent(left: Any, right: Any) -> bool:
-    """`~` of two items."""
+    """Evaluate `~` (equivalence) for two items."""
     left, right = _matched(system_value(left), system_value(right))
     if isinstance(left, Temporal) and isinstance(right, Temporal):
         return (left.kind == "Time") == (right.kind == "Time") and left.compare(right) == 0
@@ -130,15 +134,17 @@ def are_equivalent(left: Any, right: Any) -> bool:
 
 
 def are_collections_equivalent(left: Sequence[Any], right: Sequence[Any]) -> bool:
-    """`~`: the same items in any order."""
+    """Evaluate `~` for two collections: they must have equivalent items, in any order."""
     if len(left) != len(right):
         return False
     rest = list(right)
-    for one in left:
-        place = next((number for number, two in enumerate(rest) if are_equivalent(one, two)), None)
-        if place is None:
+    for left_item in left:
+        index = next(
+            (number for number, right_item in enumerate(rest) if are_equivalent(left_item, right_item)), None
+        )
+        if index is None:
             return False
-        del rest[place]
+        del rest[index]
     return True
 
 
@@ -148,13 +154,15 @@ def _decimals(value: Any) -> int:
 
 
 def _loose_key(value: Any) -> Any:
-    """Texts without regard to case and blanks, lists without regard to order."""
+    """Return a key for equivalence, which ignores case and kinds of whitespace in strings, and order in
+    lists.
+    """
     if isinstance(value, TypedValue):
         value = value.value
     if isinstance(value, str):
         return _BLANK.sub(" ", value.lower())
     if isinstance(value, dict):
-        return frozenset((name, _loose_key(one)) for name, one in value.items() if name != "id")
+        return frozenset((name, _loose_key(child)) for name, child in value.items() if name != "id")
     if isinstance(value, list):
-        return frozenset(Counter(_loose_key(one) for one in value).items())
+        return frozenset(Counter(_loose_key(item) for item in value).items())
     return ("boolean", value) if isinstance(value, bool) else value

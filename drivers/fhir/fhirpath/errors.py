@@ -1,15 +1,19 @@
-"""What can be wrong with an expression, and with its answer."""
+"""Errors in compiling and evaluating FHIRPath expressions."""
 
 from __future__ import annotations
 
 
 class ExpressionError(ValueError):
-    """The expression cannot be compiled: its text, a function or a name that is not known."""
+    """The expression cannot be compiled because of a syntax error or an unknown function or name."""
 
 
 class Undecidable(Exception):
-    """There is an answer, but not here: a code system that is missing, times of different precision."""
+    """The result cannot be determined here, for example because a code system is missing or times differ in
+    precision.
+    """
 
 
 class EvaluationError(Undecidable):
-    """The expression has no answer for this value: several items where one is needed, other types."""
+    """The expression cannot be evaluated for this value: it has the wrong type, or several items where one is
+    required.
+    """

@@ -16,21 +16,25 @@ from drivers.fhir.fhirpath.syntax import contains_variable
 
 
 class Invariant:
-    """A rule of a definition, compiled."""
+    """A compiled invariant of a definition."""
 
     __slots__ = ("_has_context", "_truth", "_type", "flaw")
 
     def __init__(self, type_: ValueType, truth: Truth, *, has_context: bool, flaw: str) -> None:
-        """`flaw`: what is said of an element that it asks for and no definition has; empty: all are known."""
+        """Create the invariant.
+
+        `flaw` describes an undefined element that it uses, or is empty if there is none.
+        """
         self.flaw: Final = flaw
         self._type: Final = type_
         self._truth: Final = truth
         self._has_context: Final = has_context
 
     def __call__(self, value: Any, context: Context, extras: Mapping[str, Any] | None = None) -> bool:
-        """Whether the value meets it; `{}` does not. `extras`: id and extensions of a primitive value.
+        """Return whether the value satisfies the invariant. An empty result `{}` counts as false.
 
-        Raises `Undecidable` where nobody can say: codes that are missing, a date that is not precise enough.
+        `extras` holds the id and extensions of a primitive value. Raises `Undecidable` if the result cannot
+        be determined, for example because codes are missing or a date is too imprecise.
         """
         this = (TypedValue(self._type, value, extras),)
         if self._has_context:
@@ -38,11 +42,11 @@ class Invariant:
         try:
             return self._truth(this, context) is True
         except RecursionError:
-            raise Undecidable("found too many levels for this expression") from None
+            raise Undecidable("the nesting is too deep for this expression") from None
 
 
 def compile_invariant(definitions: Definitions, type_name: str, expression: str) -> Invariant:
-    """A rule for values of a type, or of the element at a path such as `Patient.contact`.
+    """Compile an invariant for values of a type, or of the element at a path such as `Patient.contact`.
 
     Raises `ExpressionError`.
     """

@@ -1,4 +1,4 @@
-"""The words of an expression. FHIRPath N1, "Lexical Elements"."""
+"""Tokeniser for expressions. FHIRPath N1, "Lexical Elements"."""
 
 from __future__ import annotations
 
@@ -27,39 +27,44 @@ _ESCAPED: Final = {"r": "\r", "n": "\n", "t": "\t", "f": "\f"}
 
 
 class Token(NamedTuple):
-    """`kind`: time, number, text, quoted, name, variable, symbol or end."""
+    """A token. `kind` is time, number, text, quoted, name, variable, symbol or end."""
 
     kind: str
     text: str
-    place: int  # in the expression, from 1
+    place: int  # character position in the expression, starting at 1
 
 
 def tokens(expression: str) -> list[Token]:
-    """Its words; the last one is of the kind `end`. Raises `ExpressionError`."""
+    """Split an expression into tokens; the last one has the kind `end`. Raises `ExpressionError`."""
     if len(expression) > LENGTH_MAX:
-        raise ExpressionError(f"found {len(expression)} characters, expected {LENGTH_MAX} at most")
-    found: list[Token] = []
-    place = 0
-    while place < len(expression):
-        match = _TOKEN.match(expression, place)
+        raise ExpressionError(f"found {len(expression)} characters, expected at most {LENGTH_MAX}")
+    result: list[Token] = []
+    position = 0
+    while position < len(expression):
+        match = _TOKEN.match(expression, position)
         if match is None:
-            raise ExpressionError(f"found {expression[place : place + 10]!r} at character {place + 1}")
+            raise ExpressionError(
+                f"unexpected {expression[position : position + 10]!r} at character {position + 1}"
+            )
         kind = match.lastgroup or ""
         if kind != "space":
-            found.append(Token(kind, match[0], place + 1))
-        place = match.end()
-    found.append(Token("end", "", place + 1))
-    return found
+            result.append(Token(kind, match[0], position + 1))
+        position = match.end()
+    result.append(Token("end", "", position + 1))
+    return result
 
 
 def unquoted(text: str) -> str:
-    """Without its quotes. A backslash before another letter is ignored ("String Literals")."""
+    """Strip the quotes and resolve escapes.
+
+    The backslash of an unknown escape is ignored ("String Literals").
+    """
     if "\\" not in text:
         return text[1:-1]
-    found = _ESCAPE.sub(_unescaped, text[1:-1])
-    return found.encode("utf-16", "surrogatepass").decode(
+    unescaped = _ESCAPE.sub(_unescaped, text[1:-1])
+    return unescaped.encode("utf-16", "surrogatepass").decode(
         "utf-16", "replace"
-    )  # pairs of \\u are one character
+    )  # join escaped surrogate pairs into one character
 
 
 def _unescaped(match: re.Match[str]) -> str:

@@ -1,4 +1,4 @@
-"""Values with their FHIR types, and what can stand below each type."""
+"""Values with their FHIR types, and the child elements of each type."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ _NO_CHILDREN: Final[Mapping[str, Any]] = {}
 
 
 class ValueType:
-    """`Patient`, `HumanName`, `string`; a `BackboneElement` has the path of where it stands too."""
+    """A FHIR type such as `Patient`, `HumanName` or `string`.
+
+    A `BackboneElement` also has its element path.
+    """
 
     __slots__ = (
         "_children",
@@ -43,12 +46,15 @@ class ValueType:
         is_primitive: bool = False,
         is_abstract: bool = False,
     ) -> None:
-        """`names`: its own and those of all that it derives from. `children`: by their names in JSON."""
+        """Create a type.
+
+        `names` holds its own name and those of its base types; `children` returns its children by JSON key.
+        """
         self.name: Final = name
         self.names: Final = names
         self.path: Final = path or name
         self.is_primitive: Final = is_primitive
-        self.is_abstract: Final = is_abstract  # a value is of a type that derives from it
+        self.is_abstract: Final = is_abstract  # actual values have a derived type
         self.is_resource: Final = "Resource" in names
         self.to_system: Final = _to_system(names, is_primitive=is_primitive)
         self._children: Final = children
@@ -57,79 +63,85 @@ class ValueType:
         self._steps: Final[dict[str, tuple[Step, ...]]] = {}
 
     def __repr__(self) -> str:
-        """For messages of tests."""
         return f"ValueType({self.path})"
 
     @property
     def keys(self) -> Mapping[str, Child]:
-        """What its JSON object can have."""
+        """The type's child elements, by JSON key."""
         if self._keys is None:
             self._keys = self._children()
         return self._keys
 
     def step(self, name: str) -> tuple[Step, ...]:
-        """The JSON names of an element: `value` can be valueQuantity. Empty: there is no such element."""
-        found = self._steps.get(name)
-        if found is None:
-            found = tuple(
+        """Return the JSON keys of a child element, such as valueQuantity for `value`.
+
+        Empty if there is no such element.
+        """
+        steps = self._steps.get(name)
+        if steps is None:
+            steps = tuple(
                 Step(key, f"_{key}", child.type) for key, child in self.keys.items() if child.name == name
             )
-            self._steps[name] = found
-        return found
+            self._steps[name] = steps
+        return steps
 
     def names_of(self, name: str) -> frozenset[str]:
-        """All that JSON can have for an element, with those for ids and extensions."""
-        found = self._names.get(name)
-        if found is None:
-            found = frozenset(one for step in self.step(name) for one in (step.key, step.beside))
-            self._names[name] = found
-        return found
+        """Return all possible JSON keys of a child element, including the `_` keys for ids and extensions."""
+        keys = self._names.get(name)
+        if keys is None:
+            keys = frozenset(key for step in self.step(name) for key in (step.key, step.beside))
+            self._names[name] = keys
+        return keys
 
 
 class Child(NamedTuple):
-    """An element as its parent has it."""
+    """A child element of a type."""
 
-    name: str  # in paths: value of valueQuantity
+    name: str  # the name used in paths: "value" for valueQuantity
     type: ValueType
     is_list: bool = False
-    is_attribute: bool = False  # in XML
+    is_attribute: bool = False  # whether it is an attribute in XML
 
 
 class Step(NamedTuple):
-    """One JSON name of an element."""
+    """One JSON key of an element, with its type."""
 
-    key: str  # valueQuantity
-    beside: str  # _valueQuantity: id and extensions of a primitive value
+    key: str  # such as valueQuantity
+    beside: str  # such as _valueString, which holds the id and extensions of a primitive value
     type: ValueType
 
 
 class Types:
-    """The types of FHIR, and where each element stands."""
+    """Registry of the FHIR types and their elements."""
 
     def __init__(self, definitions: Definitions) -> None:
         self._definitions: Final = definitions
         self._named: Final[dict[str, ValueType]] = {}
 
     def named(self, name: str) -> ValueType | None:
-        """By its name, such as Patient, HumanName or string. None: there is none."""
-        known = self._named.get(name)
-        if known is not None:
-            return known
-        found = self._definitions.type(name) if name.isalnum() else None
-        if found is None:
+        """Return the type with this name, such as Patient, HumanName or string, or None if it is unknown."""
+        cached = self._named.get(name)
+        if cached is not None:
+            return cached
+        structure = self._definitions.type(name) if name.isalnum() else None
+        if structure is None:
             return None
-        return self._named.setdefault(name, self._of_structure(found))  # another thread may have been quicker
+        # another thread may have cached it first
+        return self._named.setdefault(name, self._of_structure(structure))
 
     def at(self, path: str) -> ValueType:
-        """Of the element at `Patient.contact.name`. Raises `ExpressionError`."""
+        """Return the type of the element at a path such as `Patient.contact.name`.
+
+        Raises `ExpressionError`.
+        """
         first, *steps = path.split(".")
-        found = self.named(first)
+        value_type = self.named(first)
         for step in steps:
-            kinds = found.step(step.removesuffix("[x]")) if found is not None else ()
-            found = kinds[0].type if len(kinds) == 1 else None
-        if found is None:
-            raise ExpressionError(f"found {path!r}, expected a type of FHIR R4 or a place in one")
-        return found
+            kinds = value_type.step(step.removesuffix("[x]")) if value_type is not None else ()
+            value_type = kinds[0].type if len(kinds) == 1 else None
+        if value_type is None:
+            raise ExpressionError(f"found {path!r}, expected a FHIR R4 type or element path")
+        return value_type
 
     def _of_structure(self, structure: Structure) -> ValueType:
         names, base = {structure.type}, structure
@@ -142,8 +154,8 @@ class Types:
         is_primitive = structure.kind == "primitive-type"
 
         def children() -> Mapping[str, Child]:
-            found = self._children(structure.root.children)
-            return {key: one for key, one in found.items() if key != "value"} if is_primitive else found
+            by_key = self._children(structure.root.children)
+            return {key: child for key, child in by_key.items() if key != "value"} if is_primitive else by_key
 
         return ValueType(
             structure.name,
@@ -165,47 +177,52 @@ class Types:
     def _of_element(self, element: Element, code: str) -> ValueType:
         named = self.named(code)
         if named is None:
-            raise ExpressionError(f"found the type {code!r} at {element.path}, expected one of FHIR R4")
+            raise ExpressionError(f"found the type {code!r} at {element.path}, expected a FHIR R4 type")
         if not element.children:
             return named
         return ValueType(code, named.names, lambda: self._children(element.children), path=element.path)
 
     def actual(self, type_: ValueType, value: Mapping[str, Any]) -> ValueType:
-        """Of a resource: the type that it names."""
+        """Return the concrete type of a value.
+
+        For a resource, this is the type that its `resourceType` names.
+        """
         name = value.get("resourceType") if type_.is_resource else None
-        found = self.named(name) if isinstance(name, str) else None
-        return type_ if found is None else found
+        concrete = self.named(name) if isinstance(name, str) else None
+        return type_ if concrete is None else concrete
 
 
 @lru_cache(maxsize=4)
 def types_of(definitions: Definitions) -> Types:
-    """Those of these definitions, always the same ones."""
+    """Return the cached `Types` registry for these definitions."""
     return Types(definitions)
 
 
 class TypedValue:
-    """An element of a resource."""
+    """An element of a resource, with its FHIR type."""
 
     __slots__ = ("extras", "type", "value")
 
     def __init__(self, type_: ValueType, value: Any, extras: Mapping[str, Any] | None = None) -> None:
-        """`value`: an object; of a primitive type its text, number or None. `extras`: id and extensions."""
+        """Wrap a JSON object, or a primitive's string, number or None.
+
+        `extras` holds a primitive's id and extensions.
+        """
         self.type: Final = type_
         self.value: Final = value
         self.extras: Final = extras
 
     def __repr__(self) -> str:
-        """For messages of tests."""
         return f"{self.type.name}({self.value!r})"
 
     @property
     def content(self) -> Mapping[str, Any]:
-        """The object with its children."""
+        """The JSON object that holds the element's children."""
         return (self.extras or _NO_CHILDREN) if self.type.is_primitive else self.value
 
 
 def _to_system(names: frozenset[str], *, is_primitive: bool) -> Callable[[Any], Any] | None:
-    """How its value becomes one of FHIRPath's own types; None: it stays an object."""
+    """Return the converter from a FHIR type to a FHIRPath system type, or None if its values stay objects."""
     if "Quantity" in names:
         return from_element
     if not is_primitive:
@@ -220,11 +237,11 @@ def _time(value: Any) -> Any:
 
 
 def _date_time(value: Any) -> Any:
-    """`2026-01-31` is one as well, known to the day."""
-    found = Temporal.read(value) if isinstance(value, str) else None
-    if found is None or found.kind == "Time":
+    """Parse a dateTime. A date such as `2026-01-31` is a dateTime with a precision of one day."""
+    parsed = Temporal.read(value) if isinstance(value, str) else None
+    if parsed is None or parsed.kind == "Time":
         return value
-    return Temporal("DateTime", found.fields, found.zone_minutes)
+    return Temporal("DateTime", parsed.fields, parsed.zone_minutes)
 
 
 def _plain(value: Any) -> Any:
@@ -232,7 +249,7 @@ def _plain(value: Any) -> Any:
 
 
 def system_value(item: Any) -> Any:
-    """The value that operators work with. None: the element has none; objects stay `TypedValue`."""
+    """Return the value that operators work on, or None if the element has none. Objects stay `TypedValue`."""
     if type(item) is not TypedValue:
         return item
     convert = item.type.to_system
@@ -242,8 +259,8 @@ def system_value(item: Any) -> Any:
 
 
 def values(items: Sequence[Any]) -> list[Any]:
-    """Those that have one."""
-    return [found for item in items if (found := system_value(item)) is not None]
+    """Return the system values of the items that have one."""
+    return [value for item in items if (value := system_value(item)) is not None]
 
 
 SYSTEM_TYPES: Final = {
@@ -252,5 +269,5 @@ SYSTEM_TYPES: Final = {
 
 
 def system_type(value: Any) -> str:
-    """Of one of FHIRPath's own values."""
+    """Return the FHIRPath system type name of a value."""
     return value.kind if isinstance(value, Temporal) else SYSTEM_TYPES.get(type(value), "Any")

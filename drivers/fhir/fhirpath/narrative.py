@@ -1,4 +1,4 @@
-"""What the narrative of a resource can have. FHIR R4, "Narrative", rules txt-1 and txt-2."""
+"""Checks of the XHTML in a resource's narrative. FHIR R4, "Narrative", rules txt-1 and txt-2."""
 
 from __future__ import annotations
 
@@ -29,40 +29,42 @@ _TEXT: Final = re.compile(r">[^<]*[^< \t\r\n]|<img\s[^>]*\bsrc\b")
 
 
 def is_narrative(text: str) -> bool:
-    """Whether this is a `div` with formatted text, and with some text or an image at all."""
+    """Return whether this is a `div` with only basic formatting and with some text or an image."""
     return not narrative_fault(text)
 
 
 def narrative_fault(text: str) -> str:
-    """What is wrong with it; empty: nothing."""
-    fault = well_formed_fault(text)  # so that the patterns below find tags and nothing else
-    if fault:
-        return fault
+    """Return the reason why a narrative is invalid, or an empty string if it is valid."""
+    error = well_formed_fault(text)  # checked first so that the patterns below match only real tags
+    if error:
+        return error
     if "<!" in text or "<?" in text:
         text = _VERBATIM.sub("x", _ASIDE.sub("", text))
     tags = _TAG.findall(text)
     name, attributes = tags[0]
     if name != "div" or ("xmlns", NAMESPACE) not in _attributes(attributes):
         return f"found {name!r} without the namespace {NAMESPACE}, expected a div with it"
-    faults = (_tag_fault(name, attributes) for name, attributes in set(tags))
-    return next((fault for fault in faults if fault), "") or ("" if _TEXT.search(text) else "found no text")
+    errors = (_tag_fault(name, attributes) for name, attributes in set(tags))
+    return next((error for error in errors if error), "") or (
+        "" if _TEXT.search(text) else "the narrative has no text"
+    )
 
 
 def well_formed_fault(text: str) -> str:
-    """Why this is no element that can stand in XML; empty: it is one."""
+    """Return the reason why this text is not a well-formed, embeddable XML element, or an empty string."""
     parser = expat.ParserCreate()
     parser.StartDoctypeDeclHandler = _refuse_doctype
     try:
         parser.Parse(text, True)
     except expat.ExpatError as error:
-        return f"found no XHTML: {error}"
+        return f"invalid XHTML: {error}"
     except (_DocumentType, UnicodeEncodeError):
-        return "found no XHTML that can be part of a resource"
-    return "found an XML declaration" if text.lstrip().startswith("<?xml") else ""
+        return "this XHTML cannot be embedded in a resource"
+    return "an XML declaration is not allowed" if text.lstrip().startswith("<?xml") else ""
 
 
 class _DocumentType(Exception):
-    """It could bring entities."""
+    """The text has a DOCTYPE, which is rejected because it could declare entities."""
 
 
 def _refuse_doctype(*_details: Any) -> None:

@@ -1,4 +1,4 @@
-"""From an element to those below it."""
+"""Navigation from an element to its children and descendants."""
 
 from __future__ import annotations
 
@@ -9,51 +9,51 @@ from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.model import TypedValue, Types, ValueType
 
 _FEW: Final = 4
-_NO_VALUES: Final = frozenset({dict, list, type(None)})  # of a primitive type
+_NO_VALUES: Final = frozenset({dict, list, type(None)})  # Python types that cannot be a primitive value
 
 
 def add_elements(
-    types: Types, found: list[Any], content: Mapping[str, Any], key: str, type_: ValueType
+    types: Types, result: list[Any], content: Mapping[str, Any], key: str, type_: ValueType
 ) -> None:
-    """Append the elements of one JSON name. What is of another kind than its type is passed over."""
+    """Append the elements under one JSON key to `result`. Values that do not match the type are skipped."""
     value = content.get(key)
     if not type_.is_primitive:
-        many = value if type(value) is list else (value,)
+        items = value if type(value) is list else (value,)
         if type_.is_resource:
-            found.extend(TypedValue(types.actual(type_, one), one) for one in many if type(one) is dict)
+            result.extend(TypedValue(types.actual(type_, item), item) for item in items if type(item) is dict)
         else:
-            found.extend([TypedValue(type_, one) for one in many if type(one) is dict])
+            result.extend([TypedValue(type_, item) for item in items if type(item) is dict])
         return
-    beside = content.get(f"_{key}")
-    if beside is None:
-        many = value if type(value) is list else (value,)
-        found.extend([TypedValue(type_, one) for one in many if type(one) not in _NO_VALUES])
+    raw_extras = content.get(f"_{key}")
+    if raw_extras is None:
+        items = value if type(value) is list else (value,)
+        result.extend([TypedValue(type_, item) for item in items if type(item) not in _NO_VALUES])
         return
-    many = value if type(value) is list else (value,)
-    extras = beside if type(beside) is list else [beside]
-    for number in range(max(len(many), len(extras))):
-        one = many[number] if number < len(many) else None
+    items = value if type(value) is list else (value,)
+    extras = raw_extras if type(raw_extras) is list else [raw_extras]
+    for number in range(max(len(items), len(extras))):
+        item = items[number] if number < len(items) else None
         extra = extras[number] if number < len(extras) else None
-        if type(one) not in _NO_VALUES or (one is None and extra is not None):
-            found.append(TypedValue(type_, one, extra if type(extra) is dict else None))
+        if type(item) not in _NO_VALUES or (item is None and extra is not None):
+            result.append(TypedValue(type_, item, extra if type(extra) is dict else None))
 
 
-def add_named(types: Types, found: list[Any], item: TypedValue, name: str) -> None:
-    """Append the elements that have this name in paths."""
+def add_named(types: Types, result: list[Any], item: TypedValue, name: str) -> None:
+    """Append the child elements with this FHIRPath name to `result`."""
     steps, content = item.type.step(name), item.content
     if len(steps) <= _FEW:
-        for key, beside, type_ in steps:
-            if key in content or beside in content:
-                add_elements(types, found, content, key, type_)
+        for key, extras_key, type_ in steps:
+            if key in content or extras_key in content:
+                add_elements(types, result, content, key, type_)
         return
-    present = item.type.names_of(name) & content.keys()  # value[x] of an Extension has 50 names
-    for key in sorted({one.removeprefix("_") for one in present}) if present else ():
-        add_elements(types, found, content, key, item.type.keys[key].type)
+    present = item.type.names_of(name) & content.keys()  # value[x] of an Extension has 50 possible keys
+    for key in sorted({json_key.removeprefix("_") for json_key in present}) if present else ():
+        add_elements(types, result, content, key, item.type.keys[key].type)
 
 
 def children(types: Types, items: Sequence[Any]) -> list[TypedValue]:
-    """All elements right below these, in the order of the JSON."""
-    found: list[TypedValue] = []
+    """Return the direct children of these items, in JSON order."""
+    result: list[TypedValue] = []
     for item in items:
         if type(item) is not TypedValue:
             continue
@@ -63,18 +63,18 @@ def children(types: Types, items: Sequence[Any]) -> list[TypedValue]:
                 if key[1:] in content:
                     continue
                 key = key[1:]
-            known = keys.get(key)
-            if known is not None:
-                add_elements(types, found, content, key, known.type)
-    return found
+            child = keys.get(key)
+            if child is not None:
+                add_elements(types, result, content, key, child.type)
+    return result
 
 
 def descendants(types: Types, items: Sequence[Any], context: Context) -> list[TypedValue]:
-    """All elements below these."""
-    found: list[TypedValue] = []
+    """Return all descendants of these items."""
+    result: list[TypedValue] = []
     level: Sequence[Any] = items
     while level:
         level = children(types, level)
         context.spend(len(level))
-        found += level
-    return found
+        result += level
+    return result

@@ -1,4 +1,4 @@
-"""Operators between values. FHIRPath N1, "Operations"."""
+"""Logical, comparison and arithmetic operators. FHIRPath N1, "Operations"."""
 
 from __future__ import annotations
 
@@ -21,148 +21,153 @@ from drivers.fhir.fhirpath.quantity import CALENDAR_UNITS, DURATIONS, Quantity, 
 from drivers.fhir.fhirpath.quantity import divide as divide_quantities
 from drivers.fhir.fhirpath.temporal import Temporal
 
-_OPEN: Final = "found values whose precision or units leave open which is greater"
+_OPEN: Final = "the precision or units of these values make their order indeterminate"
 
 
 def either(truths: list[Truth], *, decides: bool) -> Truth:
-    """`or`, and `and` where False decides. What is open matters only where no other operand decides."""
+    """Compile `or` if `decides` is True, or `and` if it is False.
+
+    An undecidable operand raises only if no other operand determines the result.
+    """
 
     def truth(this: Items, context: Context) -> bool | None:
-        found: bool | None = not decides
-        is_open: Undecidable | None = None
-        for one in truths:
+        result: bool | None = not decides
+        undecidable: Undecidable | None = None
+        for operand in truths:
             try:
-                answer = one(this, context)
+                value = operand(this, context)
             except Undecidable as reason:
-                is_open = reason
+                undecidable = reason
                 continue
-            if answer is decides:
+            if value is decides:
                 return decides
-            if answer is None:
-                found = None
-        if is_open is not None:
-            raise is_open
-        return found
+            if value is None:
+                result = None
+        if undecidable is not None:
+            raise undecidable
+        return result
 
     return truth
 
 
 def negated(truth: Truth) -> Truth:
-    """`truth.not()`."""
+    """Compile `truth.not()`."""
 
     def opposite(this: Items, context: Context) -> bool | None:
-        found = truth(this, context)
-        return None if found is None else not found
+        result = truth(this, context)
+        return None if result is None else not result
 
     return opposite
 
 
 def implies(left: Truth, right: Truth) -> Truth:
-    """`left implies right`: `left.not() or right`."""
+    """Compile `left implies right` as `left.not() or right`."""
     return either([negated(left), right], decides=True)
 
 
 def exclusive(left: Truth, right: Truth) -> Truth:
-    """`left xor right`."""
+    """Compile `left xor right`."""
 
     def truth(this: Items, context: Context) -> bool | None:
-        one, two = left(this, context), right(this, context)
-        return None if one is None or two is None else one is not two
+        lhs, rhs = left(this, context), right(this, context)
+        return None if lhs is None or rhs is None else lhs is not rhs
 
     return truth
 
 
 def equals(left: Run, right: Run, *, wanted: bool, is_strict: bool) -> Truth:
-    """`=`, or `!=` where `wanted` is False."""
+    """Compile `=`, or `!=` if `wanted` is False."""
 
     def truth(this: Items, context: Context) -> bool | None:
-        one, two = left(this, context), right(this, context)
-        if not one or not two:
+        lhs, rhs = left(this, context), right(this, context)
+        if not lhs or not rhs:
             return None
-        found = are_collections_equal(one, two)
-        if found is None and is_strict:
+        result = are_collections_equal(lhs, rhs)
+        if result is None and is_strict:
             raise Undecidable(_OPEN)
-        return None if found is None else found is wanted
+        return None if result is None else result is wanted
 
     return truth
 
 
 def equivalent(left: Run, right: Run, *, wanted: bool) -> Truth:
-    """`~` and `!~`."""
+    """Compile `~`, or `!~` if `wanted` is False."""
     return lambda this, context: (
         are_collections_equivalent(left(this, context), right(this, context)) is wanted
     )
 
 
 def ordered(left: Run, right: Run, sign: str, *, is_strict: bool) -> Truth:
-    """`<`, `>`, `<=`, `>=`."""
+    """Compile one of the comparisons `<`, `>`, `<=` and `>=`."""
     order = {"<": python.lt, ">": python.gt, "<=": python.le, ">=": python.ge}[sign]
 
     def truth(this: Items, context: Context) -> bool | None:
-        one, two = left(this, context), right(this, context)
-        if not one or not two:
+        lhs, rhs = left(this, context), right(this, context)
+        if not lhs or not rhs:
             return None
-        if len(one) > 1 or len(two) > 1:
-            raise EvaluationError(f"found {max(len(one), len(two))} items, expected one beside {sign}")
-        found = compare(one[0], two[0])
-        if found is None and is_strict:
+        if len(lhs) > 1 or len(rhs) > 1:
+            raise EvaluationError(
+                f"found {max(len(lhs), len(rhs))} items, expected one on each side of {sign}"
+            )
+        comparison = compare(lhs[0], rhs[0])
+        if comparison is None and is_strict:
             raise Undecidable(_OPEN)
-        return None if found is None else order(found, 0)
+        return None if comparison is None else order(comparison, 0)
 
     return truth
 
 
 def is_member(item: Run, collection: Run, *, is_constant: bool) -> Truth:
-    """`item in collection`. One that is the same for each item is read once for each resource."""
+    """Compile `item in collection`. A constant collection is evaluated only once per resource."""
     slot = (is_member, collection)
 
     def keys(this: Items, context: Context) -> frozenset[Any]:
-        known = context.constants.get(slot) if is_constant else None
-        if known is None:
-            known = frozenset(equality_key(one) for one in collection(this, context))
-            context.spend(len(known))
+        cached = context.constants.get(slot) if is_constant else None
+        if cached is None:
+            cached = frozenset(equality_key(member) for member in collection(this, context))
+            context.spend(len(cached))
             if is_constant:
-                context.constants[slot] = known
-        return known
+                context.constants[slot] = cached
+        return cached
 
     def truth(this: Items, context: Context) -> bool | None:
-        found = item(this, context)
-        if not found:
+        items = item(this, context)
+        if not items:
             return None
-        if len(found) > 1:
-            raise EvaluationError(f"found {len(found)} items, expected one before in")
-        return equality_key(found[0]) in keys(this, context)
+        if len(items) > 1:
+            raise EvaluationError(f"found {len(items)} items, expected one before the operator in")
+        return equality_key(items[0]) in keys(this, context)
 
     return truth
 
 
 def _concatenate(left: Any, right: Any) -> str:
-    texts = ["" if one is None else one for one in (left, right)]
-    if not all(isinstance(one, str) for one in texts):
-        raise EvaluationError("found another type of value beside &, expected texts")
+    texts = ["" if value is None else value for value in (left, right)]
+    if not all(isinstance(text, str) for text in texts):
+        raise EvaluationError("found an operand of another type for &, expected strings")
     return "".join(texts)
 
 
 def add(left: Any, right: Any) -> Any:
-    """`+`."""
+    """Evaluate `left + right`."""
     if isinstance(left, Temporal) and isinstance(right, Quantity):
         return _moved(left, right, 1)
     if isinstance(left, Quantity) or isinstance(right, Quantity):
-        one, two = _as_quantity(left), _as_quantity(right)
-        other = in_unit(two, one.unit)
-        return None if other is None else Quantity(one.value + other.value, one.unit)
+        lhs, rhs = _as_quantity(left), _as_quantity(right)
+        other = in_unit(rhs, lhs.unit)
+        return None if other is None else Quantity(lhs.value + other.value, lhs.unit)
     if isinstance(left, str) and isinstance(right, str):
         return left + right
     return _numbers(python.add, left, right)
 
 
 def subtract(left: Any, right: Any) -> Any:
-    """`-`."""
+    """Evaluate `left - right`."""
     if isinstance(left, Temporal) and isinstance(right, Quantity):
         return _moved(left, right, -1)
     if isinstance(left, Quantity) or isinstance(right, Quantity):
-        two = _as_quantity(right)
-        return add(left, Quantity(-two.value, two.unit))
+        rhs = _as_quantity(right)
+        return add(left, Quantity(-rhs.value, rhs.unit))
     return _numbers(python.sub, left, right)
 
 
@@ -171,22 +176,24 @@ def _moved(time: Temporal, by: Quantity, sign: int) -> Temporal | None:
         by.unit if by.unit in CALENDAR_UNITS else None if by.unit in {"a", "mo"} else DURATIONS.get(by.unit)
     )
     if unit is None:
-        raise EvaluationError(f"found the unit {by.unit!r} beside a time, expected one such as days")
+        raise EvaluationError(
+            f"found the unit {by.unit!r} in date arithmetic, expected a time unit such as days"
+        )
     return time.plus(by.value * sign, unit)
 
 
 def times(left: Any, right: Any) -> Any:
-    """`*`."""
+    """Evaluate `left * right`."""
     if isinstance(left, Quantity) or isinstance(right, Quantity):
         return multiply(_as_quantity(left), _as_quantity(right))
     return _numbers(python.mul, left, right)
 
 
 def divide(left: Any, right: Any) -> Any:
-    """`/`."""
+    """Evaluate `left / right`. Return None for division by zero."""
     if isinstance(left, Quantity) or isinstance(right, Quantity):
-        one, two = _as_quantity(left), _as_quantity(right)
-        return divide_quantities(one, two) if two.value else None
+        lhs, rhs = _as_quantity(left), _as_quantity(right)
+        return divide_quantities(lhs, rhs) if rhs.value else None
     if is_number(left) and is_number(right):
         return Decimal(left) / Decimal(right) if right else None
     return _numbers(python.truediv, left, right)
@@ -196,23 +203,23 @@ def _as_quantity(value: Any) -> Quantity:
     if is_number(value):
         return Quantity(Decimal(value))
     if not isinstance(value, Quantity):
-        raise EvaluationError("found another type of value, expected numbers or quantities")
+        raise EvaluationError("found a value of another type, expected numbers or quantities")
     return value
 
 
 def _divide_whole(left: Any, right: Any) -> Any:
-    return _numbers(lambda one, two: int(Decimal(one) / Decimal(two)) if two else None, left, right)
+    return _numbers(lambda lhs, rhs: int(Decimal(lhs) / Decimal(rhs)) if rhs else None, left, right)
 
 
 def _modulo(left: Any, right: Any) -> Any:
-    """The sign is the dividend's, as Decimal has it."""
-    found = _numbers(lambda one, two: Decimal(one) % Decimal(two) if two else None, left, right)
-    return int(found) if found is not None and isinstance(left, int) and isinstance(right, int) else found
+    """Evaluate `left mod right`. The result has the sign of the dividend, as with Decimal."""
+    result = _numbers(lambda lhs, rhs: Decimal(lhs) % Decimal(rhs) if rhs else None, left, right)
+    return int(result) if result is not None and isinstance(left, int) and isinstance(right, int) else result
 
 
 def _numbers(calculate: Callable[[Any, Any], Any], left: Any, right: Any) -> Any:
     if not is_number(left) or not is_number(right):
-        raise EvaluationError("found types of values that cannot be calculated with each other")
+        raise EvaluationError("unsupported operand types for arithmetic")
     return calculate(left, right)
 
 
@@ -222,26 +229,26 @@ _ARITHMETIC: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
 
 
 def calculated(left: Run, right: Run, sign: str) -> Compiled:
-    """`left + right` and so on; `{}` where one of them is, except for `&`."""
+    """Compile an arithmetic operator. The result is `{}` if an operand is empty, except for `&`."""
     calculate = _ARITHMETIC[sign]
-    takes_nothing = sign == "&"
+    accepts_empty = sign == "&"
 
     def run(this: Items, context: Context) -> Items:
-        one, two = single(left(this, context)), single(right(this, context))
-        if (one is None or two is None) and not takes_nothing:
+        lhs, rhs = single(left(this, context)), single(right(this, context))
+        if (lhs is None or rhs is None) and not accepts_empty:
             return ()
         try:
-            found = calculate(one, two)
+            result = calculate(lhs, rhs)
         except (InvalidOperation, DivisionByZero, Overflow):
             return ()
-        return () if found is None else (found,)
+        return () if result is None else (result,)
 
     return Compiled(run, frozenset())
 
 
 def compiled_logic(sign: str, operands: list[Compiled]) -> Compiled:
-    """`and`, `or`, `xor`, `implies`."""
-    truths = [truth_of(one) for one in operands]
+    """Compile `and`, `or`, `xor` or `implies`."""
+    truths = [truth_of(operand) for operand in operands]
     if sign in {"and", "or"}:
         return of_truth(either(truths, decides=sign == "or"))
     return of_truth((implies if sign == "implies" else exclusive)(*truths))

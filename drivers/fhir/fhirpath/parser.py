@@ -28,7 +28,7 @@ from drivers.fhir.fhirpath.temporal import Temporal
 
 PARENTHESES_MAX: Final = 50
 DEPTH_MAX: Final = 100
-_LEVELS: Final = (  # what binds least first
+_LEVELS: Final = (  # operators by precedence, lowest first
     {"implies"},
     {"or", "xor"},
     {"and"},
@@ -46,23 +46,23 @@ _STRENGTH: Final = {operator: level for level, operators in enumerate(_LEVELS) f
 
 @lru_cache(maxsize=1024)
 def parse(expression: str) -> Node:
-    """The tree of an expression. Raises `ExpressionError`."""
+    """Parse an expression and return its syntax tree. Raises `ExpressionError`."""
     parser = _Parser(expression)
     node = parser.operation(0)
-    parser.expect("", "an operator or the end")
+    parser.expect("", "an operator or the end of the expression")
     _check_depth(node)
     return node
 
 
 def _check_depth(root: Node) -> None:
-    """What walks the tree later must not run out of stack."""
+    """Reject a tree so deep that walking it later could overflow the stack."""
     waiting: list[tuple[Any, int]] = [(root, 0)]
     while waiting:
         node, depth = waiting.pop()
         if depth > DEPTH_MAX:
-            raise ExpressionError(f"found more than {DEPTH_MAX} operators and steps within each other")
+            raise ExpressionError(f"operators and path steps are nested more than {DEPTH_MAX} deep")
         if isinstance(node, tuple):
-            waiting += [(one, depth) for one in node]
+            waiting += [(child, depth) for child in node]
         elif isinstance(node, msgspec.Struct) and not isinstance(node, Literal):
             waiting += [(getattr(node, field), depth + 1) for field in node.__struct_fields__]
 
@@ -78,21 +78,21 @@ class _Parser:
         return self._tokens[self._next]
 
     def expect(self, text: str, expected: str = "") -> None:
-        """Take this word. The end has none."""
+        """Consume a token with this text, or raise. An empty text matches the end of the expression."""
         token = self._token
         if token.text != text or token.kind not in {"symbol", "end"}:
             raise self._error(expected or repr(text))
         self._next += bool(text)
 
     def _error(self, expected: str) -> ExpressionError:
-        found = repr(self._token.text) if self._token.text else "the end"
-        return ExpressionError(f"found {found} at character {self._token.place}, expected {expected}")
+        actual = repr(self._token.text) if self._token.text else "the end"
+        return ExpressionError(f"found {actual} at character {self._token.place}, expected {expected}")
 
     def _has(self, text: str) -> bool:
         return self._token.text == text and self._token.kind == "symbol"
 
     def operation(self, strength: int) -> Node:
-        """An operand, and the operators behind it that bind at least as much."""
+        """Parse an operand and the operators that follow it whose precedence is at least `strength`."""
         left = self._signed()
         while True:
             operator = self._token.text
@@ -111,7 +111,7 @@ class _Parser:
     def _nested(self, parse_inner: Callable[[], Node]) -> Node:
         self._open += 1
         if self._open > PARENTHESES_MAX:
-            raise ExpressionError(f"found more than {PARENTHESES_MAX} parentheses within each other")
+            raise ExpressionError(f"parentheses are nested more than {PARENTHESES_MAX} deep")
         node = parse_inner()
         self._open -= 1
         return node
@@ -208,7 +208,7 @@ class _Parser:
         return Decimal(digits) if "." in digits else int(digits)
 
     def _time(self, token: Token) -> Temporal:
-        found = Temporal.read(token.text.removeprefix("@"))
-        if found is None:
+        parsed = Temporal.read(token.text.removeprefix("@"))
+        if parsed is None:
             raise ExpressionError(f"found {token.text!r} at character {token.place}, expected a date or time")
-        return found
+        return parsed

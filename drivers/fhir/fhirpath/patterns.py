@@ -1,4 +1,4 @@
-"""Regular expressions of strangers, in bounded time."""
+"""Matching of untrusted regular expressions in bounded time."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from pydantic_core import SchemaError, SchemaValidator, core_schema
 from drivers.fhir.fhirpath.errors import EvaluationError, Undecidable
 
 STEPS_MAX: Final = 100_000_000
-"""That Python's engine may need to replace matches: about a second."""
+"""Maximum steps that Python's regex engine may need to replace matches: about one second."""
 _ESCAPE: Final = re.compile(r"\\(.)", re.DOTALL)
-# As in Java and JavaScript, where they are ASCII
+# ASCII-only character classes, as in Java and JavaScript
 _CLASSES: Final = {"d": "[0-9]", "D": "[^0-9]", "w": "[0-9A-Za-z_]", "W": "[^0-9A-Za-z_]",
                    "s": r"[ \t\n\x0B\f\r]", "S": r"[^ \t\n\x0B\f\r]"}  # fmt: skip
 _ONE_CHARACTER: Final = re.compile(r"\\.|\[\^?\]?(?:\\.|[^\]\\])*\]", re.DOTALL)
@@ -22,37 +22,40 @@ _REPETITION: Final = re.compile(r"\)?(?:[*+?]|\{\d+(?:,\d*)?\})[?+]?")
 
 
 def has_match(text: str, pattern: str, flags: str = "") -> bool:
-    """Whether the pattern is found anywhere in `text`. `flags`: i, m. Raises `EvaluationError`."""
+    """Return whether the pattern matches anywhere in `text`.
+
+    `flags` may contain i and m. Raises `EvaluationError`.
+    """
     return _searcher(pattern, flags).isinstance_python(text)
 
 
 def is_full_match(text: str, pattern: str, flags: str = "") -> bool:
-    """Whether the whole text matches. Raises `EvaluationError`."""
+    """Return whether the whole text matches the pattern. Raises `EvaluationError`."""
     return _searcher(rf"^(?:{pattern})$", flags).isinstance_python(text)
 
 
 def replace_matches(text: str, pattern: str, replacement: str) -> str:
-    """`text` with `replacement`, where `$1` is a group, for each match.
+    """Replace each match in `text` with `replacement`, in which `$1` refers to a group.
 
-    Raises `EvaluationError`, and `Undecidable` for a pattern that could take too long.
+    Raises `EvaluationError`, or `Undecidable` for a pattern that could take too long.
     """
     _searcher(pattern)
     if _steps(pattern, len(text)) > STEPS_MAX:
-        raise Undecidable("found a pattern to replace that could take for ever, expected fewer repetitions")
+        raise Undecidable("found a pattern that could backtrack excessively, expected fewer repetitions")
     groups = re.sub(r"\$(?:(\d+)|\{(\w+)\})", r"\\g<\1\2>", replacement.replace("\\", r"\\"))
     try:
         return re.sub(_with_classes(pattern), groups, text, flags=re.DOTALL)
     except (re.error, IndexError) as error:
-        raise EvaluationError(f"found a pattern that cannot be used: {error}") from None
+        raise EvaluationError(f"invalid regular expression: {error}") from None
 
 
 def _steps(pattern: str, length: int) -> float:
-    """At most needed by an engine that tries one way after the other."""
+    """Estimate the worst-case number of steps that a backtracking engine needs for this pattern."""
     simple = _ONE_CHARACTER.sub("x", pattern).replace("(?:", "(")
     repetitions = _REPETITION.findall(simple)
-    of_groups = any(one.startswith(")") for one in repetitions)
+    of_groups = any(repetition.startswith(")") for repetition in repetitions)
     if of_groups and (len(repetitions) > 1 or "|" in simple):
-        return math.inf  # (a+)+, (a|a)*: twice as many ways with each character
+        return math.inf  # (a+)+, (a|a)*: the number of paths doubles with each character
     return float(max(length, 2)) ** min(len(repetitions) + 1, 100)
 
 
@@ -62,12 +65,12 @@ def _with_classes(pattern: str) -> str:
 
 @lru_cache(maxsize=512)
 def _searcher(pattern: str, flags: str = "") -> SchemaValidator:
-    """The engine of Rust's crate regex: its time grows with the text only."""
+    """Compile a pattern with Rust's regex crate, whose matching time is linear in the length of the text."""
     if not set(flags) <= {"i", "m"}:
-        raise EvaluationError(f"found the flags {flags!r} of a pattern, expected i or m")
+        raise EvaluationError(f"found the regular expression flags {flags!r}, expected i or m")
     schema = core_schema.str_schema(pattern=f"(?s{flags}){_with_classes(pattern)}", regex_engine="rust-regex")
     try:
         return SchemaValidator(schema)
     except SchemaError as error:
         reason = str(error).strip().splitlines()[-1]
-        raise EvaluationError(f"found a pattern that cannot be used: {reason}") from None
+        raise EvaluationError(f"invalid regular expression: {reason}") from None

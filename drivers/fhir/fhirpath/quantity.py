@@ -12,17 +12,22 @@ from drivers.fhir.fhirpath.units import Unit, read_unit
 UCUM: Final = "http://unitsofmeasure.org"
 _CALENDAR: Final = ("year", "month", "week", "day", "hour", "minute", "second", "millisecond")
 CALENDAR_UNITS: Final[Mapping[str, str]] = {name: unit for unit in _CALENDAR for name in (unit, f"{unit}s")}
-"""As expressions name them, to the singular."""
+"""Calendar unit names as written in expressions, mapped to their singular form."""
 DURATIONS: Final[Mapping[str, str]] = dict(
     zip(("a", "mo", "wk", "d", "h", "min", "s", "ms"), _CALENDAR, strict=True)
 )
-"""UCUM's codes for them; a FHIR Quantity with one is such a duration (FHIR R4, "Using FHIR types")."""
+"""Calendar units by UCUM code.
+
+A FHIR Quantity with such a code is a duration (FHIR R4, "Using FHIR types").
+"""
 _UCUM_OF: Final = {unit: code for code, unit in DURATIONS.items()}
-_UNSTEADY: Final = frozenset({"year", "month"})  # of the calendar: they have no fixed length
+_UNSTEADY: Final = frozenset({"year", "month"})  # calendar units without a fixed length
 
 
 class Quantity(NamedTuple):
-    """`unit`: a UCUM code, a unit of the calendar such as `day`, or `system|code` of another system."""
+    """A number with a unit: a UCUM code, a calendar unit such as `day`, or `system|code` for
+    another system.
+    """
 
     value: Decimal
     unit: str = "1"
@@ -32,7 +37,7 @@ class Quantity(NamedTuple):
 
 
 def from_element(element: Mapping[str, Any]) -> Quantity | None:
-    """A FHIR Quantity; None without a number."""
+    """Convert a FHIR Quantity element. Return None if it has no numeric value."""
     value = element.get("value")
     if value is None or isinstance(value, bool | str | dict | list):
         return None
@@ -45,9 +50,12 @@ def from_element(element: Mapping[str, Any]) -> Quantity | None:
 
 
 def compare(left: Quantity, right: Quantity, *, is_loose: bool = False) -> int | None:
-    """-1, 0 or 1; None where the units leave it open. `is_loose`: a year is 365.25 days ("Equivalence")."""
-    one: Fraction | Decimal = left.value
-    two: Fraction | Decimal = right.value
+    """Compare two quantities and return -1, 0 or 1, or None if their units are not comparable.
+
+    With `is_loose`, a year counts as 365.25 days ("Equivalence").
+    """
+    lhs: Fraction | Decimal = left.value
+    rhs: Fraction | Decimal = right.value
     if left.unit != right.unit:
         if not is_loose and (left.unit in _UNSTEADY) != (right.unit in _UNSTEADY):
             return None
@@ -55,14 +63,14 @@ def compare(left: Quantity, right: Quantity, *, is_loose: bool = False) -> int |
         if units[0] is None or units[1] is None or units[0].dimensions != units[1].dimensions:
             return None
         if left.unit in _UNSTEADY and right.unit in _UNSTEADY:
-            one, two = (value * (12 if unit == "year" else 1) for value, unit in (left, right))
+            lhs, rhs = (value * (12 if unit == "year" else 1) for value, unit in (left, right))
         else:
-            one, two = units[0].in_base(one), units[1].in_base(two)
-    return (one > two) - (one < two)
+            lhs, rhs = units[0].in_base(lhs), units[1].in_base(rhs)
+    return (lhs > rhs) - (lhs < rhs)
 
 
 def quantity_key(quantity: Quantity) -> tuple[Any, ...]:
-    """Equal for equal quantities."""
+    """Return a hashable key that is equal for equal quantities."""
     if quantity.unit in _UNSTEADY:
         return (quantity.value * (12 if quantity.unit == "year" else 1), "month")
     unit = _unit(quantity.unit)
@@ -72,19 +80,19 @@ def quantity_key(quantity: Quantity) -> tuple[Any, ...]:
 
 
 def multiply(left: Quantity, right: Quantity) -> Quantity:
-    """`*` of two quantities."""
+    """Return the product of two quantities."""
     return Quantity(left.value * right.value, _joined(left.unit, right.unit, "."))
 
 
 def divide(left: Quantity, right: Quantity) -> Quantity:
-    """`/` of two quantities; `right` is not zero."""
+    """Return the quotient of two quantities. `right` must not be zero."""
     if left.unit == right.unit:
         return Quantity(left.value / right.value)
     return Quantity(left.value / right.value, _joined(left.unit, right.unit, "/"))
 
 
 def in_unit(quantity: Quantity, unit: str) -> Quantity | None:
-    """The same in another unit; None where it cannot be converted."""
+    """Convert a quantity to another unit. Return None if the units are incompatible."""
     if quantity.unit == unit:
         return quantity
     old, new = _unit(quantity.unit), _unit(unit)

@@ -1,4 +1,4 @@
-"""The parts of an expression, as `parser.py` finds them."""
+"""The syntax tree nodes that `parser.py` produces."""
 
 from __future__ import annotations
 
@@ -8,26 +8,29 @@ import msgspec
 
 
 class Literal(msgspec.Struct, frozen=True):
-    """`true`, `5`, `4.10`, `'text'`, `@2026-01-31`, `4 days`; without a value `{}`."""
+    """A literal such as `true`, `5`, `4.10`, `'text'`, `@2026-01-31` or `4 days`.
+
+    The value None means `{}`.
+    """
 
     value: Any = None
 
 
 class Variable(msgspec.Struct, frozen=True):
-    """`$this`, `$index`, `$total`, `%resource`: with its first character."""
+    """A variable such as `$this`, `$index`, `$total` or `%resource`. The name includes the `$` or `%`."""
 
     name: str
 
 
 class Child(msgspec.Struct, frozen=True):
-    """`name` or `source.name`."""
+    """Access to a child element: `name` or `source.name`."""
 
     source: Node | None
     name: str
 
 
 class Call(msgspec.Struct, frozen=True):
-    """`name(…)` or `source.name(…)`."""
+    """A function call: `name(…)` or `source.name(…)`."""
 
     source: Node | None
     name: str
@@ -35,21 +38,21 @@ class Call(msgspec.Struct, frozen=True):
 
 
 class Index(msgspec.Struct, frozen=True):
-    """`source[index]`."""
+    """An index expression: `source[index]`."""
 
     source: Node
     index: Node
 
 
 class Sign(msgspec.Struct, frozen=True):
-    """`-operand` or `+operand`."""
+    """A unary sign: `-operand` or `+operand`."""
 
     operator: str
     operand: Node
 
 
 class Operation(msgspec.Struct, frozen=True):
-    """`left operator right`."""
+    """A binary operation: `left operator right`."""
 
     operator: str
     left: Node
@@ -57,14 +60,14 @@ class Operation(msgspec.Struct, frozen=True):
 
 
 class Chain(msgspec.Struct, frozen=True):
-    """`a and b and c`; also of `or` and `|`."""
+    """Operands joined by one operator (`and`, `or` or `|`), as in `a and b and c`."""
 
     operator: str
     operands: tuple[Node, ...]
 
 
 class TypeTest(msgspec.Struct, frozen=True):
-    """`operand is Type` or `operand as Type`."""
+    """A type test or cast: `operand is Type` or `operand as Type`."""
 
     operator: str
     operand: Node
@@ -75,11 +78,11 @@ Node: TypeAlias = Literal | Variable | Child | Call | Index | Sign | Operation |
 
 
 def contains_variable(node: Any, name: str) -> bool:
-    """Whether the variable stands anywhere in it."""
+    """Return whether the variable occurs anywhere in a syntax tree."""
     if isinstance(node, Variable):
         return node.name == name
     if isinstance(node, tuple):
-        return any(contains_variable(one, name) for one in node)
+        return any(contains_variable(child, name) for child in node)
     if isinstance(node, msgspec.Struct) and not isinstance(node, Literal):
         return any(contains_variable(getattr(node, field), name) for field in node.__struct_fields__)
     return False

@@ -1,4 +1,4 @@
-"""Dates and times that are known to some precision. FHIRPath N1, "Date", "DateTime" and "Time"."""
+"""Dates and times with partial precision. FHIRPath N1, "Date", "DateTime" and "Time"."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _DATE: Final = re.compile(
 _TIME: Final = re.compile(r"T?(\d\d)(?::(\d\d)(?::(\d\d(?:\.\d+)?))?)?", re.ASCII)
 _LIMITS: Final = ((1, 9999), (1, 12), (1, 31), (0, 23), (0, 59), (0, 60))
 ZONE_MINUTES_MAX: Final = 14 * 60
-# Of one step, in months or seconds
+# Length of each calendar unit, in months or seconds
 _MONTHS: Final = {"year": 12, "month": 1}
 _SECONDS: Final = {"week": 604_800, "day": 86_400, "hour": 3_600, "minute": 60, "second": 1}
 _PRECISIONS: Final = {"year": 1, "month": 2, "week": 3, "day": 3, "hour": 4, "minute": 5, "second": 6}
@@ -23,32 +23,32 @@ _MILLISECOND: Final = "millisecond"
 
 
 class Temporal:
-    """A date, a dateTime or a time; what is not known is missing in `fields`."""
+    """A date, dateTime or time. `fields` omits the components beyond its precision."""
 
     __slots__ = ("fields", "kind", "zone_minutes")
 
     def __init__(self, kind: str, fields: tuple[Any, ...], zone_minutes: int | None = None) -> None:
         self.kind: Final = kind  # Date, DateTime or Time
         self.fields: Final = (
-            fields  # year, month, day, hour, minute; seconds as Decimal. A Time begins with 0, 0, 0
+            fields  # year, month, day, hour, minute, and seconds as Decimal; a Time starts with 0, 0, 0
         )
         self.zone_minutes: Final = zone_minutes
 
     @classmethod
     def read(cls, text: str) -> Temporal | None:
-        """What FHIR and FHIRPath write. None where there is no such time."""
-        found = _DATE.fullmatch(text)
-        if found is not None:
-            year, month, day, has_time, hour, minute, second, zone = found.groups()
+        """Parse a date or time in FHIR or FHIRPath notation. Return None if it is invalid."""
+        match = _DATE.fullmatch(text)
+        if match is not None:
+            year, month, day, has_time, hour, minute, second, zone = match.groups()
             parts: tuple[Any, ...] = (year, month, day, hour, minute)
             kind = "DateTime" if has_time else "Date"
         else:
-            found = _TIME.fullmatch(text)
-            if found is None:
+            match = _TIME.fullmatch(text)
+            if match is None:
                 return None
-            hour, minute, second = found.groups()
+            hour, minute, second = match.groups()
             parts, kind, zone = ("0", "0", "0", hour, minute), "Time", None
-        fields: list[Any] = [int(one) for one in parts if one is not None]
+        fields: list[Any] = [int(part) for part in parts if part is not None]
         if second is not None:
             fields.append(Decimal(second))
         start = 3 if kind == "Time" else 0
@@ -63,8 +63,8 @@ class Temporal:
         return cls(kind, tuple(fields), zone_minutes)
 
     def __str__(self) -> str:
-        date = "-".join(f"{one:0{width}}" for one, width in zip(self.fields[:3], (4, 2, 2), strict=False))
-        clock = ":".join(f"{one:02}" for one in self.fields[3:5])
+        date = "-".join(f"{part:0{width}}" for part, width in zip(self.fields[:3], (4, 2, 2), strict=False))
+        clock = ":".join(f"{part:02}" for part in self.fields[3:5])
         if len(self.fields) > 5:
             seconds = str(self.fields[5])
             clock += f":{seconds if seconds.partition('.')[0][1:] else '0' + seconds}"
@@ -77,7 +77,7 @@ class Temporal:
 
     @property
     def key(self) -> tuple[Any, ...]:
-        """Equal for the same moment at the same precision."""
+        """A hashable key that is equal for the same instant at the same precision."""
         return (*self._in_utc(), self.zone_minutes is None and len(self.fields) > 3)
 
     def _zone_text(self) -> str:
@@ -88,26 +88,31 @@ class Temporal:
         return f"{sign}{hours:02}:{minutes:02}" if self.zone_minutes else "Z"
 
     def compare(self, other: Temporal) -> int | None:
-        """-1, 0 or 1; None where their precision or a missing zone leaves it open ("Comparison")."""
-        mine, theirs = self.fields, other.fields
-        if self.zone_minutes != other.zone_minutes and len(mine) > 3 and len(theirs) > 3:
+        """Return -1, 0 or 1, or None if precision or a missing time zone makes the order indeterminate
+        ("Comparison").
+        """
+        left, right = self.fields, other.fields
+        if self.zone_minutes != other.zone_minutes and len(left) > 3 and len(right) > 3:
             if self.zone_minutes is None or other.zone_minutes is None:
                 return self._compare_without_zone(other)
-            mine, theirs = self._in_utc(), other._in_utc()
-        for one, two in zip(mine, theirs, strict=False):
-            if one != two:
-                return -1 if one < two else 1
-        return 0 if len(mine) == len(theirs) else None
+            left, right = self._in_utc(), other._in_utc()
+        for left_field, right_field in zip(left, right, strict=False):
+            if left_field != right_field:
+                return -1 if left_field < right_field else 1
+        return 0 if len(left) == len(right) else None
 
     def _compare_without_zone(self, other: Temporal) -> int | None:
-        """One of them lacks its zone: the order is known where no zone of the Earth can change it."""
-        apart = self._moment() - other._moment()
-        if abs(apart) <= datetime.timedelta(minutes=ZONE_MINUTES_MAX):
+        """Compare when one side has no time zone.
+
+        The order is known only if no possible zone could change it.
+        """
+        difference = self._moment() - other._moment()
+        if abs(difference) <= datetime.timedelta(minutes=ZONE_MINUTES_MAX):
             return None
-        return -1 if apart < datetime.timedelta() else 1
+        return -1 if difference < datetime.timedelta() else 1
 
     def _clock(self) -> datetime.datetime:
-        """To the minute, in its own zone."""
+        """Return the wall clock time in the value's own time zone, truncated to minutes."""
         year, month, day, hour, minute = (*self.fields, 0)[:5]
         return datetime.datetime(year, month, day, hour, minute, tzinfo=datetime.UTC)
 
@@ -129,19 +134,22 @@ class Temporal:
         return (*utc[: len(self.fields)], *self.fields[5:])
 
     def plus(self, amount: Decimal, unit: str) -> Temporal | None:
-        """Moved by so many calendar units ("Date/Time Arithmetic"). None where the calendar ends.
+        """Add an amount of a calendar unit ("Date/Time Arithmetic").
 
-        A unit finer than what is known counts in whole units of the precision: 2026 + 24 months is 2028.
+        Return None if the result is out of range.
+
+        A unit finer than the value's precision is converted to whole units of that precision: 2026 + 24
+        months is 2028.
         """
         if unit == _MILLISECOND:
             return self.plus(amount / 1000, "second")
-        known = len(self.fields)
+        precision = len(self.fields)
         if unit in _MONTHS:
             if self.kind == "Time":
                 return None
             months = int(amount) * _MONTHS[unit]
-            return self._plus_months(int(months / 12) * 12 if known == 1 else months)
-        if known < _PRECISIONS[unit]:
+            return self._plus_months(int(months / 12) * 12 if precision == 1 else months)
+        if precision < _PRECISIONS[unit]:
             return self._plus_coarse(int(amount) * _SECONDS[unit])
         seconds = amount * _SECONDS[unit] if unit == "second" else Decimal(int(amount) * _SECONDS[unit])
         return self._plus_seconds(seconds)
@@ -158,30 +166,31 @@ class Temporal:
         return Temporal(self.kind, tuple(fields), self.zone_minutes)
 
     def _plus_coarse(self, seconds: int) -> Temporal | None:
-        known = len(self.fields)
+        precision = len(self.fields)
         days = int(seconds / 86_400)
-        if known == 1:
+        if precision == 1:
             return self._plus_months(int(days / 365) * 12)
-        if known == 2:
+        if precision == 2:
             return self._plus_months(int(days / 30))
-        step = {3: 86_400, 4: 3_600, 5: 60}[known]
+        step = {3: 86_400, 4: 3_600, 5: 60}[precision]
         return self._plus_seconds(Decimal(int(seconds / step) * step))
 
     def _plus_seconds(self, seconds: Decimal) -> Temporal | None:
-        known = len(self.fields)
-        whole, second = divmod((self.fields[5] if known > 5 else 0) + seconds, 60)
-        whole, second = (whole - 1, second + 60) if second < 0 else (whole, abs(second))  # never -0
+        precision = len(self.fields)
+        minutes, second = divmod((self.fields[5] if precision > 5 else 0) + seconds, 60)
+        # abs() avoids -0
+        minutes, second = (minutes - 1, second + 60) if second < 0 else (minutes, abs(second))
         is_time = self.kind == "Time"
         year, month, day = (2000, 1, 1) if is_time else self.fields[:3]
         hour, minute = (*self.fields[3:5], 0, 0)[:2]
         try:
             moment = datetime.datetime(year, month, day, hour, minute, tzinfo=datetime.UTC)
-            moment += datetime.timedelta(minutes=int(whole))
+            moment += datetime.timedelta(minutes=int(minutes))
         except OverflowError:
             return None
         moved = (moment.year, moment.month, moment.day, moment.hour, moment.minute, second)
         fields = (0, 0, 0, *moved[3:]) if is_time else moved
-        return Temporal(self.kind, fields[:known], self.zone_minutes)
+        return Temporal(self.kind, fields[:precision], self.zone_minutes)
 
 
 def _zone_minutes(text: str | None) -> int | None:

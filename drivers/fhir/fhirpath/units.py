@@ -1,4 +1,7 @@
-"""What a UCUM code measures. UCUM 2.1: units of medicine and of measuring devices, not all of its tables."""
+"""Parser for UCUM 2.1 unit codes.
+
+It covers the units of medicine and measuring devices, not all UCUM tables.
+"""
 
 from __future__ import annotations
 
@@ -12,14 +15,14 @@ from drivers.fhir.fhirpath.errors import ExpressionError
 
 
 class Unit(NamedTuple):
-    """`factor` in base units, and their exponents. Exact: 60 /h is 1 /min."""
+    """A unit as an exact `factor` times powers of the base units, so that 60 /h equals 1 /min."""
 
     factor: Fraction
     dimensions: tuple[tuple[str, int], ...] = ()
-    offset: Fraction = Fraction(0)  # of a scale with another zero
+    offset: Fraction = Fraction(0)  # for scales with a different zero point
 
     def in_base(self, value: Fraction | Decimal) -> Fraction:
-        """So many of it, in base units."""
+        """Convert a value in this unit to base units."""
         return Fraction(value) * self.factor + self.offset
 
 
@@ -29,9 +32,9 @@ _PREFIXES: Final = {
     "Y": 24, "Z": 21, "E": 18, "P": 15, "T": 12, "G": 9, "M": 6, "k": 3, "h": 2, "da": 1, "d": -1, "c": -2,
     "m": -3, "u": -6, "n": -9, "p": -12, "f": -15, "a": -18, "z": -21, "y": -24,
 }  # fmt: skip
-# Amounts of substance are one as well, so that a number of cells is never compared with them
+# mol is also a base unit here, so that an amount of substance is never compared with a cell count
 _BASE: Final = ("m", "s", "g", "rad", "K", "C", "cd", "mol")
-# "What a prefix can stand before" and what not, by other units
+# Units that take a metric prefix, then those that do not, each defined in terms of other units
 _METRIC: Final = {
     "sr": "1 rad2", "Hz": "1 /s", "N": "1 kg.m/s2", "Pa": "1 N/m2", "J": "1 N.m",
     "W": "1 J/s", "A": "1 C/s", "V": "1 J/C", "F": "1 C/V", "Ohm": "1 V/A", "S": "1 /Ohm", "Wb": "1 V.s",
@@ -51,7 +54,7 @@ _OTHER: Final = {
     "[gal_us]": "3.785411784 l", "[foz_us]": "29.5735295625 ml", "[drp]": "0.05 ml", "atm": "101325 Pa",
     "[car_m]": "0.2 g",
 }  # fmt: skip
-# They cannot be part of another unit
+# Units with an offset, which cannot be part of a compound unit
 _SCALES: Final = {
     "Cel": Unit(Fraction(1), (("K", 1),), Fraction("273.15")),
     "[degF]": Unit(Fraction(5, 9), (("K", 1),), Fraction("459.67") * Fraction(5, 9)),
@@ -63,35 +66,38 @@ _IN_BRACES: Final = re.compile(r"\{[^{}]*\}")
 
 @lru_cache(maxsize=1024)
 def read_unit(code: str) -> Unit | None:
-    """None where the code is unknown here."""
+    """Parse a UCUM code. Return None if it is invalid or unsupported."""
     if code in _SCALES:
         return _SCALES[code]
     if len(code) > CODE_LENGTH_MAX:
         return None
-    words = [word for word in _SPLIT.split(_IN_BRACES.sub("", code).replace(" ", "")) if word]
+    tokens = [token for token in _SPLIT.split(_IN_BRACES.sub("", code).replace(" ", "")) if token]
     try:
-        unit, rest = _product(words, 0) if words else (Unit(Fraction(1)), 0)
+        unit, rest = _product(tokens, 0) if tokens else (Unit(Fraction(1)), 0)
     except (ExpressionError, ZeroDivisionError):
         return None
-    return unit if rest == len(words) else None
+    return unit if rest == len(tokens) else None
 
 
-def _product(words: list[str], at: int) -> tuple[Unit, int]:
-    """From here to the end or the closing parenthesis; operators bind from left to right (UCUM §7)."""
+def _product(tokens: list[str], at: int) -> tuple[Unit, int]:
+    """Parse from index `at` to the end or the closing parenthesis.
+
+    Operators are left-associative (UCUM §7).
+    """
     product, sign = Unit(Fraction(1)), 1
-    while at < len(words) and words[at] != ")":
-        word = words[at]
+    while at < len(tokens) and tokens[at] != ")":
+        token = tokens[at]
         at += 1
-        if word in "./":
-            sign = -1 if word == "/" else 1
+        if token in "./":
+            sign = -1 if token == "/" else 1
             continue
-        if word == "(":
-            inner, at = _product(words, at)
-            if at == len(words):
-                raise ExpressionError(f"found no ) in {''.join(words)!r}")
+        if token == "(":
+            inner, at = _product(tokens, at)
+            if at == len(tokens):
+                raise ExpressionError(f"missing ) in {''.join(tokens)!r}")
             at += 1
         else:
-            inner = _atom(word)
+            inner = _atom(token)
         product = _times(product, inner, sign)
     return product, at
 
@@ -104,14 +110,14 @@ def _times(left: Unit, right: Unit, exponent: int) -> Unit:
     return Unit(left.factor * right.factor**exponent, dimensions)
 
 
-def _atom(word: str) -> Unit:
-    if word.isdecimal():
-        return Unit(Fraction(word))
-    found = _ATOM.fullmatch(word)
-    exponent = int(found[2] or 1) if found else 0
-    if found is None or not found[1] or abs(exponent) > _EXPONENT_MAX:
-        raise ExpressionError(f"found {word!r}, expected a unit")
-    return _times(Unit(Fraction(1)), _named(found[1]), exponent)
+def _atom(token: str) -> Unit:
+    if token.isdecimal():
+        return Unit(Fraction(token))
+    match = _ATOM.fullmatch(token)
+    exponent = int(match[2] or 1) if match else 0
+    if match is None or not match[1] or abs(exponent) > _EXPONENT_MAX:
+        raise ExpressionError(f"found {token!r}, expected a unit")
+    return _times(Unit(Fraction(1)), _named(match[1]), exponent)
 
 
 @lru_cache(maxsize=512)
@@ -121,8 +127,8 @@ def _named(name: str) -> Unit:
     text = _OTHER.get(name) or _METRIC.get(name)
     if text is not None:
         number, _, rest = text.partition(" ")
-        words = [word for word in _SPLIT.split(rest) if word]
-        return _times(Unit(Fraction(number)), _product(words, 0)[0], 1)
+        tokens = [token for token in _SPLIT.split(rest) if token]
+        return _times(Unit(Fraction(number)), _product(tokens, 0)[0], 1)
     for length in (1, 2):
         prefix, rest = name[:length], name[length:]
         if prefix in _PREFIXES and (rest in _BASE or rest in _METRIC):

@@ -1,4 +1,4 @@
-"""Users' packages of profiles, value sets and code systems ("FHIR NPM Package Spec").
+"""User-supplied packages of profiles, value sets and code systems ("FHIR NPM Package Spec").
 
 Start with `reading`.
 """

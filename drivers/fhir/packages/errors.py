@@ -1,7 +1,7 @@
-"""What can be wrong with a package."""
+"""Errors in FHIR packages."""
 
 from __future__ import annotations
 
 
 class UnreadablePackage(ValueError):
-    """A package or a definition in it cannot be used: which, and why."""
+    """A package, or a definition in it, cannot be used. The message names it and gives the reason."""

@@ -1,4 +1,4 @@
-"""The files of a package: of an archive or of a folder. Nothing is unpacked to disk."""
+"""Reads the files of a package from an archive or a folder. Nothing is extracted to disk."""
 
 from __future__ import annotations
 
@@ -16,14 +16,13 @@ from drivers.fhir.definitions.resource import BYTES_MAX
 from drivers.fhir.packages.errors import UnreadablePackage
 
 # Limit (FHIR): Unpacked size of a package.
-# Beyond: The package is refused.
-# Value: {} bytes
+# Beyond: The package is rejected.
 UNPACKED_MAX: Final = 1024 * 1024 * 1024
-"""Bytes of all files together. The terminology of HL7 has 200 MB."""
+"""Maximum total size of all files in bytes. HL7's terminology package is 200 MB."""
 # Limit (FHIR): Files in a package.
-# Beyond: The package is refused.
+# Beyond: The package is rejected.
 FILES_MAX: Final = 100_000
-_HEADER_MAX: Final = 1024 * 1024  # of a long name; tarfile reads it at once
+_HEADER_MAX: Final = 1024 * 1024  # maximum size of a long name header, which tarfile reads in one piece
 _FOLDER: Final = "package"
 _ELSEWHERE: Final = re.compile(r"(?:^|[\\/])\.\.(?:[\\/]|$)|^[\\/]|^[A-Za-z]:")
 _EXAMPLES: Final = frozenset({"example", "examples", "node_modules"})
@@ -31,10 +30,10 @@ _DEFINITIONS: Final = (".json", ".xml")
 
 
 def files_of(path: Path) -> Iterator[tuple[str, bytes]]:
-    """Name and content of each definition file. Raises `UnreadablePackage`.
+    """Yield the name and content of each definition file. Raises `UnreadablePackage`.
 
-    `path`: a .tgz or .zip, a folder, or one definition. Examples are left out. A folder or .zip that is no
-    package, such as a project of profiles, can have its definitions in folders of any depth.
+    `path` is a .tgz or .zip, a folder, or a single definition. Examples are skipped. A folder or .zip that is
+    not a package, such as a profiling project, may have its definitions in subfolders of any depth.
     """
     if path.is_dir():
         yield from _of_folder(path)
@@ -50,24 +49,30 @@ def files_of(path: Path) -> Iterator[tuple[str, bytes]]:
             elif start.lstrip(b"\xef\xbb\xbf \t\r\n")[:1] in {b"{", b"<"}:
                 yield path.name, _whole(file, path.name)
             else:
-                raise UnreadablePackage("found no package, expected a .tgz as npm and registries give it")
+                raise UnreadablePackage(
+                    "found an unknown file format, expected a .tgz package as published by npm and FHIR "
+                    "registries"
+                )
     except (tarfile.TarError, zipfile.BadZipFile, zlib.error, gzip.BadGzipFile, EOFError) as error:
-        raise UnreadablePackage(f"found a broken archive: {error}") from None
-    except (RuntimeError, NotImplementedError) as error:  # of zipfile: a password, a way to pack
-        raise UnreadablePackage(f"found an archive that cannot be read: {error}") from None
+        raise UnreadablePackage(f"corrupt archive: {error}") from None
+    # raised by zipfile for a password or an unsupported compression method
+    except (RuntimeError, NotImplementedError) as error:
+        raise UnreadablePackage(f"cannot read the archive: {error}") from None
     except OSError as error:
-        raise UnreadablePackage(f"found a file that cannot be read: {error.strerror}") from None
+        raise UnreadablePackage(f"cannot read the file: {error.strerror}") from None
 
 
 def _whole(file: IO[bytes], name: str) -> bytes:
     content = file.read(BYTES_MAX + 1)
     if len(content) > BYTES_MAX:
-        raise UnreadablePackage(f"{name}: found more than {BYTES_MAX} bytes")
+        raise UnreadablePackage(f"{name}: larger than {BYTES_MAX} bytes")
     return content
 
 
 def _is_definition(name: str, *, is_loose: bool = False) -> bool:
-    """Whether it lies right in the folder of the package. `is_loose`: there is none, all folders count."""
+    """Return whether this is a definition file directly in the package folder, or with `is_loose` in any
+    folder.
+    """
     parts = [part for part in name.replace("\\", "/").split("/") if part != "."]
     if not parts[-1].endswith(_DEFINITIONS) or any(part.startswith(".") for part in parts):
         return False
@@ -78,7 +83,7 @@ def _is_definition(name: str, *, is_loose: bool = False) -> bool:
 
 def _check_name(name: str) -> None:
     if _ELSEWHERE.search(name):
-        raise UnreadablePackage(f"found the file {name!r}, which leads out of the package")
+        raise UnreadablePackage(f"the file {name!r} has a path outside the package")
 
 
 def _of_folder(path: Path) -> Iterator[tuple[str, bytes]]:
@@ -111,22 +116,22 @@ def _of_zip(file: IO[bytes]) -> Iterator[tuple[str, bytes]]:
 
 def _check_count(count: int) -> None:
     if count > FILES_MAX:
-        raise UnreadablePackage(f"found more than {FILES_MAX} files")
+        raise UnreadablePackage(f"the package has more than {FILES_MAX} files")
 
 
 def _too_much() -> UnreadablePackage:
-    return UnreadablePackage(f"found more than {UNPACKED_MAX} bytes when it is unpacked")
+    return UnreadablePackage(f"the unpacked package is larger than {UNPACKED_MAX} bytes")
 
 
 class _Unpacked(io.RawIOBase):
-    """What an archive holds, up to a limit."""
+    """A gzip stream that limits the total decompressed size."""
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file: Final = gzip.GzipFile(fileobj=file)
         self._left = UNPACKED_MAX
 
     def read(self, size: int = -1) -> bytes:
-        """As of a file."""
+        """Read decompressed bytes. Raises `UnreadablePackage` once the limit is exceeded."""
         data = self._file.read(size)
         self._left -= len(data)
         if self._left < 0:
@@ -135,15 +140,18 @@ class _Unpacked(io.RawIOBase):
 
 
 class _Member(tarfile.TarInfo):
-    """A file in an archive whose name has an end."""
+    """A tar member whose name length is limited."""
 
     @classmethod
     def frombuf(cls, buf: bytes | bytearray, encoding: str, errors: str) -> _Member:
-        """As of tarfile, which reads long names and what is said of them at once."""
-        found = super().frombuf(buf, encoding, errors)
-        if found.type in _LONG_NAMES and found.size > _HEADER_MAX:
-            raise UnreadablePackage(f"found a file whose name has {found.size} bytes")
-        return found
+        """Parse a tar header.
+
+        Reject an oversized long name or extended header, which tarfile would read in one piece.
+        """
+        member = super().frombuf(buf, encoding, errors)
+        if member.type in _LONG_NAMES and member.size > _HEADER_MAX:
+            raise UnreadablePackage(f"the archive has a file name of {member.size} bytes, which is too long")
+        return member
 
 
 _LONG_NAMES: Final = {
@@ -161,7 +169,7 @@ def _of_tar(file: IO[bytes]) -> Iterator[tuple[str, bytes]]:
             _check_count(count)
             _check_name(member.name)
             if member.issym() or member.islnk():
-                raise UnreadablePackage(f"found the link {member.name!r}, expected files")
+                raise UnreadablePackage(f"found the link {member.name!r}, expected only regular files")
             opened = archive.extractfile(member) if _is_definition(member.name) else None
             if opened is not None:
                 yield member.name, _whole(opened, member.name)

@@ -1,4 +1,4 @@
-"""Reads packages, and makes definitions of them."""
+"""Reads FHIR packages and builds definitions from them."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from drivers.fhir.validation.rules import SHAPES
 from drivers.fhir.xml.reading import read_xml
 
 _MANIFESTS: Final = frozenset({"package.json", "package/package.json"})
-_VERSIONS: Final = ("4.0",)  # of FHIR
+_VERSIONS: Final = ("4.0",)  # supported FHIR versions
 _STANDARD: Final = ("hl7.fhir.r4.core", "hl7.fhir.r4.examples", "hl7.fhir.r4.expansions")
 _VALUE_SET: Final = ("resourceType", "url", "version", "name", "compose", "expansion")
 
 
 class Package(NamedTuple):
-    """What validation needs of a package."""
+    """The parts of a package that validation needs."""
 
     name: str
     version: str
@@ -34,14 +34,17 @@ class Package(NamedTuple):
 
 
 class UserDefinitions(NamedTuple):
-    """The standard's definitions with those of packages; `problems`: what could not be used, and why."""
+    """The standard definitions plus those from packages.
+
+    `problems` describes what could not be used, and why.
+    """
 
     definitions: Definitions
     problems: Sequence[str]
 
 
 def read_package(path: Path) -> Package:
-    """Of a .tgz or .zip, a folder, or a file with one definition or a Bundle of them.
+    """Read a .tgz or .zip, a folder, or a file with one definition or a Bundle of definitions.
 
     Raises `UnreadablePackage`.
     """
@@ -57,7 +60,7 @@ def read_package(path: Path) -> Package:
     except UnreadablePackage as error:
         raise UnreadablePackage(f"{path}: {error}") from None
     if not definitions:
-        raise UnreadablePackage(f"{path}: found no profiles, value sets or code systems")
+        raise UnreadablePackage(f"{path}: no profiles, value sets or code systems found")
     dependencies = manifest.get("dependencies")
     return Package(
         str(manifest.get("name", path.name)),
@@ -68,40 +71,45 @@ def read_package(path: Path) -> Package:
 
 
 def _is_something_else(name: str, content: bytes) -> bool:
-    """Whether a file in some folder of a project is no resource, such as settings of an editor."""
+    """Return whether a file in a project's subfolder is not a resource, such as an editor's settings."""
     folder = name.removeprefix("./").rpartition("/")[0]
-    sign = b"http://hl7.org/fhir" if name.endswith(".xml") else b'"resourceType"'
-    return folder not in {"", "package"} and sign not in content
+    marker = b"http://hl7.org/fhir" if name.endswith(".xml") else b'"resourceType"'
+    return folder not in {"", "package"} and marker not in content
 
 
 def load_definitions(paths: Iterable[Path]) -> UserDefinitions:
-    """Of packages; of two with the same URL the later one counts.
+    """Load the definitions of these packages. If two have the same URL, the later one wins.
 
-    Raises `UnreadablePackage` where a package cannot be read at all.
+    Raises `UnreadablePackage` if a package cannot be read at all.
     """
     packages = [read_package(path) for path in paths]
     names = {package.name for package in packages}
     problems = [
-        f"{package.name} needs the package {name} {version}: give it too"
+        f"{package.name} depends on the package {name} {version}: add it too"
         for package in packages
         for name, version in package.dependencies.items()
         if name not in names and name not in _STANDARD
     ]
-    found = {one["url"]: one for package in packages for one in package.definitions}
+    by_url = {definition["url"]: definition for package in packages for definition in package.definitions}
     standard = standard_definitions()
-    maker = SnapshotMaker(lambda url: found.get(url.partition("|")[0]) or standard.resource(url))
+    maker = SnapshotMaker(lambda url: by_url.get(url.partition("|")[0]) or standard.resource(url))
     usable: list[Resource] = []
-    for one in found.values():
+    for definition in by_url.values():
         try:
-            usable.append(_checked(one, maker))
+            usable.append(_checked(definition, maker))
         except UnreadablePackage as error:
             problems.append(str(error))
-    problems += [f"what {url} says is not checked: it is in no package" for url in sorted(maker.missing)]
+    problems += [
+        f"the rules of {url} are not checked: no package contains it" for url in sorted(maker.missing)
+    ]
     return UserDefinitions(Definitions(usable), problems)
 
 
 def _checked(definition: Resource, maker: SnapshotMaker) -> Resource:
-    """With its snapshot, if it has to have one."""
+    """Validate a StructureDefinition and generate its snapshot if it is missing.
+
+    Return other definitions unchanged.
+    """
     if definition["resourceType"] != "StructureDefinition":
         return definition
     _check_types(definition)
@@ -115,9 +123,9 @@ def _checked(definition: Resource, maker: SnapshotMaker) -> Resource:
 
 
 def _check_types(definition: Resource) -> None:
-    """Values of other types would be found out with the first resource that is judged.
+    """Reject a definition whose values have the wrong types, which would otherwise fail on first use.
 
-    What else is wrong in a definition, such as a status that is missing, does no harm.
+    Other errors in a definition, such as a missing status, are harmless.
     """
     part = "snapshot" if "snapshot" in definition else "differential"
     failure: Exception | None = None
@@ -126,17 +134,17 @@ def _check_types(definition: Resource) -> None:
         used = reduce_structure({**definition, "snapshot": {"element": elements}})
     except (KeyError, TypeError, AttributeError) as error:
         used, failure = definition, error
-    for fault in standard_validator().examine(used).faults:
-        if fault.rule.startswith(SHAPES) and not fault.is_warning:
-            place = path_of(fault.steps).replace("snapshot", part, 1)
-            said = f"{place}: found {fault.found}, expected {fault.expected}"
-            raise UnreadablePackage(f"{definition['url']} is no definition that can be used: {said}")
+    for issue in standard_validator().examine(used).faults:
+        if issue.rule.startswith(SHAPES) and not issue.is_warning:
+            path = path_of(issue.steps).replace("snapshot", part, 1)
+            detail = f"{path}: found {issue.found}, expected {issue.expected}"
+            raise UnreadablePackage(f"{definition['url']} is not a usable definition: {detail}")
     if failure is not None:
         raise _unusable(definition, failure)
 
 
 def _unusable(definition: Resource, error: Exception) -> UnreadablePackage:
-    return UnreadablePackage(f"{definition['url']} is no definition that can be used: found no {error}")
+    return UnreadablePackage(f"{definition['url']} is not a usable definition: missing or invalid {error}")
 
 
 def _read(name: str, content: bytes) -> Resource:
@@ -145,8 +153,8 @@ def _read(name: str, content: bytes) -> Resource:
             return read_xml(content, standard_definitions()).resource
         return read_json(content)
     except UnreadableResource as error:
-        where = f"{name}, line {error.line}" if error.line else name
-        raise UnreadablePackage(f"{where}: {error}") from None
+        location = f"{name}, line {error.line}" if error.line else name
+        raise UnreadablePackage(f"{location}: {error}") from None
 
 
 def _check_version(manifest: Mapping[str, Any]) -> None:
@@ -154,7 +162,7 @@ def _check_version(manifest: Mapping[str, Any]) -> None:
     if (
         isinstance(versions, list)
         and versions
-        and not any(str(one).startswith(_VERSIONS) for one in versions)
+        and not any(str(version).startswith(_VERSIONS) for version in versions)
     ):
         raise UnreadablePackage(
             f"found a package for FHIR {', '.join(map(str, versions))}, expected 4.0 (R4)"
@@ -162,16 +170,21 @@ def _check_version(manifest: Mapping[str, Any]) -> None:
 
 
 def _definitions_in(resource: Resource) -> list[Resource]:
-    """Without what only people read."""
+    """Return the definitions in a resource or Bundle, reduced by removing their documentation."""
     kind = resource.get("resourceType")
     if kind == "Bundle":
         entries = resource.get("entry")
         inner = (
-            [one.get("resource") for one in entries if isinstance(one, dict)]
+            [entry.get("resource") for entry in entries if isinstance(entry, dict)]
             if isinstance(entries, list)
             else []
         )
-        return [found for one in inner if isinstance(one, dict) for found in _definitions_in(one)]
+        return [
+            definition
+            for nested in inner
+            if isinstance(nested, dict)
+            for definition in _definitions_in(nested)
+        ]
     if kind not in {"StructureDefinition", "ValueSet", "CodeSystem"} or not isinstance(
         resource.get("url"), str
     ):

@@ -1,6 +1,6 @@
-"""Makes the snapshot of a profile from its differential. FHIR R4, "Profiling FHIR".
+"""Generates the snapshot of a profile from its differential. FHIR R4, "Profiling FHIR".
 
-What documentation needs is left out: the result has what `definitions` keeps of the standard's own.
+Documentation is omitted: the result has the same fields that `definitions` keeps for standard definitions.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Definition = Mapping[str, Any]
 
 
 class _Node:
-    """An element, what stands below it, and its slices."""
+    """An element with its children and slices."""
 
     __slots__ = ("children", "definition", "is_short", "slices")
 
@@ -29,41 +29,43 @@ class _Node:
         self.definition: Final = dict(definition)
         self.children: dict[str, _Node] = {}
         self.slices: Final[dict[str, _Node]] = {}
-        self.is_short = False  # a choice whose types were told by names such as valueQuantity
+        self.is_short = False  # a choice element whose types were constrained by names such as valueQuantity
 
 
 class SnapshotMaker:
-    """Keeps the trees of definitions that others derive from."""
+    """Snapshot generator that caches the element trees of base definitions."""
 
     def __init__(self, find: Callable[[str], Definition | None]) -> None:
-        """`find`: a StructureDefinition by its canonical URL."""
+        """Create a generator. `find` looks up a StructureDefinition by its canonical URL."""
         self._find: Final = find
         self._trees: Final[dict[str, _Node]] = {}
         self._under_way: Final[list[str]] = []
         self._elements = 0
         self.missing: Final[set[str]] = set()
-        """Profiles of elements that are in no package; below, those elements are as their types say."""
+        """Element profiles that no package contains. Such elements get the children of their base type."""
 
     def snapshot(self, definition: Definition) -> list[dict[str, Any]]:
-        """The elements of a StructureDefinition. Raises `UnreadablePackage`."""
+        """Return the snapshot elements of a StructureDefinition. Raises `UnreadablePackage`."""
         self._elements = 0
         root = self._derived(definition)
         return list(_flattened(root, definition["type"].rpartition("/")[2]))
 
     def _tree(self, url: str) -> _Node:
-        """Of a definition, with its snapshot or with one made now."""
-        known = self._trees.get(url)
-        if known is not None:
-            return known
+        """Return the element tree of a definition, from its snapshot or else generated from its
+        differential.
+        """
+        cached = self._trees.get(url)
+        if cached is not None:
+            return cached
         definition = self._find(url)
         if definition is None or definition.get("resourceType") != "StructureDefinition":
-            raise UnreadablePackage(f"found no definition {url}, expected it in a package")
+            raise UnreadablePackage(f"no package contains the definition {url}")
         elements = definition.get("snapshot", {}).get("element")
         self._trees[url] = tree = _grown(elements) if elements else self._derived(definition)
         return tree
 
     def _derived(self, definition: Definition) -> _Node:
-        """The base, changed by the differential."""
+        """Return the tree of the base definition with the differential applied."""
         url = definition["url"]
         if url in self._under_way:
             raise UnreadablePackage(f"{url} derives from itself")
@@ -75,7 +77,9 @@ class SnapshotMaker:
                 before = _steps(change, before)
                 self._change(root, before, change, is_new_type=definition.get("derivation") != "constraint")
         except (KeyError, TypeError, AttributeError) as error:
-            raise UnreadablePackage(f"{url} is no definition that can be used: found no {error}") from error
+            raise UnreadablePackage(
+                f"{url} is not a usable definition: missing or invalid {error}"
+            ) from error
         except UnreadablePackage as error:
             raise UnreadablePackage(f"{url}: {error}") from None
         finally:
@@ -90,7 +94,7 @@ class SnapshotMaker:
             children = self._opened(node, root)
             is_last = number == len(steps) - 1
             if name not in children and is_new_type and is_last:
-                children[name] = _Node({key: one for key, one in change.items() if key != "sliceName"})
+                children[name] = _Node({key: value for key, value in change.items() if key != "sliceName"})
             node = self._child(node, name, slice_name, change["path"])
         _merge(node, change)
 
@@ -107,7 +111,9 @@ class SnapshotMaker:
         return child.slices[slice_name]
 
     def _of_type(self, parent: _Node, name: str, path: str) -> _Node:
-        """`valueQuantity`: the slice of `value[x]` with that type, and no other type can be there."""
+        """Return the type slice of a choice element for a name such as `valueQuantity`, restricting the
+        choice's types.
+        """
         for key, choice in parent.children.items():
             stem = key.removesuffix(_CHOICE)
             if key == stem or not name.startswith(stem):
@@ -115,43 +121,50 @@ class SnapshotMaker:
             types = choice.definition["type"]
             if name in choice.slices:
                 return choice.slices[name]
-            wanted = [one for one in types if f"{stem}{one['code'][:1].upper()}{one['code'][1:]}" == name]
-            if wanted or choice.is_short:
-                made = self._sliced(choice, name)
-                made.definition["type"] = wanted or [{"code": _type_code(name.removeprefix(stem))}]
+            matching_types = [
+                element_type
+                for element_type in types
+                if f"{stem}{element_type['code'][:1].upper()}{element_type['code'][1:]}" == name
+            ]
+            if matching_types or choice.is_short:
+                new_slice = self._sliced(choice, name)
+                new_slice.definition["type"] = matching_types or [
+                    {"code": _type_code(name.removeprefix(stem))}
+                ]
                 if "slicing" not in choice.definition or choice.is_short:
                     choice.definition["slicing"] = _BY_TYPE
                     before = types if choice.is_short else []
-                    choice.definition["type"] = [*before, *made.definition["type"]]
+                    choice.definition["type"] = [*before, *new_slice.definition["type"]]
                     choice.is_short = True
-                choice.slices[name] = made
-                return made
-        raise UnreadablePackage(f"found {path}, expected an element that its base has")
+                choice.slices[name] = new_slice
+                return new_slice
+        raise UnreadablePackage(f"found {path}, expected an element of the base definition")
 
     def _sliced(self, node: _Node, name: str) -> _Node:
-        made = self._copied(node, with_slices=False)
-        made.definition.pop("slicing", None)
-        made.definition.update(sliceName=name, min=0)
-        return made
+        new_slice = self._copied(node, with_slices=False)
+        new_slice.definition.pop("slicing", None)
+        new_slice.definition.update(sliceName=name, min=0)
+        return new_slice
 
     def _opened(self, node: _Node, root: _Node) -> dict[str, _Node]:
-        """What is below an element: of its type, or of the element that it refers to."""
+        """Return an element's children, expanding them from its type or content reference if necessary."""
         if node.children:
             return node.children
         reference = node.definition.get("contentReference", "")
         if reference:
-            source = self._tree(CORE + root.definition["path"])  # never as the profile has it
+            # use the base type, never the profile's version
+            source = self._tree(CORE + root.definition["path"])
             for name in reference.rpartition("#")[2].split(".")[1:]:
                 source = source.children[name]
             node.definition["type"] = source.definition["type"]
         else:
             types: Sequence[Definition] = node.definition.get("type", [])
-            only = types[0] if len(types) == 1 else {"code": "Element"}  # several have only that in common
+            only = types[0] if len(types) == 1 else {"code": "Element"}  # the common base of several types
             profiles: Sequence[str] = only.get("profile", [])
-            is_here = len(profiles) == 1 and self._find(profiles[0]) is not None
-            if len(profiles) == 1 and not is_here:
+            is_available = len(profiles) == 1 and self._find(profiles[0]) is not None
+            if len(profiles) == 1 and not is_available:
                 self.missing.add(profiles[0])
-            source = self._tree(profiles[0] if is_here else CORE + only["code"])
+            source = self._tree(profiles[0] if is_available else CORE + only["code"])
         node.children = {name: self._copied(child) for name, child in source.children.items()}
         node.definition.pop("contentReference", None)
         return node.children
@@ -159,21 +172,24 @@ class SnapshotMaker:
     def _copied(self, node: _Node, *, with_slices: bool = True) -> _Node:
         self._elements += 1
         if self._elements > ELEMENTS_MAX:
-            raise UnreadablePackage(f"found more than {ELEMENTS_MAX} elements")
-        made = _Node(node.definition)
-        made.children = {name: self._copied(child) for name, child in node.children.items()}
+            raise UnreadablePackage(f"the snapshot has more than {ELEMENTS_MAX} elements")
+        clone = _Node(node.definition)
+        clone.children = {name: self._copied(child) for name, child in node.children.items()}
         if with_slices:
-            made.slices.update((name, self._copied(one)) for name, one in node.slices.items())
-        return made
+            clone.slices.update((name, self._copied(slice_node)) for name, slice_node in node.slices.items())
+        return clone
 
 
 def _type_code(name: str) -> str:
-    """Of the end of `valueString`."""
+    """Return the type code for the suffix of a choice name, such as `string` for `valueString`."""
     return name if name[1:2].isupper() or len(name) > 12 else name[:1].lower() + name[1:]
 
 
 def _steps(change: Definition, before: Sequence[tuple[str, str]]) -> list[tuple[str, str]]:
-    """The names below the root, each with its slice: by the `id`, else as in the element before."""
+    """Return an element's path below the root as (name, slice) pairs.
+
+    The slices come from its `id`, or else from the preceding element.
+    """
     names = change["path"].split(".")[1:]
     parts = change.get("id", "").split(".")[1:]
     if len(parts) == len(names):
@@ -191,41 +207,45 @@ def _steps(change: Definition, before: Sequence[tuple[str, str]]) -> list[tuple[
 def _merge(node: _Node, change: Definition) -> None:
     definition = node.definition
     if change.get("max", definition.get("max")) != definition.get("max"):
-        definition.setdefault("base", {"max": definition.get("max", "*")})  # in JSON it stays a list
+        definition.setdefault("base", {"max": definition.get("max", "*")})  # it remains a JSON array
     for name, value in change.items():
         if name not in _NO_OVERRIDES:
             definition[name] = value
-    if "binding" in change and {one["code"] for one in definition.get("type", ())} != {"Extension"}:
-        definition["binding"] = change["binding"]  # of an extension its value has it
-    added = {one["key"]: one for one in change.get("constraint", ())}
+    if "binding" in change and {element_type["code"] for element_type in definition.get("type", ())} != {
+        "Extension"
+    }:
+        definition["binding"] = change["binding"]  # an extension's binding belongs to its value element
+    added = {constraint["key"]: constraint for constraint in change.get("constraint", ())}
     if added:
-        kept = [one for one in definition.get("constraint", ()) if one["key"] not in added]
-        definition["constraint"] = [*kept, *added.values()]
+        inherited = [
+            constraint for constraint in definition.get("constraint", ()) if constraint["key"] not in added
+        ]
+        definition["constraint"] = [*inherited, *added.values()]
 
 
 def _grown(elements: Sequence[Definition]) -> _Node:
-    """The tree of a snapshot."""
+    """Build the element tree of a snapshot."""
     root = _Node(elements[0])
-    above = [root]
-    for one in elements[1:]:
-        names = one["path"].split(".")
-        if len(names) < 2 or len(names) > len(above) + 1:
-            raise UnreadablePackage(f"found {one['path']} below no element")
-        parent, node = above[len(names) - 2], _Node(one)
-        if one.get("sliceName") and names[-1] in parent.children:
-            parent.children[names[-1]].slices[one["sliceName"]] = node
+    ancestors = [root]
+    for element in elements[1:]:
+        names = element["path"].split(".")
+        if len(names) < 2 or len(names) > len(ancestors) + 1:
+            raise UnreadablePackage(f"{element['path']} has no parent element")
+        parent, node = ancestors[len(names) - 2], _Node(element)
+        if element.get("sliceName") and names[-1] in parent.children:
+            parent.children[names[-1]].slices[element["sliceName"]] = node
         else:
             parent.children[names[-1]] = node
-        above[len(names) - 1 :] = [node]
+        ancestors[len(names) - 1 :] = [node]
     return root
 
 
 def _flattened(node: _Node, path: str, identity: str = "") -> Iterator[dict[str, Any]]:
-    """In the order of a snapshot."""
+    """Yield the elements of a tree in snapshot order."""
     identity = identity or path
     yield {**node.definition, "id": identity, "path": path}
     for name, child in node.children.items():
         below = f"{identity}.{name}"
         yield from _flattened(child, f"{path}.{name}", below)
-        for slice_name, one in child.slices.items():
-            yield from _flattened(one, f"{path}.{name}", f"{below}:{slice_name}")
+        for slice_name, slice_node in child.slices.items():
+            yield from _flattened(slice_node, f"{path}.{name}", f"{below}:{slice_name}")

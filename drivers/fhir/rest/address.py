@@ -1,4 +1,4 @@
-"""Addresses of web servers as people paste them."""
+"""Parsing of server URLs as users paste them."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ PORTS: Final = {"http": 80, "https": 443}
 
 
 class WebAddress(msgspec.Struct, frozen=True):
-    """`path` begins with a slash, and ends with none: it is empty for the root."""
+    """The URL of a web server. `path` has a leading slash but no trailing one, and is empty for the root."""
 
     scheme: str
     host: HostPort
@@ -27,13 +27,16 @@ class WebAddress(msgspec.Struct, frozen=True):
 
     @property
     def authority(self) -> str:
-        """For the header field Host."""
+        """The value for the Host header."""
         return str(self).partition("://")[2].removesuffix(self.path)
 
 
 def read_address(value: object) -> WebAddress:
-    """`https://fhir.example/r4/` or that with /metadata behind it. Raises a fault, as `config.values`."""
-    expected = "an address such as https://fhir.example/r4"
+    """Parse a URL such as `https://fhir.example/r4/`, dropping a trailing /metadata.
+
+    Raises a validation error like the parsers in `config.values`.
+    """
+    expected = "a URL such as https://fhir.example/r4"
     if not isinstance(value, str):
         raise fault(shown(value), expected)
     try:
@@ -41,7 +44,7 @@ def read_address(value: object) -> WebAddress:
     except ValueError:
         raise fault(shown(value), expected) from None
     if "@" in parts.netloc:
-        raise fault("a user name or password in the address", "`client` and `secret_file` beside it")
+        raise fault("a user name or password in the URL", "the credentials in `client` and `secret_file`")
     if parts.scheme not in PORTS or not parts.netloc or parts.query or parts.fragment:
         raise fault(shown(value), expected)
     path = parts.path.rstrip("/").removesuffix("/metadata").rstrip("/")

@@ -1,4 +1,4 @@
-"""What a server's answer to a write means: done, refused for good, or to be sent again."""
+"""Classifies a server's response to a write: accepted, permanently rejected, or to be retried."""
 
 from __future__ import annotations
 
@@ -10,44 +10,49 @@ from gateway.aio.http.client_session import HttpResponse
 from gateway.core.errors import LinkError
 
 LATER: Final = frozenset({408, 425, 429, 500, 502, 503, 504, 507})
-WRONG_PLACE: Final = frozenset({404, 405, 410})  # from something that is no FHIR server
+# without an OperationOutcome, these suggest that the URL is not a FHIR server
+WRONG_PLACE: Final = frozenset({404, 405, 410})
 RETRY_S_MAX: Final = 3600.0
 
 
 class TryLater(LinkError):
-    """The server cannot do it now."""
+    """The server is temporarily unable to process the request."""
 
     def __init__(self, reason: str, wait_s: float) -> None:
-        """`wait_s`: as it asks for, else 0."""
+        """Create the error. `wait_s` is the delay that the server requests, or 0."""
         super().__init__(reason)
         self.wait_s: Final = wait_s
 
 
-def refusal_in(answer: HttpResponse, *, now_s: float) -> str | None:
-    """None: it is done. Raises `LinkError` where the resource has to be sent again.
+def refusal_in(response: HttpResponse, *, now_s: float) -> str | None:
+    """Return the reason for a permanent rejection, or None on success.
 
-    The reason has codes and places, and no texts of the server, which may be a patient's.
+    Raises `LinkError` if a retry is needed.
+
+    The reason has only codes and element paths, because the server's texts may contain patient data.
     """
-    if 200 <= answer.status < 300:
-        if "html" in answer.headers.get("content-type", "").lower():  # of a login page or a proxy
+    if 200 <= response.status < 300:
+        if "html" in response.headers.get("content-type", "").lower():  # probably a login page or a proxy
             raise LinkError(
-                f"found a page for people ({answer.status_text}): is the address that of a FHIR server?"
+                f"received an HTML page ({response.status_text}): is this the URL of a FHIR server?"
             )
         return None
-    outcome = read_outcome(answer.body)
-    said = "" if outcome is None else summary(outcome)
-    reason = f"the server answers {answer.status_text}{said and f': {said}'}"
-    if answer.status in LATER:
-        raise TryLater(reason, _wait_s(answer.headers.get("retry-after", ""), now_s))
-    if answer.status == 401 or "insufficient_scope" in answer.headers.get("www-authenticate", ""):
-        raise LinkError(f"{reason}: it does not let the gateway in, or not for this type")
-    if answer.status in WRONG_PLACE and outcome is None:
-        raise LinkError(f"{reason}: is the address that of a FHIR server?")
+    outcome = read_outcome(response.body)
+    details = "" if outcome is None else summary(outcome)
+    reason = f"the server responded with {response.status_text}{details and f': {details}'}"
+    if response.status in LATER:
+        raise TryLater(reason, _wait_s(response.headers.get("retry-after", ""), now_s))
+    if response.status == 401 or "insufficient_scope" in response.headers.get("www-authenticate", ""):
+        raise LinkError(f"{reason}: the gateway is not authorised, or not for this resource type")
+    if response.status in WRONG_PLACE and outcome is None:
+        raise LinkError(f"{reason}: is this the URL of a FHIR server?")
     return reason
 
 
 def _wait_s(text: str, now_s: float) -> float:
-    """Retry-After (RFC 9110, 10.2.3): seconds, or a date."""
+    """Parse a Retry-After header (RFC 9110, 10.2.3), given as seconds or a date, and return the delay in
+    seconds.
+    """
     if text.isascii() and text.isdigit():
         return min(float(text[:6]), RETRY_S_MAX)
     try:

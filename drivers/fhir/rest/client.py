@@ -1,4 +1,4 @@
-"""The gateway as a client of a FHIR server (FHIR R4, "RESTful API"): one request after the other."""
+"""Client for a FHIR server (FHIR R4, "RESTful API") that sends one request at a time."""
 
 from __future__ import annotations
 
@@ -23,13 +23,14 @@ JSON: Final = "application/fhir+json"
 # Beyond: The connection is closed. The document stays queued and is retried.
 ANSWER_BYTES_MAX: Final = 64 << 20
 REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
-FRESH: Final = {"Cache-Control": "no-cache"}  # some servers keep the results of searches for a minute
-_ADDRESS: Final = "%:/?#[]@!$&'()*+,;=|~"  # what may stand in one; servers forget to write the rest so
-PAGES_MAX: Final = 10_000  # of one search
+FRESH: Final = {"Cache-Control": "no-cache"}  # some servers cache search results for a minute
+# characters allowed in a URL; some servers fail to percent-encode the others
+_ADDRESS: Final = "%:/?#[]@!$&'()*+,;=|~"
+PAGES_MAX: Final = 10_000  # per search
 
 
 class FhirClient:
-    """Of one server. Everything raises `LinkError`, `RemoteProtocolError` and TimeoutError."""
+    """Client for one FHIR server. Its requests raise `LinkError`, `RemoteProtocolError` or TimeoutError."""
 
     def __init__(
         self,
@@ -40,7 +41,7 @@ class FhirClient:
         timeout_s: float,
         clock: Clock,
     ) -> None:
-        """`tokens`: may be shared by several clients."""
+        """Create a client. Several clients may share `tokens`."""
         self.base: Final = base
         self._tokens: Final = tokens
         self._timeout_s: Final = timeout_s
@@ -50,22 +51,24 @@ class FhirClient:
     async def ask(
         self, method: str, path: str, headers: Mapping[str, str] | None = None, body: bytes = b""
     ) -> HttpResponse:
-        """`path`: behind the base, such as `Patient/1`; empty for the base itself.
+        """Send a request.
 
-        A token that the server does not take any more is fetched anew, once. A redirect is refused: whoever
-        is behind it must not get the token and the patient's data.
+        `path` is relative to the base URL, such as `Patient/1`, and empty for the base itself.
+
+        If the server rejects the token, a new one is fetched and the request is retried once. Redirects are
+        not followed, because their target must not receive the token or patient data.
         """
-        answer = await self._ask(method, path, headers or {}, body)
-        if answer.status == 401 and self._tokens is not None:
+        response = await self._ask(method, path, headers or {}, body)
+        if response.status == 401 and self._tokens is not None:
             self._tokens.forget()
-            answer = await self._ask(method, path, headers or {}, body)
-        if answer.status in REDIRECTS:
-            where = _shown_place(answer.headers.get("location", ""), path)
-            raise LinkError(f"{self.base} sends us on to {where}: write the right address into `url`")
-        return answer
+            response = await self._ask(method, path, headers or {}, body)
+        if response.status in REDIRECTS:
+            target = _shown_place(response.headers.get("location", ""), path)
+            raise LinkError(f"{self.base} redirects to {target}: set `url` to the correct address")
+        return response
 
     async def search(self, query: str) -> AsyncIterator[Mapping[str, Any]]:
-        """The resources that match `Patient?name=x`, of all pages."""
+        """Yield the resources from all result pages of a search such as `Patient?name=x`."""
         path = query
         seen: set[str] = set()
         while path not in seen and len(seen) < PAGES_MAX:
@@ -75,29 +78,31 @@ class FhirClient:
                 resource = entry.get("resource") if isinstance(entry, dict) else None
                 if isinstance(resource, dict) and _mode(entry) != "outcome":
                     yield resource
-            links = [one for one in _listed(bundle.get("link")) if isinstance(one, dict)]
-            following = [one.get("url") for one in links if one.get("relation") == "next"]
+            links = [link for link in _listed(bundle.get("link")) if isinstance(link, dict)]
+            following = [link.get("url") for link in links if link.get("relation") == "next"]
             if not following:
                 return
             path = self._path_of(str(following[0]))
 
     def close(self) -> None:
-        """End the connection."""
+        """Close the connection."""
         self._http.close()
 
-    # Parts
+    # Helpers
 
-    def _page(self, answer: HttpResponse) -> Resource:
-        """Of a search. Raises `LinkError` and `RemoteProtocolError`."""
-        refusal = refusal_in(answer, now_s=self._clock.wall_ns() / 1e9)
-        if refusal is not None:
-            raise LinkError(f"{self.base}: a search was refused: {refusal}")
+    def _page(self, response: HttpResponse) -> Resource:
+        """Parse one page of search results. Raises `LinkError` or `RemoteProtocolError`."""
+        rejection = refusal_in(response, now_s=self._clock.wall_ns() / 1e9)
+        if rejection is not None:
+            raise LinkError(f"{self.base}: search rejected: {rejection}")
         try:
-            bundle = read_json(answer.body)
+            bundle = read_json(response.body)
         except UnreadableResource as error:
-            raise RemoteProtocolError(f"{self.base} answers a search with no resource: {error}") from None
+            raise RemoteProtocolError(
+                f"{self.base} returned an unreadable search response: {error}"
+            ) from None
         if bundle.get("resourceType") != "Bundle":
-            raise RemoteProtocolError(f"{self.base} answers a search with something else than a Bundle")
+            raise RemoteProtocolError(f"{self.base} returned a search response that is not a Bundle")
         return bundle
 
     async def _ask(self, method: str, path: str, headers: Mapping[str, str], body: bytes) -> HttpResponse:
@@ -113,25 +118,28 @@ class FhirClient:
         except NoResponse as lost:
             if not lost.was_kept or method != "GET":
                 raise
-        await asyncio.sleep(0)  # it had closed a connection that was idle: nothing is wrong with it
+        await asyncio.sleep(0)  # the server had closed an idle keep-alive connection, which is not an error
         return await self._http.request(method, target, fields.items(), body, timeout_s=self._timeout_s)
 
     def _path_of(self, url: str) -> str:
-        """Of the next page, which must be on the same server: the token goes there."""
+        """Return the relative path of the next page.
+
+        It must be on the same server, because the token is sent there.
+        """
         try:
             parts = urlsplit(quote(url, safe=_ADDRESS))
         except ValueError:
-            raise RemoteProtocolError(f"{self.base} names a next page that is no address") from None
+            raise RemoteProtocolError(f"{self.base} returned an invalid URL for the next page") from None
         query = f"?{parts.query}" if parts.query else ""
         if parts.netloc:
             try:
                 origin = read_address(f"{parts.scheme}://{parts.netloc}")
             except ValueError:
-                raise RemoteProtocolError(f"{self.base} names a next page that is no address") from None
+                raise RemoteProtocolError(f"{self.base} returned an invalid URL for the next page") from None
             if (origin.scheme, origin.host) != (self.base.scheme, self.base.host):
-                raise RemoteProtocolError(f"{self.base} names a next page on another server: {origin}")
+                raise RemoteProtocolError(f"{self.base} returned a next page on another server: {origin}")
             if parts.path != self.base.path and not parts.path.startswith(f"{self.base.path}/"):
-                raise RemoteProtocolError(f"{self.base} names a next page that is not below its address")
+                raise RemoteProtocolError(f"{self.base} returned a next page outside its base URL")
             return f"{parts.path[len(self.base.path) :].lstrip('/')}{query}"
         return f"{parts.path.removeprefix(self.base.path).lstrip('/')}{query}"
 
@@ -146,10 +154,13 @@ def _mode(entry: Mapping[str, Any]) -> object:
 
 
 def _shown_place(location: str, path: str) -> str:
-    """The base of another server. Its query and the path that was asked for may be a patient's."""
+    """Return the base URL of a redirect target.
+
+    The query and the requested path may be patient data and are removed.
+    """
     try:
         parts = urlsplit(location)
     except ValueError:
-        return "a place that is no address"
+        return "an invalid URL"
     base = parts.path.rstrip("/").removesuffix(path.partition("?")[0]).rstrip("/")
-    return f"{parts.scheme}://{parts.netloc}{base}" if parts.netloc else "another place"
+    return f"{parts.scheme}://{parts.netloc}{base}" if parts.netloc else "another location"

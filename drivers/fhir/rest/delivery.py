@@ -1,8 +1,8 @@
-"""Brings one resource to a server so that it is there once, however often an answer is lost.
+"""Delivers a resource to a server without duplicates, however many responses are lost.
 
-A new resource is created on the condition that none with its identifier is there (FHIR R4, "Conditional
-create"). One without an identifier gets one, made of the document that it came with. After an answer that was
-lost, the resource is searched first: some servers ignore conditions.
+A new resource is created on the condition that none with its identifier exists (FHIR R4, "Conditional
+create"). A resource without an identifier gets one derived from its document. After a lost response, the
+resource is searched for first, because some servers ignore conditions.
 """
 
 from __future__ import annotations
@@ -48,25 +48,25 @@ from gateway.aio.patient_thread import PatientThread
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
-SETTLE_S: Final = 1.0  # for a server that may still be at work on a request whose connection was lost
-BRIEF_BYTES_MAX: Final = 100_000  # a longer one is worth a thread
-ROUNDS_MAX: Final = 5  # in which somebody else changes the same resource
+SETTLE_S: Final = 1.0  # delay for a server that may still be processing a request whose connection was lost
+BRIEF_BYTES_MAX: Final = 100_000  # larger resources are parsed in a worker thread
+ROUNDS_MAX: Final = 5  # attempts while another client keeps changing the same resource
 CONFLICTS: Final = frozenset({409, 412})
 
 
 class Item(NamedTuple):
-    """One resource on its way."""
+    """A resource that is being delivered."""
 
     resource: Resource
-    data: bytes  # as it came
-    mark: uuid.UUID  # of the document, the same each time
-    may_be_there: bool  # an answer was lost
+    data: bytes  # the serialised resource as received
+    mark: uuid.UUID  # ID derived from the document, the same for every attempt
+    may_be_there: bool  # a response was lost, so the server may already have it
 
 
 class ResourceDelivery:
-    """Through one client. Methods return None, or why the server will never take it.
+    """Delivery of resources through one client. Methods return None, or the reason for a permanent rejection.
 
-    They raise `LinkError`, `RemoteProtocolError` and TimeoutError where it has to be sent again.
+    They raise `LinkError`, `RemoteProtocolError` or TimeoutError if the resource must be resent.
     """
 
     def __init__(
@@ -80,9 +80,10 @@ class ResourceDelivery:
         recent: RecentWrites | None = None,
         conflicts: ConflictTimer | None = None,
     ) -> None:
-        """`replaces`: a resource with the same id or identifier. `overwrites`: also what others changed.
+        """Create a delivery. With `replaces`, a resource replaces the one with the same id or identifier.
 
-        `thread` reads large resources, and those in XML. Connections share `recent` and `conflicts`.
+        With `overwrites`, it also replaces changes by other clients. `thread` parses large and XML resources.
+        All connections share `recent` and `conflicts`.
         """
         self._recent: Final = recent or RecentWrites()
         self._conflicts: Final = conflicts or ConflictTimer(clock)
@@ -91,22 +92,22 @@ class ResourceDelivery:
         self._replaces: Final = replaces
         self._overwrites: Final = overwrites
         self._clock: Final = clock
-        self.refused_with = b""  # what the server said when it refused the last one
+        self.refused_with = b""  # body of the response that rejected the last resource
 
     async def deliver(self, data: bytes, *, mark: uuid.UUID, may_be_there: bool) -> str | None:
-        """`mark`: the same each time that the document is sent."""
+        """Deliver a resource. `mark` must be the same each time that the document is sent."""
         self.refused_with = b""
         try:
             if len(data) <= BRIEF_BYTES_MAX and data.startswith(b"{"):
                 resource, data = read_resource(data)
-            else:  # other connections must not wait for it, nor for the definitions that XML needs
-                whole = data
-                resource, data = await self._thread.run(lambda: read_resource(whole))
+            else:  # parsing it, or loading the definitions for XML, must not block other connections
+                original = data
+                resource, data = await self._thread.run(lambda: read_resource(original))
         except UnreadableResource as error:
             return str(error)
         type_ = resource.get("resourceType")
         if not isinstance(type_, str) or type_ not in RESOURCE_TYPES:
-            return "found no resource of FHIR R4, expected one: see `resourceType`"
+            return "found no FHIR R4 resource, expected one: check `resourceType`"
         item = Item(resource, data, mark, may_be_there)
         try:
             return await self._deliver(type_, item)
@@ -125,7 +126,7 @@ class ResourceDelivery:
             return await self._replace(type_, item)
         return await self._create(type_, item)
 
-    # A new resource
+    # Creating a resource
 
     async def _create(self, type_: str, item: Item) -> str | None:
         resource, data = item.resource, item.data
@@ -134,23 +135,27 @@ class ResourceDelivery:
             resource, query = marked(resource, item.mark)
             data = write_json(resource)
         if item.may_be_there:
-            found = await self._found(type_, query)
-            if found:
-                return _difference(type_, resource, found)
-        answer = await self._write("POST", type_, resource, data, {"If-None-Exist": query})
-        if answer.status == 412:
-            return f"the server has several resources of type {type_} with the identifier of this one"
-        refusal = self._refusal(answer)
-        if refusal is None and answer.status == 200:  # one was there already
-            found = await self._found(type_, query)
-            return _difference(type_, resource, found) if found else None
-        return refusal
+            matches = await self._found(type_, query)
+            if matches:
+                return _difference(type_, resource, matches)
+        response = await self._write("POST", type_, resource, data, {"If-None-Exist": query})
+        if response.status == 412:
+            return f"the server has several resources of type {type_} with the same identifier"
+        rejection = self._refusal(response)
+        if rejection is None and response.status == 200:  # a matching resource already existed
+            matches = await self._found(type_, query)
+            return _difference(type_, resource, matches) if matches else None
+        return rejection
 
     async def _found(self, type_: str, query: str) -> list[Resource]:
-        """Those that really have the identifier."""
-        return [dict(one) async for one in self._client.search(f"{type_}?{query}") if is_found_by(one, query)]
+        """Search for an identifier and return only the results that really have it."""
+        return [
+            dict(match)
+            async for match in self._client.search(f"{type_}?{query}")
+            if is_found_by(match, query)
+        ]
 
-    # One that may be there
+    # Replacing a resource that may exist
 
     async def _replace(self, type_: str, item: Item) -> str | None:
         resource, id_, query = item.resource, item.resource.get("id"), business_query(item.resource)
@@ -159,58 +164,62 @@ class ResourceDelivery:
                 return await self._create(type_, item)
             resource, query = marked(resource, item.mark)
         if isinstance(id_, str) and not ID.fullmatch(id_):
-            return f"found another id, expected 1 to 64 letters, digits, dots and hyphens: see `{type_}.id`"
+            return (
+                f"found an invalid id, expected 1 to 64 letters, digits, dots and hyphens: check `{type_}.id`"
+            )
         expected = version_of(resource)
         for _ in range(ROUNDS_MAX):
             if isinstance(id_, str):
-                there = await RemoteState(self._client, self._clock).read(type_, id_)
+                stored = await RemoteState(self._client, self._clock).read(type_, id_)
             else:
-                found = await self._found(type_, query or "")
-                if len(found) > 1:
-                    return f"the server has several resources of type {type_} with the identifier of this one"
-                there = found[0] if found else None
-            if there is None and not isinstance(id_, str):
+                matches = await self._found(type_, query or "")
+                if len(matches) > 1:
+                    return f"the server has several resources of type {type_} with the same identifier"
+                stored = matches[0] if matches else None
+            if stored is None and not isinstance(id_, str):
                 return await self._create(type_, item)
-            if there is not None and is_same(resource, there):
+            if stored is not None and is_same(resource, stored):
                 return None
-            version = "" if there is None else version_of(there)
-            if expected and there is not None and expected != version and not self._overwrites:
-                if item.may_be_there and is_kept_by(resource, there):
-                    return None  # it is ours, with what the server added
-                return "the resource has been changed on the server since, and `conflict` is refuse"
-            there_id = id_ if there is None else there.get("id")
-            whole = resource if resource.get("id") == there_id else {**resource, "id": there_id}
-            data = item.data if whole is item.resource else write_json(whole)
+            version = "" if stored is None else version_of(stored)
+            if expected and stored is not None and expected != version and not self._overwrites:
+                if item.may_be_there and is_kept_by(resource, stored):
+                    return None  # it is our earlier write plus the server's additions
+                return "the resource has changed on the server in the meantime, and `conflict` is refuse"
+            stored_id = id_ if stored is None else stored.get("id")
+            with_id = resource if resource.get("id") == stored_id else {**resource, "id": stored_id}
+            data = item.data if with_id is item.resource else write_json(with_id)
             conditions = {"If-Match": f'W/"{version}"'} if version else {}
-            answer = await self._write("PUT", f"{type_}/{there_id}", whole, data, conditions)
-            if answer.status not in CONFLICTS:
-                return self._refusal(answer)
+            response = await self._write("PUT", f"{type_}/{stored_id}", with_id, data, conditions)
+            if response.status not in CONFLICTS:
+                return self._refusal(response)
             if not self._overwrites:
-                return "somebody else changed the resource at the same time, and `conflict` is refuse"
-        raise LinkError("the server has a newer version each time: somebody else changes the same resource")
+                return "another client changed the resource at the same time, and `conflict` is refuse"
+        raise LinkError("repeated version conflicts: another client keeps changing the same resource")
 
-    # Several at once
+    # Transactions and batches
 
     async def _write(
         self, method: str, path: str, resource: Resource, data: bytes, conditions: dict[str, str]
     ) -> HttpResponse:
-        """A write; one that refers to others by their identifiers goes as a transaction."""
+        """Send a create or update. A resource with conditional references is wrapped in a transaction."""
         if not has_conditional_references(resource):
             return await self._client.ask(method, path, conditions, data)
         names = {"If-None-Exist": "ifNoneExist", "If-Match": "ifMatch"}
-        request = {"method": method, "url": path, **{names[key]: one for key, one in conditions.items()}}
+        request = {"method": method, "url": path, **{names[key]: value for key, value in conditions.items()}}
         entry = {"fullUrl": f"urn:uuid:{uuid.uuid4()}", "resource": resource, "request": request}
         bundle = write_json({"resourceType": "Bundle", "type": "transaction", "entry": [entry]})
-        answer = await self._client.ask("POST", "", {}, bundle)
-        statuses = [status for status, _ in _entries(answer)] if answer.status == 200 else []
+        response = await self._client.ask("POST", "", {}, bundle)
+        statuses = [status for status, _ in _entries(response)] if response.status == 200 else []
         return (
-            HttpResponse(status=statuses[0], headers=answer.headers, body=answer.body) if statuses else answer
+            HttpResponse(status=statuses[0], headers=response.headers, body=response.body)
+            if statuses
+            else response
         )
 
     async def _send_updates(self, item: Item) -> str | None:
         """Complete a transaction from the server's state and send it; start again after a conflict."""
         previous: bytes | None = None
-        refusal: str | None = None
+        rejection: str | None = None
         for _ in range(ROUNDS_MAX):
             server = RemoteState(self._client, self._clock, self._recent, rereads=previous is not None)
             try:
@@ -222,30 +231,31 @@ class ResourceDelivery:
             data = write_json(bundle)
             if data == previous:  # the server shows no change that explains the conflict
                 reason = (
-                    refusal or "the server matches a condition to a resource that its search does not return"
+                    rejection
+                    or "the server matches a condition to a resource that its search does not return"
                 )
                 if not await has_ambiguous_condition(bundle["entry"], server):
                     self._conflicts.retry_or_expire(item.mark, reason)
                 return reason
             previous, self.refused_with = data, b""
             statuses: list[int] = []
-            refusal = await self._send_bundle(item._replace(resource=bundle, data=data), statuses)
+            rejection = await self._send_bundle(item._replace(resource=bundle, data=data), statuses)
             is_conflict = not CONFLICTS.isdisjoint(statuses)
             was_created_by_other = len(statuses) == len(bundle["entry"]) and any(
                 statuses[number] == 200 for number in created
             )
-            if not (is_conflict if refusal else was_created_by_other):
-                return refusal or await remove_labels(labels, self._client, self._clock)
-        raise LinkError("the server has a newer version each time: somebody else changes the same resource")
+            if not (is_conflict if rejection else was_created_by_other):
+                return rejection or await remove_labels(labels, self._client, self._clock)
+        raise LinkError("repeated version conflicts: another client keeps changing the same resource")
 
     async def _send_bundle(self, item: Item, statuses: list[int] | None = None) -> str | None:
         """Send a Bundle. Creates get a condition, so that a lost response does not lead to a duplicate.
 
-        `statuses` receives the status of each entry, or that of the request if it was refused. With it,
-        the written resources are remembered for later updates.
+        `statuses` receives the status of each entry, or that of the request if it was rejected. If it is
+        given, the written resources are remembered for later updates.
         """
         entries, studies = [], dict[int, Resource]()
-        made: dict[int, tuple[Resource, str]] = {}  # what has a condition of ours
+        conditional: dict[int, tuple[Resource, str]] = {}  # entries to which the gateway added a condition
         listed = item.resource.get("entry")
         for number, entry in enumerate(listed if isinstance(listed, list) else ()):
             request = entry.get("request") if isinstance(entry, dict) else None
@@ -254,98 +264,104 @@ class ResourceDelivery:
                 if not request.get("ifNoneExist") and request.get("url") == resource.get("resourceType"):
                     resource, query = marked(resource, uuid.uuid5(item.mark, str(number)))
                     entry = {**entry, "resource": resource, "request": {**request, "ifNoneExist": query}}
-                    made[number] = resource, query
+                    conditional[number] = resource, query
                 elif has_objects(resource) and study_uid(resource):
                     studies[number] = resource = with_objects_of(resource, {})
                     entry = {**entry, "resource": resource}
             entries.append(entry)
-        there = await self._there(item, made) if item.may_be_there else {}
-        if there and item.resource["type"] == "transaction":  # all of it is there, or nothing
-            number, found = next(iter(there.items()))
-            resource, _ = made[number]
-            return _difference(str(resource["resourceType"]), resource, found)
-        if there:
-            rest = [entry for number, entry in enumerate(entries) if number not in there]
+        stored = await self._there(item, conditional) if item.may_be_there else {}
+        # a transaction is atomic, so all of it is stored
+        if stored and item.resource["type"] == "transaction":
+            number, matches = next(iter(stored.items()))
+            resource, _ = conditional[number]
+            return _difference(str(resource["resourceType"]), resource, matches)
+        if stored:
+            rest = [entry for number, entry in enumerate(entries) if number not in stored]
             bundle = {**item.resource, "entry": rest}
             left = item._replace(resource=bundle, data=write_json(bundle), may_be_there=False)
             return await self._send_bundle(left) if rest else None
-        data = write_json({**item.resource, "entry": entries}) if made or studies else item.data
-        answer = await self._client.ask("POST", "", {}, data)
-        refusal = self._refusal(answer)
-        answers = _entries(answer)
+        data = write_json({**item.resource, "entry": entries}) if conditional or studies else item.data
+        response = await self._client.ask("POST", "", {}, data)
+        rejection = self._refusal(response)
+        entry_results = _entries(response)
         if statuses is not None:
-            statuses += [answer.status] if refusal else [status for status, _ in answers]
-            if refusal is None:
-                self._recent.record_transaction(entries, answer.body)
-        if refusal is not None:
-            return refusal
-        refused = [
+            statuses += [response.status] if rejection else [status for status, _ in entry_results]
+            if rejection is None:
+                self._recent.record_transaction(entries, response.body)
+        if rejection is not None:
+            return rejection
+        rejected = [
             reason
-            for status, outcome in answers
+            for status, outcome in entry_results
             if (reason := self._refusal(HttpResponse(status=status, body=outcome)))
         ]
-        if refused:
-            return f"{len(refused)} of {len(entries)} entries: {refused[0]}"
+        if rejected:
+            return f"{len(rejected)} of {len(entries)} entries: {rejected[0]}"
         for number, study in studies.items():
-            is_new = len(answers) == len(entries) and answers[number][0] == 201
+            is_new = len(entry_results) == len(entries) and entry_results[number][0] == 201
             if not is_new and (
-                refusal := await self._add_objects(study, subject_at_server(study, entries, answer.body))
+                rejection := await self._add_objects(study, subject_at_server(study, entries, response.body))
             ):
-                return refusal
+                return rejection
         return None
 
-    async def _there(self, item: Item, made: dict[int, tuple[Resource, str]]) -> dict[int, list[Resource]]:
-        """What the server has of the resources that a Bundle creates. Of a transaction one tells of all."""
-        there: dict[int, list[Resource]] = {}
-        for number, (resource, query) in made.items():
-            if found := await self._found(str(resource["resourceType"]), query):
-                there[number] = found
+    async def _there(
+        self, item: Item, conditional: dict[int, tuple[Resource, str]]
+    ) -> dict[int, list[Resource]]:
+        """Return the server's copies of the resources that a Bundle creates.
+
+        For a transaction, checking one is enough.
+        """
+        stored: dict[int, list[Resource]] = {}
+        for number, (resource, query) in conditional.items():
+            if matches := await self._found(str(resource["resourceType"]), query):
+                stored[number] = matches
             if item.resource["type"] == "transaction":
                 break
-        return there
+        return stored
 
     async def _add_objects(self, study: Resource, subject: str) -> str | None:
-        """To a study that was there already: it gets the series and instances that it lacks."""
+        """Add the missing series and instances to a study that the server already has."""
         query = token_query("identifier", UIDS, study_uid(study))
         for _ in range(ROUNDS_MAX):
-            found = await self._found(TYPE, query)
-            if len(found) > 1:
-                return f"the server has several resources of type {TYPE} with the identifier of this one"
-            if not found:
-                raise LinkError("the server has the study of an object, and a search does not find it")
-            there = found[0]
-            if is_of_other_patient(there, subject):
+            matches = await self._found(TYPE, query)
+            if len(matches) > 1:
+                return f"the server has several resources of type {TYPE} with the same identifier"
+            if not matches:
+                raise LinkError("the server reports that the study exists, but a search does not find it")
+            stored = matches[0]
+            if is_of_other_patient(stored, subject):
                 return OTHER_PATIENT
-            if not lacks_objects_of(there, study):
+            if not lacks_objects_of(stored, study):
                 return None
-            data = await self._thread.run(partial(_grown, there, study))
-            version = version_of(there)
+            data = await self._thread.run(partial(_grown, stored, study))
+            version = version_of(stored)
             conditions = {"If-Match": f'W/"{version}"'} if version else {}
-            answer = await self._client.ask("PUT", f"{TYPE}/{there.get('id')}", conditions, data)
-            if answer.status not in CONFLICTS:
-                return self._refusal(answer)
-        raise LinkError("the server has a newer version of the study each time: somebody else changes it")
+            response = await self._client.ask("PUT", f"{TYPE}/{stored.get('id')}", conditions, data)
+            if response.status not in CONFLICTS:
+                return self._refusal(response)
+        raise LinkError("repeated version conflicts: another client keeps changing the study")
 
-    def _refusal(self, answer: HttpResponse) -> str | None:
-        refusal = refusal_in(answer, now_s=self._clock.wall_ns() / 1e9)
-        if refusal is not None:
-            self.refused_with = answer.body
-        return refusal
+    def _refusal(self, response: HttpResponse) -> str | None:
+        rejection = refusal_in(response, now_s=self._clock.wall_ns() / 1e9)
+        if rejection is not None:
+            self.refused_with = response.body
+        return rejection
 
 
-def _grown(there: Resource, study: Resource) -> bytes:
-    return write_json(with_objects_of(there, study))
+def _grown(stored: Resource, study: Resource) -> bytes:
+    return write_json(with_objects_of(stored, study))
 
 
 def read_resource(data: bytes) -> tuple[Resource, bytes]:
-    """A resource, and how it is sent. Raises `UnreadableResource`."""
+    """Parse a resource and return it with the JSON to send. Raises `UnreadableResource`."""
     if not data.startswith(b"{"):
         data = _as_json(data)
     return read_json(data), data
 
 
 def _as_json(data: bytes) -> bytes:
-    """A resource in XML as JSON, which every server of R4 reads. Anything else stays as it is."""
+    """Convert an XML resource to JSON, which every R4 server accepts. Return other data unchanged."""
     from drivers.fhir.definitions.definitions import standard_definitions
     from drivers.fhir.validation.files import is_xml
     from drivers.fhir.xml.reading import read_xml
@@ -355,28 +371,25 @@ def _as_json(data: bytes) -> bytes:
     return write_json(read_xml(data, standard_definitions()).resource)
 
 
-def _difference(type_: str, resource: Resource, found: list[Resource]) -> str | None:
-    """None: what is there says the same."""
-    if any(is_kept_by(resource, one) for one in found):
+def _difference(type_: str, resource: Resource, matches: list[Resource]) -> str | None:
+    """Return None if a stored match has the same content, otherwise the reason for rejecting the resource."""
+    if any(is_kept_by(resource, match) for match in matches):
         return None
-    return (
-        f"the server has another {type_} with the same identifier, which says something else: "
-        "`write: update` replaces it"
-    )
+    return f"the server has a different {type_} with the same identifier: set `write: update` to replace it"
 
 
 def _entries(answer: HttpResponse) -> list[tuple[int, bytes]]:
-    """(status, OperationOutcome) of each entry of a response to a bundle."""
+    """Return the (status, OperationOutcome) pair of each entry in the response to a Bundle."""
     try:
         bundle = read_json(answer.body)
     except UnreadableResource:
         return []
-    found: list[tuple[int, bytes]] = []
+    results: list[tuple[int, bytes]] = []
     listed = bundle.get("entry")
     for entry in listed if isinstance(listed, list) else ():
         response: Any = entry.get("response") if isinstance(entry, dict) else None
         status = str(response.get("status", "")) if isinstance(response, dict) else ""
         if status[:3].isascii() and status[:3].isdigit():
-            said = response.get("outcome")
-            found.append((int(status[:3]), write_json(said) if isinstance(said, dict) else b""))
-    return found
+            outcome = response.get("outcome")
+            results.append((int(status[:3]), write_json(outcome) if isinstance(outcome, dict) else b""))
+    return results

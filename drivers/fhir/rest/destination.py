@@ -1,4 +1,4 @@
-"""Sends resources to a FHIR server, each until the server has answered it."""
+"""Sends resources to a FHIR server, retrying each until the server responds."""
 
 from __future__ import annotations
 
@@ -33,21 +33,23 @@ from gateway.disk.whole import replace_file
 
 _log = logging.getLogger("gateway.documents")
 
-PAUSE_S: Final = 5.0  # so long one attempt waits; a longer pause is shown as a reason
+PAUSE_S: Final = 5.0  # longest wait within one attempt; a longer pause is reported as an error
 
 
 class FhirDestination:
-    """Implements `DocumentDestination`, `CountingTransport`, `KeepsRefusals` and `KeepsFiles`.
+    """Destination for a FHIR server.
 
-    As many resources are under way as are configured, in the order that `OrdersDocuments` describes.
+    Implements `DocumentDestination`, `CountingTransport`, `KeepsRefusals` and `KeepsFiles`.
+
+    The configured number of resources is in flight at once, in the order that `OrdersDocuments` describes.
     """
 
     def __init__(self, model: DestinationModel, clock: Clock | None = None) -> None:
         assert isinstance(model, FhirDestinationModel)
         assert model.url is not None
         self._clock: Final = clock or SystemClock()
-        self._thread: Final = PatientThread("documents-fhir")  # reads large resources
-        self._gateway = uuid.uuid4()  # tells the documents of this gateway from those of others
+        self._thread: Final = PatientThread("documents-fhir")  # parses large resources
+        self._gateway = uuid.uuid4()  # distinguishes this gateway's documents from those of other gateways
         self._not_before_ns = 0
         self._linked: Final = LinkedNumbers()
         self._refusals: RefusalFiles | None = None
@@ -77,7 +79,10 @@ class FhirDestination:
         self._studies: Final = StudyBatcher(self._deliver, self._thread.run)
 
     def store_in(self, state: Path) -> None:
-        """As `KeepsFiles.store_in`: an identity that outlives restarts, also on another machine."""
+        """Load or create the gateway's identity, which survives restarts and moves to another machine.
+
+        See `KeepsFiles.store_in`.
+        """
         self._refusals = RefusalFiles(state)
         file = state / "fhir" / "identity"
         try:
@@ -89,16 +94,19 @@ class FhirDestination:
             )
 
     def refusals(self, document: str) -> Sequence[str]:
-        """As `KeepsRefusals.refusals`."""
+        """Return the stored rejection responses for a document. See `KeepsRefusals.refusals`."""
         return [] if self._refusals is None else list(map(over_lines, self._refusals.of(document)))
 
     @property
     def counters(self) -> Mapping[str, int]:
-        """As `CountingTransport.counters`."""
+        """The validation counters. See `CountingTransport.counters`."""
         return {} if self._judge is None else self._judge.counters
 
     async def order_keys(self, document: OutgoingDocument) -> OrderKeys:
-        """As `OrdersDocuments.order_keys`: the patients and resources of a transaction that merges."""
+        """Return the patients and resources that a merging transaction updates.
+
+        See `OrdersDocuments.order_keys`.
+        """
         if document.document.size_bytes > BYTES_MAX:
             return frozenset()
         data = document.document.data
@@ -109,37 +117,37 @@ class FhirDestination:
         return self._linked.expand(targets.patients) | targets.resources
 
     async def send(self, document: OutgoingDocument) -> str | None:
-        """As `DocumentDestination.send`."""
+        """Validate and deliver a document. See `DocumentDestination.send`."""
         await self._pause()
         if document.document.size_bytes > BYTES_MAX:
-            return f"found {document.document.size_bytes} bytes, expected {BYTES_MAX} at most"
+            return f"found {document.document.size_bytes} bytes, expected at most {BYTES_MAX}"
         data = document.document.data
         if data is None:
             data = await self._thread.run(lambda: b"".join(document.chunks()))
         name = document.origin or document.id
         if self._judge is not None:
-            wrong = await self._judge.judge(name, data)
-            if wrong is not None:
-                await self._keep(name, wrong.outcome)
-                return wrong.reason
+            invalid = await self._judge.judge(name, data)
+            if invalid is not None:
+                await self._keep(name, invalid.outcome)
+                return invalid.reason
         if (bundle := study_bundle(data)) is not None:
             return await self._studies.send(bundle, data, name)
         return await self._deliver(data, [name], may_be_there=document.may_be_repeated)
 
     async def _deliver(self, data: bytes, names: Sequence[str], *, may_be_there: bool = False) -> str | None:
-        """`names`: of the documents that are in the data."""
+        """Deliver data over a free connection. `names` identifies the documents that it contains."""
         delivery = await self._free.get()
         try:
             mark = uuid.uuid5(self._gateway, names[0])
-            refusal = await delivery.deliver(data, mark=mark, may_be_there=may_be_there)
-            if refusal is not None and len(names) > 1:  # each of them is sent alone
-                return refusal
-            if refusal is not None and delivery.refused_with:
+            rejection = await delivery.deliver(data, mark=mark, may_be_there=may_be_there)
+            if rejection is not None and len(names) > 1:  # the batcher splits the batch and retries
+                return rejection
+            if rejection is not None and delivery.refused_with:
                 await self._keep(names[0], delivery.refused_with)
             if self._judge is not None:
                 for name in names:
                     self._judge.is_done(name)
-            return refusal
+            return rejection
         except TryLater as later:
             self._not_before_ns = self._clock.monotonic_ns() + int(later.wait_s * 1e9)
             raise
@@ -147,24 +155,29 @@ class FhirDestination:
             self._free.put_nowait(delivery)
 
     async def _pause(self) -> None:
-        """As the server asks for it. Raises `LinkError` where that is long: people see it then."""
+        """Wait as long as the server requested.
+
+        Raises `LinkError` for a long wait, so that operators see it.
+        """
         wait_s = (self._not_before_ns - self._clock.monotonic_ns()) / 1e9
         if wait_s > PAUSE_S:
-            raise LinkError(f"the server asks for a pause of {wait_s:.0f} s more")
+            raise LinkError(f"the server requested a pause: {wait_s:.0f} s remaining")
         if wait_s > 0:
             await asyncio.sleep(wait_s)
 
-    async def _keep(self, document: str, answer: bytes) -> None:
-        """For people: `gateway fhir refusal`."""
+    async def _keep(self, document: str, body: bytes) -> None:
+        """Store the details of a rejection for `gateway fhir refusal`."""
         files = self._refusals
         if files is not None:
             try:
-                await self._thread.run(lambda: files.keep(document, answer))
-            except OSError as error:  # the reason is in the queue all the same
-                _log.warning("what a FHIR server said is not kept", extra={"reason": str(error)})
+                await self._thread.run(lambda: files.keep(document, body))
+            except OSError as error:  # the queue still has the short reason
+                _log.warning(
+                    "cannot store the FHIR server's rejection response", extra={"reason": str(error)}
+                )
 
     def close(self) -> None:
-        """As `DocumentDestination.close`."""
+        """Stop batching and close all connections. See `DocumentDestination.close`."""
         self._studies.close()
         self._thread.close()
         for client in self._clients:
@@ -172,15 +185,15 @@ class FhirDestination:
 
 
 def judge_of(model: FhirDestinationModel, thread: PatientThread) -> ResourceJudge | None:
-    """None: resources are sent as they are."""
+    """Return the validator for a destination, or None if resources are sent without validation."""
     if model.validation == "none":
         return None
-    packages, refuses = [Path(one) for one in model.packages], model.validation == "refuse"
+    packages, refuses = [Path(package) for package in model.packages], model.validation == "refuse"
     return ResourceJudge(packages, model.profiles, refuses=refuses, thread=thread)
 
 
 def credentials_of(model: FhirDestinationModel) -> Credentials:
-    """For tokens, where a client is configured."""
+    """Return the OAuth credentials of a destination that has a `client`."""
     assert model.client is not None
     return Credentials(
         client=model.client,

@@ -1,4 +1,4 @@
-"""Servers that get resources, and the gateway's own. A site loads the one that it has."""
+"""Chooses between a remote FHIR server and the gateway's own, importing only the one that a site uses."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from gateway.core.document_transport import DocumentDestination
 
 
 def make_destination(model: DestinationModel) -> DocumentDestination:
-    """As `MakeDestination`."""
+    """Create the destination for a configuration model. See `MakeDestination`."""
     assert isinstance(model, FhirDestinationModel)
     if model.serve:
         from drivers.fhir.server.keeping import KeepingDestination

@@ -13,7 +13,7 @@ from gateway.aio.tls import TlsFiles
 from gateway.client.one_shot import connect
 from gateway.core.clock import Clock
 
-# Limit (FHIR): Time for the response of an OAuth server with a token or its keys.
+# Limit (FHIR): Time for an OAuth server to respond with a token or its keys.
 # Beyond: The connection is closed and the request fails.
 ONCE_S: Final = 15.0
 # Limit (FHIR): One response of an OAuth server.
@@ -31,7 +31,7 @@ def client_for(address: WebAddress, *, tls: TlsFiles, clock: Clock, body_bytes_m
 async def ask_once(
     method: str, address: WebAddress, headers: Mapping[str, str], body: bytes, *, tls: TlsFiles, clock: Clock
 ) -> HttpResponse:
-    """Send one request on a connection of its own. Raises as `HttpClient.request`."""
+    """Send one request on a dedicated connection. Raises the same errors as `HttpClient.request`."""
     client = client_for(address, tls=tls, clock=clock, body_bytes_max=ONCE_BYTES_MAX)
     fields = [("Host", address.authority), ("User-Agent", "edge-gateway"), *headers.items()]
     try:

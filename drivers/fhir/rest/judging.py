@@ -1,4 +1,4 @@
-"""Judges resources before they are sent: what breaks a rule is refused here, or counted and sent."""
+"""Validates resources before they are sent. An invalid one is either rejected here, or counted and sent."""
 
 from __future__ import annotations
 
@@ -18,37 +18,47 @@ from gateway.core.validation import Finding, Validate
 
 _log = logging.getLogger("gateway.documents")
 
-KINDS_MAX: Final = 1000  # of faults that are told; more are only counted
+KINDS_MAX: Final = 1000  # kinds of error that are logged; further kinds are only counted
 PASSED_MAX: Final = 1000
 _PLACE: Final = re.compile(r"([A-Za-z]+)(?:\[\d+\]|\.[A-Za-z]+)*", re.ASCII)
 _NUMBER: Final = re.compile(r"\[\d+\]")
 
 
 class Refusal(NamedTuple):
-    """Why a resource is not sent."""
+    """The reason why a resource is not sent."""
 
-    reason: str  # rules and places, without a patient's data
+    reason: str  # rules and element paths, without patient data
     outcome: bytes  # all findings as an OperationOutcome, which may quote the resource
 
 
 class ResourceJudge:
-    """For one destination. It works on a thread: a large Bundle takes seconds."""
+    """Resource validator for one destination.
+
+    It runs in a worker thread because a large Bundle takes seconds.
+    """
 
     def __init__(
         self, packages: Sequence[Path], profiles: Sequence[str], *, refuses: bool, thread: PatientThread
     ) -> None:
-        """`packages`, `profiles`: as for `own_rules`. `refuses`: else what is wrong is sent, too."""
+        """Create a validator.
+
+        `packages` and `profiles` are as for `own_rules`. Unless `refuses`, invalid resources are sent.
+        """
         self._packages: Final = packages
         self._profiles: Final = profiles
         self._refuses: Final = refuses
         self._thread: Final = thread
         self._validate: Validate | None = None
         self._told: Final[set[str]] = set()
-        self._passed: Final[dict[str, None]] = {}  # documents under way, perhaps not for the first time
-        self.counters: Final[Counter[str]] = Counter()  # as `CountingTransport.counters`
+        # validated documents in flight, so that retries are not validated again
+        self._passed: Final[dict[str, None]] = {}
+        self.counters: Final[Counter[str]] = Counter()  # see `CountingTransport.counters`
 
     async def judge(self, document: str, data: bytes) -> Refusal | None:
-        """None: it may be sent. Raises `LinkError` while the rules cannot be read."""
+        """Validate a document and return None if it may be sent.
+
+        Raises `LinkError` while the rules cannot be loaded.
+        """
         if document in self._passed:
             return None
         errors = await self._thread.run(lambda: self._errors(data))
@@ -59,18 +69,18 @@ class ResourceJudge:
             self.counters["broke a rule, sent"] += 1
             self._tell(errors)
         self._passed[document] = None
-        if len(self._passed) > PASSED_MAX:  # somebody has put them aside
+        if len(self._passed) > PASSED_MAX:  # the oldest were probably dead-lettered
             del self._passed[next(iter(self._passed))]
         return None
 
     def is_done(self, document: str) -> None:
-        """It will not come again, unless somebody has it sent anew."""
+        """Forget a finished document. It is only sent again if an operator resends it."""
         self._passed.pop(document, None)
 
     def _errors(self, data: bytes) -> list[Finding]:
         if self._validate is None:
             self._validate = self._loaded()
-        return [one for one in self._validate(data).findings if not one.is_warning]
+        return [finding for finding in self._validate(data).findings if not finding.is_warning]
 
     def _loaded(self) -> Validate:
         from drivers.fhir.validation.own_rules import load_rules
@@ -78,14 +88,17 @@ class ResourceJudge:
         try:
             return load_rules(self._packages, self._profiles)
         except ValueError as error:
-            raise LinkError(f"resources cannot be judged: {error}") from error
+            raise LinkError(f"cannot validate resources: {error}") from error
 
     def _tell(self, errors: Sequence[Finding]) -> None:
-        for one in errors:
-            kind = _NUMBER.sub("", _text_of(one))
+        for finding in errors:
+            kind = _NUMBER.sub("", _text_of(finding))
             if kind not in self._told and len(self._told) < KINDS_MAX:
                 self._told.add(kind)
-                _log.warning("a FHIR resource that breaks a rule is sent, said once", extra={"reason": kind})
+                _log.warning(
+                    "sending an invalid FHIR resource; each kind of error is logged once",
+                    extra={"reason": kind},
+                )
 
 
 def _summary(errors: Sequence[Finding]) -> str:
@@ -95,12 +108,15 @@ def _summary(errors: Sequence[Finding]) -> str:
 
 
 def _text_of(finding: Finding) -> str:
-    """`pat-1 at Patient.contact[0]`. What was found may be a patient's data, unknown names too."""
-    what, place = finding.rule or "invalid", finding.place
-    outer, _, name = place.rpartition(".")
+    """Describe a finding, such as `pat-1 at Patient.contact[0]`.
+
+    Values and unknown names may be patient data and are omitted.
+    """
+    rule, path = finding.rule or "invalid", finding.place
+    outer, _, name = path.rpartition(".")
     if outer and finding.found.startswith(repr(name)):
-        what, place = "unknown element", outer
-    found = _PLACE.fullmatch(place)
-    if found is None or found[1] not in RESOURCE_TYPES:
-        return f"{what} in line {finding.line}" if finding.line else what
-    return f"{what} at {place}"
+        rule, path = "unknown element", outer
+    match = _PLACE.fullmatch(path)
+    if match is None or match[1] not in RESOURCE_TYPES:
+        return f"{rule} in line {finding.line}" if finding.line else rule
+    return f"{rule} at {path}"

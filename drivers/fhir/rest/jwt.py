@@ -1,6 +1,7 @@
-"""Signed tokens (RFC 7515, 7518, 7519): those that the gateway makes, and those that it is shown.
+"""Signing and verification of JSON Web Tokens (RFC 7515, 7518, 7519).
 
-Only keys with two halves: a token is taken with the algorithm that its key is for, never as the token wants.
+Only asymmetric keys are supported. A token is accepted only with an algorithm that suits its key, whatever
+the token specifies.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from gateway.core.jwt import MalformedTokenError, UnverifiedToken, base64url, de
 
 TOKEN_BYTES_MAX: Final = 16_384
 RSA_BITS_MIN: Final = 2048
-LEEWAY_S: Final = 60  # between two clocks
+LEEWAY_S: Final = 60  # allowed clock skew
 _HASHES: Final = {"256": hashes.SHA256(), "384": hashes.SHA384(), "512": hashes.SHA512()}
 _CURVES: Final[Mapping[str, tuple[str, ec.EllipticCurve]]] = {
     "ES256": ("P-256", ec.SECP256R1()),
@@ -30,30 +31,35 @@ ALGORITHMS: Final = ("ES256", "ES384", "ES512", "RS256", "RS384", "RS512", "PS25
 
 
 class TokenRefused(Exception):
-    """Why a token does not hold. Says nothing of what is in it."""
+    """A token is invalid. The message gives the reason and never quotes the token's content."""
 
 
 class _PublicKey(NamedTuple):
     kid: str
-    algorithm: str  # that it is for alone; empty: any that its type can
+    algorithm: str  # the only algorithm allowed for the key; empty means any that suits its type
     key: rsa.RSAPublicKey | ec.EllipticCurvePublicKey
 
 
 def read_private_key(data: bytes) -> PrivateKeyTypes:
-    """A key in PEM form that can sign ES384 or RS384. Raises ValueError, for people."""
+    """Load a PEM private key that can sign with ES384 or RS384.
+
+    Raises ValueError with a message for the operator.
+    """
     try:
         key = serialization.load_pem_private_key(data, password=None)
     except (ValueError, TypeError):
-        raise ValueError("found no private key, expected one in PEM form, without a passphrase") from None
+        raise ValueError(
+            "found no usable private key, expected one in PEM format without a passphrase"
+        ) from None
     if isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(key.curve, ec.SECP384R1):
         return key
     if isinstance(key, rsa.RSAPrivateKey) and key.key_size >= RSA_BITS_MIN:
         return key
-    raise ValueError(f"found another key, expected one of P-384, or RSA with {RSA_BITS_MIN} bits or more")
+    raise ValueError(f"found an unsupported key, expected P-384, or RSA with at least {RSA_BITS_MIN} bits")
 
 
 def sign(claims: Mapping[str, Any], key: PrivateKeyTypes, *, kid: str) -> str:
-    """A token signed with ES384 or RS384, whichever the key is for."""
+    """Return a token signed with ES384 or RS384, depending on the key type."""
     is_rsa = isinstance(key, rsa.RSAPrivateKey)
     head = {"alg": "RS384" if is_rsa else "ES384", "typ": "JWT", **({"kid": kid} if kid else {})}
     return encode_token(header=_json(head), claims=_json(claims), sign=lambda data: _signature(data, key))
@@ -68,32 +74,32 @@ def _signature(data: bytes, key: PrivateKeyTypes) -> bytes:
 
 
 class TokenVerifier:
-    """Knows the public keys of one issuer, as its JWK set (RFC 7517) has them."""
+    """Token verifier with the public keys from one issuer's JWK set (RFC 7517)."""
 
     def __init__(self, keys: Mapping[str, Any], *, issuer: str, audience: str) -> None:
-        """Raises ValueError, for people, where no key in the set can be used."""
+        """Load the keys. Raises ValueError with a message for the operator if none of them is usable."""
         self._issuer: Final = issuer
         self._audience: Final = audience
         listed = keys.get("keys")
-        found = [_public_key(one) for one in (listed if isinstance(listed, list) else ())]
-        self._keys: Final = [one for one in found if one is not None]
+        parsed = [_public_key(jwk) for jwk in (listed if isinstance(listed, list) else ())]
+        self._keys: Final = [key for key in parsed if key is not None]
         if not self._keys:
-            raise ValueError("found no key that can be used, expected a JWK set with RSA or EC keys")
+            raise ValueError("found no usable key, expected a JWK set with RSA or EC keys")
 
     def knows(self, token: str) -> bool:
-        """Whether the token names one of the keys, or none: else the issuer may have a new one."""
+        """Return False if the token names an unknown key ID, which suggests that the issuer has a new key."""
         try:
             kid = _parse_object(decode_base64url(token.partition(".")[0])).get("kid")
         except MalformedTokenError:
             return True
-        return kid is None or any(one.kid == kid for one in self._keys)
+        return kid is None or any(key.kid == kid for key in self._keys)
 
     def verify(self, token: str, now_s: int) -> Mapping[str, Any]:
         """Verify a token and return its claims. Raises `TokenRefused`."""
         try:
             claims = self._signed_claims(UnverifiedToken(token, characters_max=TOKEN_BYTES_MAX))
         except MalformedTokenError:
-            raise TokenRefused("it is no signed token (JWT)") from None
+            raise TokenRefused("it is not a signed token (JWT)") from None
         self._check(claims, now_s)
         return claims
 
@@ -101,11 +107,11 @@ class TokenVerifier:
         header = _parse_object(token.header)
         algorithm, kid = header.get("alg"), header.get("kid")
         if algorithm not in ALGORITHMS or "crit" in header:
-            raise TokenRefused(f"its algorithm is none of {', '.join(ALGORITHMS)}")
+            raise TokenRefused(f"its algorithm is not one of {', '.join(ALGORITHMS)}")
         signature = token.signature
         candidates = [key for key in self._keys if kid is None or key.kid == kid]
         if not any(_is_signed(key, algorithm, signature, token.signing_input) for key in candidates):
-            raise TokenRefused("no key of its issuer has signed it")
+            raise TokenRefused("its signature does not match any key of the issuer")
         return _parse_object(token.claims)
 
     def _check(self, claims: Mapping[str, Any], now_s: int) -> None:
@@ -114,50 +120,50 @@ class TokenVerifier:
         audience = claims.get("aud")
         if self._audience not in (audience if isinstance(audience, list) else [audience]):
             raise TokenRefused("it is for another audience")
-        ends, begins = _number_in(claims, "exp"), _number_in(claims, "nbf") or 0.0
-        if ends is None:
-            raise TokenRefused("it does not say how long it holds")
-        if now_s >= ends + LEEWAY_S:
-            raise TokenRefused("it has run out")
-        if now_s < begins - LEEWAY_S:
-            raise TokenRefused("it does not hold yet")
+        expires_s, not_before_s = _number_in(claims, "exp"), _number_in(claims, "nbf") or 0.0
+        if expires_s is None:
+            raise TokenRefused("it has no expiry time")
+        if now_s >= expires_s + LEEWAY_S:
+            raise TokenRefused("it has expired")
+        if now_s < not_before_s - LEEWAY_S:
+            raise TokenRefused("it is not valid yet")
 
 
 def _number_in(claims: Mapping[str, Any], name: str) -> float | None:
-    """None: it is not there. Raises `TokenRefused`."""
-    found = claims.get(name)
-    if found is None or (isinstance(found, int | float) and not isinstance(found, bool)):
-        return found
-    raise TokenRefused(f"its {name} is no time")
+    """Return a numeric claim, or None if it is missing. Raises `TokenRefused` for any other type."""
+    value = claims.get(name)
+    if value is None or (isinstance(value, int | float) and not isinstance(value, bool)):
+        return value
+    raise TokenRefused(f"its {name} claim is not a timestamp")
 
 
-def _is_signed(one: _PublicKey, algorithm: str, signature: bytes, signed: bytes) -> bool:
-    if one.algorithm and one.algorithm != algorithm:
+def _is_signed(public_key: _PublicKey, algorithm: str, signature: bytes, signed: bytes) -> bool:
+    if public_key.algorithm and public_key.algorithm != algorithm:
         return False
     digest = _HASHES[algorithm[2:]]
     try:
-        if isinstance(one.key, rsa.RSAPublicKey):
+        if isinstance(public_key.key, rsa.RSAPublicKey):
             if algorithm.startswith("ES"):
                 return False
             salt = padding.PSS(padding.MGF1(digest), digest.digest_size)
-            one.key.verify(
+            public_key.key.verify(
                 signature, signed, salt if algorithm.startswith("PS") else padding.PKCS1v15(), digest
             )
             return True
-        if algorithm not in _CURVES or not isinstance(one.key.curve, type(_CURVES[algorithm][1])):
+        if algorithm not in _CURVES or not isinstance(public_key.key.curve, type(_CURVES[algorithm][1])):
             return False
-        size = (one.key.curve.key_size + 7) // 8
+        size = (public_key.key.curve.key_size + 7) // 8
         if len(signature) != 2 * size:
             return False
         pair = int.from_bytes(signature[:size], "big"), int.from_bytes(signature[size:], "big")
-        one.key.verify(encode_dss_signature(*pair), signed, ec.ECDSA(digest))
+        public_key.key.verify(encode_dss_signature(*pair), signed, ec.ECDSA(digest))
     except InvalidSignature:
         return False
     return True
 
 
 def _public_key(jwk: object) -> _PublicKey | None:
-    """None: it is for something else."""
+    """Parse a JWK. Return None if it is not a supported signature key."""
     if not isinstance(jwk, dict) or jwk.get("use", "sig") != "sig":
         return None
     key: rsa.RSAPublicKey | ec.EllipticCurvePublicKey
@@ -179,7 +185,7 @@ def _public_key(jwk: object) -> _PublicKey | None:
 
 
 def public_jwk(key: PrivateKeyTypes, *, kid: str) -> dict[str, str]:
-    """The public half of a key, as an authorization server wants to have it registered."""
+    """Return the public key as a JWK, for registration with an authorization server."""
     public = key.public_key()
     if isinstance(public, rsa.RSAPublicKey):
         numbers = public.public_numbers()
@@ -187,7 +193,7 @@ def public_jwk(key: PrivateKeyTypes, *, kid: str) -> dict[str, str]:
     else:
         assert isinstance(public, ec.EllipticCurvePublicKey)
         point = public.public_numbers()
-        x, y = (base64url(one.to_bytes(48, "big")) for one in (point.x, point.y))
+        x, y = (base64url(coordinate.to_bytes(48, "big")) for coordinate in (point.x, point.y))
         parts = {"kty": "EC", "alg": "ES384", "crv": "P-384", "x": x, "y": y}
     return {**parts, "use": "sig", **({"kid": kid} if kid else {})}
 

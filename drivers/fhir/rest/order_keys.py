@@ -35,7 +35,7 @@ def targets_of(data: bytes) -> Targets:
         return Targets()
     if not needs_completion(bundle):
         return Targets()
-    addresses = {unquote(one) for entry in bundle["entry"] for one in _addresses(entry)}
+    addresses = {unquote(address) for entry in bundle["entry"] for address in _addresses(entry)}
     patients = {address for address in addresses if address.startswith(("Patient?", "Patient/"))}
     return Targets(frozenset(map(hash, patients)), frozenset(map(hash, addresses - patients)))
 
@@ -49,9 +49,9 @@ def _addresses(entry: Entry) -> Iterator[str]:
     if condition := condition_of(entry, "Patient"):
         yield f"Patient?{condition}"
     if resource.get("resourceType") == "Patient" and isinstance(resource.get("identifier"), list):
-        for one in resource["identifier"]:
-            if isinstance(one, dict) and one.get("value"):
-                yield f"Patient?{token_query('identifier', str(one.get('system')), str(one['value']))}"
+        for identifier in resource["identifier"]:
+            if isinstance(identifier, dict) and identifier.get("value"):
+                yield f"Patient?{token_query('identifier', str(identifier.get('system')), str(identifier['value']))}"
     for subject in (resource.get("subject"), resource.get("patient")):
         if isinstance(subject, dict) and str(subject.get("reference")).startswith("Patient"):
             yield str(subject["reference"])
@@ -67,9 +67,9 @@ class LinkedNumbers:
         """Return the numbers with all that are linked to them, and remember the link."""
         group = numbers.union(*(self._groups.get(number, ()) for number in numbers))
         if 1 < len(group) <= GROUP_MAX:
-            for one in group:
-                self._groups[one] = group
-                self._groups.move_to_end(one)
+            for member in group:
+                self._groups[member] = group
+                self._groups.move_to_end(member)
             while len(self._groups) > NUMBERS_MAX:
                 self._groups.popitem(last=False)
         return group

@@ -15,7 +15,10 @@ _LOCATION: Final = re.compile(r"(?:^|/)([A-Z][A-Za-z]+)/([^/]+)(?:/_history/([^/
 
 
 class Write(NamedTuple):
-    """What is needed to tell whether a search should have returned a resource. The content is not kept."""
+    """The data needed to decide whether a search should have returned a resource.
+
+    The content is not stored.
+    """
 
     version: str  # empty if the server did not report it
     subject: str  # `Patient/id`, or empty
@@ -34,14 +37,14 @@ class RecentWrites:
         locations = _locations(response)
         if len(locations) != len(entries):
             locations = [""] * len(entries)
-        places = [
+        matches = [
             _LOCATION.search(location or str(_child(entry.get("request"), "url")).partition("?")[0])
             for entry, location in zip(entries, locations, strict=True)
         ]
         located = [
-            (entry, f"{place[1]}/{place[2]}", place[3] or "")
-            for entry, place in zip(entries, places, strict=True)
-            if place and ID.fullmatch(place[2]) and _child(entry.get("resource"), "resourceType") == place[1]
+            (entry, f"{match[1]}/{match[2]}", match[3] or "")
+            for entry, match in zip(entries, matches, strict=True)
+            if match and ID.fullmatch(match[2]) and _child(entry.get("resource"), "resourceType") == match[1]
         ]
         paths = {str(entry.get("fullUrl")): path for entry, path, _ in located}
         for entry, path, version in located:
@@ -85,9 +88,9 @@ def search_tokens(resource: Mapping[str, Any]) -> set[str]:
     """Return the identifiers of a resource as `system|value`, escaped as in a search."""
     listed = resource.get("identifier")
     return {
-        unquote(token_query("", str(one.get("system", "")), str(one.get("value")))[1:])
-        for one in (listed if isinstance(listed, list) else [listed])
-        if isinstance(one, dict)
+        unquote(token_query("", str(identifier.get("system", "")), str(identifier.get("value")))[1:])
+        for identifier in (listed if isinstance(listed, list) else [listed])
+        if isinstance(identifier, dict)
     }
 
 

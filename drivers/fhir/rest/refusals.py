@@ -1,4 +1,7 @@
-"""What servers said of resources that they refused. It may have a patient's data, so that no log has it."""
+"""Stores the responses with which servers rejected resources.
+
+They may contain patient data, so they are never logged.
+"""
 
 from __future__ import annotations
 
@@ -14,34 +17,34 @@ BYTES_MAX: Final = 100_000
 
 
 class RefusalFiles:
-    """In the state directory, for its owner alone. Methods block."""
+    """Rejection responses in the state directory, readable only by its owner. The methods block."""
 
     def __init__(self, state: Path) -> None:
         self._folder: Final = state / "fhir" / FOLDER
 
-    def keep(self, document: str, answer: bytes) -> None:
-        """The newest `FILES_MAX` stay. Raises `OSError`."""
+    def keep(self, document: str, body: bytes) -> None:
+        """Store the response for a document, and delete all but the newest `FILES_MAX`. Raises `OSError`."""
         self._folder.mkdir(parents=True, exist_ok=True, mode=0o700)
         file = self._folder / f"{_name(document)}.json"
         file.touch(mode=0o600)
-        file.write_bytes(answer[:BYTES_MAX])
-        files = sorted(self._folder.iterdir(), key=lambda one: one.stat().st_mtime_ns)
+        file.write_bytes(body[:BYTES_MAX])
+        files = sorted(self._folder.iterdir(), key=lambda path: path.stat().st_mtime_ns)
         for old in files[:-FILES_MAX]:
             old.unlink(missing_ok=True)
 
     def of(self, document: str) -> Iterator[bytes]:
-        """Of a document, and of its parts. Raises `OSError`."""
+        """Yield the stored responses for a document and its parts. Raises `OSError`."""
         for file in sorted(self._folder.glob(f"{_name(document)}*.json")):
             if file.stem.removeprefix(_name(document))[:1] in {"", "-"}:
                 yield file.read_bytes()
 
 
-def over_lines(answer: bytes) -> str:
-    """For people: JSON with a line for each element, anything else as it is."""
+def over_lines(body: bytes) -> str:
+    """Pretty-print a JSON response. Return any other response as plain text."""
     try:
-        return msgspec.json.format(answer, indent=2).decode()
+        return msgspec.json.format(body, indent=2).decode()
     except (msgspec.DecodeError, RecursionError, UnicodeDecodeError):
-        return answer.decode(errors="replace")
+        return body.decode(errors="replace")
 
 
 def _name(document: str) -> str:

@@ -15,7 +15,7 @@ from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
 _ONE_IDENTIFIER: Final = re.compile(r"identifier=([^&,|]+\|[^&,|]+)")
-_ALTERNATIVE: Final = re.compile(r"(?:\\.|[^\\,])+")  # between commas that are not escaped
+_ALTERNATIVE: Final = re.compile(r"(?:\\.|[^\\,])+")  # text between unescaped commas
 
 
 class RemoteState:
@@ -27,7 +27,10 @@ class RemoteState:
     def __init__(
         self, client: FhirClient, clock: Clock, recent: RecentWrites | None = None, *, rereads: bool = False
     ) -> None:
-        """Searches also find what is in `recent`. With `rereads`, each search result is read by its id."""
+        """Create a reader.
+
+        Searches also find what is in `recent`. With `rereads`, each search result is read by its id.
+        """
         self._recent: Final = recent or RecentWrites()
         self._rereads: Final = rereads
         self._current: Final[dict[str, Resource | None]] = {}
@@ -36,21 +39,21 @@ class RemoteState:
         self._results: Final[dict[str, list[Resource]]] = {}
 
     async def search(self, type_: str, query: str) -> list[Resource]:
-        """As `ServerState.search`."""
+        """Return the results of a search, corrected for index lag. See `ServerState.search`."""
         path = f"{type_}?{quote(query, safe='%=&+,')}"
         if path not in self._results:
-            found = [dict(one) async for one in self._client.search(path) if one.get("resourceType") == type_]
-            self._results[path] = await self._refreshed(type_, query, found)
+            hits = [dict(hit) async for hit in self._client.search(path) if hit.get("resourceType") == type_]
+            self._results[path] = await self._refreshed(type_, query, hits)
         return self._results[path]
 
-    async def _refreshed(self, type_: str, query: str, found: list[Resource]) -> list[Resource]:
+    async def _refreshed(self, type_: str, query: str, hits: list[Resource]) -> list[Resource]:
         """Return search results with outdated ones replaced, and with those that are not indexed yet."""
         parameters = parse_qs(query)
         tokens = _ALTERNATIVE.findall(parameters.get("identifier", [""])[0])
         subjects = _ALTERNATIVE.findall(parameters.get("subject", [""])[0])
         missing = dict.fromkeys(self._recent.having(type_, tokens, subjects))
         results = []
-        for hit in found:
+        for hit in hits:
             path = f"{type_}/{hit.get('id')}"
             missing.pop(path, None)
             write = self._recent.get(path)
@@ -77,23 +80,26 @@ class RemoteState:
         return self._current[path]
 
     async def matching(self, type_: str, condition: str) -> list[Resource]:
-        """As `ServerState.matching`. A server that ignores the identifier must not yield another patient."""
-        found = await self.search(type_, condition)
+        """Return the resources that match a condition. See `ServerState.matching`.
+
+        Results are checked, so that a server that ignores the identifier cannot yield another patient.
+        """
+        hits = await self.search(type_, condition)
         token = _ONE_IDENTIFIER.fullmatch(condition)
         if token is None:
-            return found
+            return hits
         query = f"identifier={quote(unquote(token[1]), safe='')}"
-        return [one for one in found if is_found_by(one, query)]
+        return [hit for hit in hits if is_found_by(hit, query)]
 
     async def read(self, type_: str, id_: str) -> Resource | None:
-        """As `ServerState.read`."""
-        answer = await self._client.ask("GET", f"{type_}/{id_}", FRESH)
-        if answer.status in {404, 410}:
+        """Read a resource by its id. Return None if it does not exist."""
+        response = await self._client.ask("GET", f"{type_}/{id_}", FRESH)
+        if response.status in {404, 410}:
             return None
-        refusal = refusal_in(answer, now_s=self._clock.wall_ns() / 1e9)
-        if refusal is not None:
-            raise LinkError(refusal)
+        rejection = refusal_in(response, now_s=self._clock.wall_ns() / 1e9)
+        if rejection is not None:
+            raise LinkError(rejection)
         try:
-            return read_json(answer.body)
+            return read_json(response.body)
         except UnreadableResource as error:
-            raise LinkError(f"the server answers with something else than a resource: {error}") from None
+            raise LinkError(f"the server's response is not a resource: {error}") from None

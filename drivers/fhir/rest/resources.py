@@ -1,4 +1,4 @@
-"""What the client has to know of a resource: by what it is found again, and whether a server has the same."""
+"""Client-side helpers for finding a resource again by identifier and comparing it with the server's copy."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from urllib.parse import quote
 from drivers.fhir.definitions.resource import Resource
 
 UUIDS: Final = "urn:ietf:rfc:3986"  # the system of identifiers that are URIs
-MARKS: Final = "urn:edge-gateway:documents"  # the system of our tags
+MARKS: Final = "urn:edge-gateway:documents"  # the system of the gateway's tags
 _WITHOUT: Final = """
 AdverseEvent AuditEvent Binary Bundle CapabilityStatement CompartmentDefinition Composition ConceptMap
 GraphDefinition ImplementationGuide Linkage MedicationKnowledge MedicinalProductContraindication
@@ -24,39 +24,41 @@ SubstanceReferenceInformation SubstanceSourceMaterial SubstanceSpecification Ter
 TestReport TestScript VerificationResult
 """
 WITHOUT_IDENTIFIERS: Final = frozenset(_WITHOUT.split())
-"""Types that have no list `identifier` in R4."""
+"""Resource types that have no `identifier` list in R4."""
 
 _SPECIAL: Final = re.compile(r"([\\$,|])")
-_LEFT_OUT: Final = frozenset({"id", "meta", "text"})  # a server may write them anew
+_LEFT_OUT: Final = frozenset({"id", "meta", "text"})  # a server may rewrite these
 _OWN: Final = frozenset({"id", "meta"})
 _LABELS: Final = ("profile", "security", "tag")
 _BLANKS: Final = re.compile(r"\s+")
 
 
 def business_query(resource: Resource) -> str | None:
-    """`identifier=system%7Cvalue` of its first identifier that says both and still holds; None: no such.
+    """Return the query `identifier=system%7Cvalue` for the first complete and current identifier, or None.
 
-    One that is unique in the world, such as a UUID, counts first: reports of one order may share its number.
+    A globally unique identifier such as a UUID takes precedence, because the reports of one order may share
+    its number.
     """
-    listed, found = resource.get("identifier"), []
-    for one in listed if isinstance(listed, list) else [listed]:
-        if isinstance(one, dict) and one.get("use") not in {"old", "temp"}:
-            system, value = one.get("system"), one.get("value")
+    listed, candidates = resource.get("identifier"), []
+    for identifier in listed if isinstance(listed, list) else [listed]:
+        if isinstance(identifier, dict) and identifier.get("use") not in {"old", "temp"}:
+            system, value = identifier.get("system"), identifier.get("value")
             if isinstance(system, str) and isinstance(value, str) and system and value:
-                found.append((system, value))
-    found.sort(key=lambda pair: pair[0] != UUIDS)
-    return token_query("identifier", *found[0]) if found else None
+                candidates.append((system, value))
+    candidates.sort(key=lambda pair: pair[0] != UUIDS)
+    return token_query("identifier", *candidates[0]) if candidates else None
 
 
 def marked(resource: Resource, mark: uuid.UUID) -> tuple[Resource, str]:
-    """The resource with one more identifier, by which it is found again, and the search for it.
+    """Return the resource with an added identifier for finding it again, and the search query for that
+    identifier.
 
-    Types without identifiers get a tag.
+    Types without identifiers get a tag instead.
     """
     if resource.get("resourceType") not in WITHOUT_IDENTIFIERS:
-        own = {"system": UUIDS, "value": mark.urn}
+        added = {"system": UUIDS, "value": mark.urn}
         listed = resource.get("identifier")
-        identifiers = [*(listed if isinstance(listed, list) else ()), own]
+        identifiers = [*(listed if isinstance(listed, list) else ()), added]
         return {**resource, "identifier": identifiers}, token_query("identifier", UUIDS, mark.urn)
     meta = resource.get("meta")
     meta = meta if isinstance(meta, dict) else {}
@@ -66,69 +68,89 @@ def marked(resource: Resource, mark: uuid.UUID) -> tuple[Resource, str]:
 
 
 def token_query(name: str, system: str, value: str) -> str:
-    """A search for `system|value` (FHIR R4, "Escaping Search Parameters")."""
-    system, value = (_SPECIAL.sub(r"\\\1", one) for one in (system, value))
+    """Return a token search for `system|value` (FHIR R4, "Escaping Search Parameters")."""
+    system, value = (_SPECIAL.sub(r"\\\1", part) for part in (system, value))
     return f"{name}={quote(f'{system}|{value}', safe='')}"
 
 
 def is_found_by(resource: Mapping[str, Any], query: str) -> bool:
-    """Whether a search result has what was searched: some servers ignore what they do not know."""
+    """Return whether a search result really matches the query.
+
+    Some servers ignore parameters that they do not support.
+    """
     listed, meta = resource.get("identifier"), resource.get("meta")
     tags = meta.get("tag") if isinstance(meta, dict) else None
-    pairs = [("identifier", one, "value") for one in (listed if isinstance(listed, list) else [listed])]
-    pairs += [("_tag", one, "code") for one in (tags if isinstance(tags, list) else ())]
+    pairs = [
+        ("identifier", identifier, "value")
+        for identifier in (listed if isinstance(listed, list) else [listed])
+    ]
+    pairs += [("_tag", tag, "code") for tag in (tags if isinstance(tags, list) else ())]
     return any(
-        isinstance(one, dict) and token_query(name, str(one.get("system")), str(one.get(key))) == query
-        for name, one, key in pairs
+        isinstance(item, dict) and token_query(name, str(item.get("system")), str(item.get(key))) == query
+        for name, item, key in pairs
     )
 
 
 def has_conditional_references(resource: Resource) -> bool:
-    """Whether it refers to `Patient?identifier=…`, which servers resolve in transactions alone."""
+    """Return whether a resource has a reference like `Patient?identifier=…`, which servers resolve only in
+    transactions.
+    """
     return any(
-        "?" in one and not one.startswith(("http:", "https:", "urn:", "#")) for one in _references(resource)
+        "?" in reference and not reference.startswith(("http:", "https:", "urn:", "#"))
+        for reference in _references(resource)
     )
 
 
 def _references(value: object) -> Iterator[str]:
     waiting = [value]
     while waiting:
-        one = waiting.pop()
-        if isinstance(one, list):
-            waiting += one
-        elif isinstance(one, dict):
-            if isinstance(one.get("reference"), str):
-                yield one["reference"]
-            waiting += one.values()
+        item = waiting.pop()
+        if isinstance(item, list):
+            waiting += item
+        elif isinstance(item, dict):
+            if isinstance(item.get("reference"), str):
+                yield item["reference"]
+            waiting += item.values()
 
 
 def version_of(resource: Mapping[str, Any]) -> str:
-    """`meta.versionId`; empty where it has none."""
+    """Return `meta.versionId`, or an empty string if there is none."""
     meta = resource.get("meta")
-    found = meta.get("versionId") if isinstance(meta, dict) else None
-    return found if isinstance(found, str) else ""
+    version = meta.get("versionId") if isinstance(meta, dict) else None
+    return version if isinstance(version, str) else ""
 
 
-def is_kept_by(ours: Resource, theirs: Mapping[str, Any]) -> bool:
-    """Whether a server's resource says everything that ours says of the matter. It may say more."""
-    return _is_within({name: one for name, one in ours.items() if name not in _LEFT_OUT}, theirs)
+def is_kept_by(sent: Resource, stored: Mapping[str, Any]) -> bool:
+    """Return whether the server's resource contains all content of the sent one, apart from id, meta and
+    text.
+    """
+    return _is_within({name: value for name, value in sent.items() if name not in _LEFT_OUT}, stored)
 
 
-def is_same(ours: Resource, theirs: Mapping[str, Any]) -> bool:
-    """Whether a server has exactly this, text, labels and digits too, and nothing that ours says no more."""
-    mine, others = ({name: one for name, one in each.items() if name not in _OWN} for each in (ours, theirs))
-    return _has_labels(ours.get("meta"), theirs.get("meta")) and _is_within(mine, others, is_exact=True)
+def is_same(sent: Resource, stored: Mapping[str, Any]) -> bool:
+    """Return whether the server's resource equals the sent one, including narrative, labels and digits, with
+    no extra elements.
+    """
+    sent_content, stored_content = (
+        {name: value for name, value in resource.items() if name not in _OWN} for resource in (sent, stored)
+    )
+    return _has_labels(sent.get("meta"), stored.get("meta")) and _is_within(
+        sent_content, stored_content, is_exact=True
+    )
 
 
-def _has_labels(ours: object, theirs: object) -> bool:
-    """Of `meta`. Servers keep those that were there before (R4, "Updating metadata")."""
-    if not isinstance(ours, dict):
+def _has_labels(sent: object, stored: object) -> bool:
+    """Return whether the stored `meta` has all labels of the sent one.
+
+    Servers keep earlier labels (R4, "Updating metadata").
+    """
+    if not isinstance(sent, dict):
         return True
-    there = theirs if isinstance(theirs, dict) else {}
+    stored_meta = stored if isinstance(stored, dict) else {}
     return all(
-        any(_is_within(one, each) for each in _listed(there.get(name)))
+        any(_is_within(label, stored_label) for stored_label in _listed(stored_meta.get(name)))
         for name in _LABELS
-        for one in _listed(ours.get(name))
+        for label in _listed(sent.get(name))
     )
 
 
@@ -136,38 +158,44 @@ def _listed(value: object) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
-def _is_within(ours: object, theirs: object, *, is_exact: bool = False) -> bool:
-    """`is_exact`: neither elements nor digits may be added."""
-    if isinstance(ours, dict):
-        if not isinstance(theirs, dict) or (is_exact and not theirs.keys() <= ours.keys()):
+def _is_within(sent: object, stored: object, *, is_exact: bool = False) -> bool:
+    """Return whether the stored value contains the sent one.
+
+    With `is_exact`, it must not add elements or digits.
+    """
+    if isinstance(sent, dict):
+        if not isinstance(stored, dict) or (is_exact and not stored.keys() <= sent.keys()):
             return False
         return all(
-            _is_same_reference(one, theirs.get(name))
-            if name == "reference" and isinstance(one, str)
-            else _is_same_text(one, theirs.get(name))
-            if name == "div" and isinstance(one, str)
-            else name in theirs and _is_within(one, theirs[name], is_exact=is_exact)
-            for name, one in ours.items()
+            _is_same_reference(value, stored.get(name))
+            if name == "reference" and isinstance(value, str)
+            else _is_same_text(value, stored.get(name))
+            if name == "div" and isinstance(value, str)
+            else name in stored and _is_within(value, stored[name], is_exact=is_exact)
+            for name, value in sent.items()
         )
-    if isinstance(ours, list):
-        if not isinstance(theirs, list) or len(ours) != len(theirs):
+    if isinstance(sent, list):
+        if not isinstance(stored, list) or len(sent) != len(stored):
             return False
-        return all(_is_within(*pair, is_exact=is_exact) for pair in zip(ours, theirs, strict=True))
-    if isinstance(ours, int | Decimal) and not isinstance(ours, bool):
-        is_number = isinstance(theirs, int | Decimal) and not isinstance(theirs, bool)
-        return is_number and ours == theirs and (not is_exact or str(ours) == str(theirs))
-    return type(ours) is type(theirs) and ours == theirs
+        return all(_is_within(*pair, is_exact=is_exact) for pair in zip(sent, stored, strict=True))
+    if isinstance(sent, int | Decimal) and not isinstance(sent, bool):
+        is_number = isinstance(stored, int | Decimal) and not isinstance(stored, bool)
+        return is_number and sent == stored and (not is_exact or str(sent) == str(stored))
+    return type(sent) is type(stored) and sent == stored
 
 
-def _is_same_text(ours: str, theirs: object) -> bool:
-    """Of a narrative, which servers write with other blanks."""
-    return isinstance(theirs, str) and _BLANKS.sub("", ours) == _BLANKS.sub("", theirs)
+def _is_same_text(sent: str, stored: object) -> bool:
+    """Compare two narratives, ignoring whitespace, which servers reformat."""
+    return isinstance(stored, str) and _BLANKS.sub("", sent) == _BLANKS.sub("", stored)
 
 
-def _is_same_reference(ours: str, theirs: object) -> bool:
-    """Servers shorten addresses of their own, and put the one that was found in the place of a search."""
-    if not isinstance(theirs, str):
+def _is_same_reference(sent: str, stored: object) -> bool:
+    """Compare two references.
+
+    Servers shorten their own URLs and replace a conditional reference with its target.
+    """
+    if not isinstance(stored, str):
         return False
-    if "?" in ours:
-        return ours == theirs or f"/{theirs}".rpartition("/")[0].endswith(f"/{ours.partition('?')[0]}")
-    return ours == theirs or ours.endswith(f"/{theirs}") or theirs.endswith(f"/{ours}")
+    if "?" in sent:
+        return sent == stored or f"/{stored}".rpartition("/")[0].endswith(f"/{sent.partition('?')[0]}")
+    return sent == stored or sent.endswith(f"/{stored}") or stored.endswith(f"/{sent}")

@@ -1,6 +1,7 @@
 """Access tokens for the gateway as a client: client credentials (RFC 6749, 4.4) and SMART Backend Services.
 
-A token is fetched before the last one ends. Tokens, secrets and assertions are in no log and no reason.
+A new token is fetched before the current one expires. Tokens, secrets and assertions never appear in logs or
+error messages.
 """
 
 from __future__ import annotations
@@ -25,29 +26,32 @@ from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
 ASSERTION_S: Final = 240  # SMART: no more than five minutes in the future
-LIFE_S: Final = 300  # of a token that does not say it
-EARLY: Final = 0.2  # of its life is left when the next one is fetched
+LIFE_S: Final = 300  # assumed lifetime of a token without `expires_in`
+EARLY: Final = 0.2  # fraction of a token's lifetime that remains when it is renewed
 EARLY_S_MAX: Final = 60.0
 _ASSERTION: Final = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
 DISCOVERY: Final = ".well-known/smart-configuration"
 
 
 class Credentials(msgspec.Struct, frozen=True, kw_only=True):
-    """Who the gateway is for the authorization server. One of the two files is there."""
+    """The gateway's credentials for the authorization server. Exactly one of the two files is set."""
 
     client: str
     secret_file: Path | None = None
     signing_key: Path | None = None
     key_id: str = ""
     scopes: tuple[str, ...]
-    token_url: WebAddress | None = None  # None: the FHIR server says it
+    token_url: WebAddress | None = None  # None: discovered from the FHIR server
 
 
 class TokenSource:
-    """The token of one destination."""
+    """Fetches and caches the access token of one destination."""
 
     def __init__(self, base: WebAddress, credentials: Credentials, *, tls: TlsFiles, clock: Clock) -> None:
-        """`base`: of the FHIR server. `tls`: for both servers."""
+        """Create a token source for the FHIR server at `base`.
+
+        `tls` also applies to the authorization server.
+        """
         self._base: Final = base
         self._credentials: Final = credentials
         self._tls: Final = tls
@@ -56,13 +60,16 @@ class TokenSource:
         self._renew_ns = 0
 
     async def token(self) -> str:
-        """One that holds. Raises `LinkError`, which says why there is none, and TimeoutError."""
+        """Return a valid token.
+
+        Raises `LinkError` with the reason if none can be obtained, or TimeoutError.
+        """
         if not self._token or self._clock.monotonic_ns() >= self._renew_ns:
             await self._fetch()
         return self._token
 
     def forget(self) -> None:
-        """The server did not take it."""
+        """Discard the cached token after the server has rejected it."""
         self._token = ""
 
     async def _fetch(self) -> None:
@@ -76,29 +83,30 @@ class TokenSource:
                 form["client_assertion"] = self._assertion(str(address), credentials.signing_key)
             elif credentials.secret_file is not None:
                 secret = read_whole(credentials.secret_file, SECRET_BYTES_MAX).decode().strip()
-                both = f"{quote(credentials.client, safe='')}:{quote(secret, safe='')}"  # RFC 6749, 2.3.1
-                headers["Authorization"] = f"Basic {base64.b64encode(both.encode()).decode()}"
+                # RFC 6749, 2.3.1
+                user_pass = f"{quote(credentials.client, safe='')}:{quote(secret, safe='')}"
+                headers["Authorization"] = f"Basic {base64.b64encode(user_pass.encode()).decode()}"
         except OSError as error:
             raise LinkError(f"{error.filename}: {error.strerror}") from error
         except ValueError as error:
             raise LinkError(f"{credentials.signing_key or credentials.secret_file}: {error}") from None
-        begun_ns = self._clock.monotonic_ns()
+        started_ns = self._clock.monotonic_ns()
         body = urlencode(form).encode()
-        answer = await ask_once("POST", address, headers, body, tls=self._tls, clock=self._clock)
-        said = _object(answer)
-        if answer.status != 200:
-            raise LinkError(f"{address.host} gives no token: {_refusal(answer, said)}")
-        token, life_s = said.get("access_token"), said.get("expires_in", LIFE_S)
+        response = await ask_once("POST", address, headers, body, tls=self._tls, clock=self._clock)
+        fields = _object(response)
+        if response.status != 200:
+            raise LinkError(f"cannot get a token from {address.host}: {_refusal(response, fields)}")
+        token, life_s = fields.get("access_token"), fields.get("expires_in", LIFE_S)
         if not isinstance(token, str) or not token.isascii() or not token.isprintable() or " " in token:
-            raise LinkError(f"{address.host} gives no token: found none in its answer")
-        if str(said.get("token_type", "")).lower() != "bearer":
-            raise LinkError(f"{address.host} gives a token of another type, expected Bearer")
+            raise LinkError(f"cannot get a token from {address.host}: the response has no valid access_token")
+        if str(fields.get("token_type", "")).lower() != "bearer":
+            raise LinkError(f"{address.host} issued a token of another type, expected Bearer")
         life_s = float(life_s) if str(life_s).replace(".", "", 1).isdigit() else LIFE_S
         early_s = min(EARLY_S_MAX, EARLY * life_s)
-        self._token, self._renew_ns = token, begun_ns + int((life_s - early_s) * 1e9)
+        self._token, self._renew_ns = token, started_ns + int((life_s - early_s) * 1e9)
 
     def _assertion(self, audience: str, file: Path) -> str:
-        """Who we are, signed for this one request."""
+        """Return a signed client assertion for a single token request."""
         client, now_s = self._credentials.client, self._clock.wall_ns() // 1_000_000_000
         key = read_private_key(read_whole(file, SECRET_BYTES_MAX))
         claims = {
@@ -112,36 +120,38 @@ class TokenSource:
         return sign(claims, key, kid=self._credentials.key_id)
 
     async def _discovered(self) -> WebAddress:
-        """SMART App Launch, "Conformance": where the tokens are."""
+        """Discover the token endpoint (SMART App Launch, "Conformance")."""
         base = self._base
-        place = WebAddress(base.scheme, base.host, f"{base.path}/{DISCOVERY}")
+        discovery_url = WebAddress(base.scheme, base.host, f"{base.path}/{DISCOVERY}")
         headers = {"Accept": "application/json"}
-        answer = await ask_once("GET", place, headers, b"", tls=self._tls, clock=self._clock)
-        found = _object(answer).get("token_endpoint")
-        if answer.status != 200 or not isinstance(found, str):
+        response = await ask_once("GET", discovery_url, headers, b"", tls=self._tls, clock=self._clock)
+        endpoint = _object(response).get("token_endpoint")
+        if response.status != 200 or not isinstance(endpoint, str):
             raise LinkError(
-                f"{self._base} does not say where tokens are ({answer.status_text}): write `token_url` "
-                "into the configuration"
+                f"{self._base} does not publish a token endpoint ({response.status_text}): set `token_url` "
+                "in the configuration"
             )
         try:
-            address = read_address(found)
+            address = read_address(endpoint)
         except ValueError:
-            raise LinkError(f"{self._base} names a token_endpoint that is no address") from None
+            raise LinkError(f"{self._base} publishes a token_endpoint that is not a valid URL") from None
         if address.scheme != "https":
-            raise LinkError(f"{self._base} names a token_endpoint without TLS: {address}")
+            raise LinkError(f"{self._base} publishes a token_endpoint without TLS: {address}")
         return address
 
 
-def _object(answer: HttpResponse) -> Mapping[str, Any]:
+def _object(response: HttpResponse) -> Mapping[str, Any]:
     try:
-        found = json.loads(answer.body)
+        parsed = json.loads(response.body)
     except (ValueError, RecursionError):
         return {}
-    return found if isinstance(found, dict) else {}
+    return parsed if isinstance(parsed, dict) else {}
 
 
-def _refusal(answer: HttpResponse, said: Mapping[str, Any]) -> str:
-    """`401 Unauthorized, invalid_client: …`: RFC 6749, 5.2."""
-    error, why = said.get("error"), said.get("error_description")
-    more = ": ".join(one[:200] for one in (error, why) if isinstance(one, str) and one.isprintable())
-    return ", ".join(filter(None, (answer.status_text, more)))
+def _refusal(response: HttpResponse, fields: Mapping[str, Any]) -> str:
+    """Describe an OAuth error response (RFC 6749, 5.2), such as `401 Unauthorized, invalid_client: …`."""
+    error, description = fields.get("error"), fields.get("error_description")
+    more = ": ".join(
+        text[:200] for text in (error, description) if isinstance(text, str) and text.isprintable()
+    )
+    return ", ".join(filter(None, (response.status_text, more)))

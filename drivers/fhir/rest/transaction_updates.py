@@ -1,4 +1,6 @@
-"""What a transaction with partial updates needs after the server has answered: retries and label removal."""
+"""Follow-up steps after the server has responded to a transaction with partial updates: retries and label
+removal.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,9 @@ class ConflictTimer:
         self._since_ns: Final[dict[uuid.UUID, int]] = {}
 
     def retry_or_expire(self, document: uuid.UUID, reason: str) -> None:
-        """Raise `LinkError`, so that the queue retries with backoff. Return once the time is over."""
+        """Raise `LinkError` so that the queue retries with backoff, or return once the time limit has
+        expired.
+        """
         now_ns = self._clock.monotonic_ns()
         since_ns = self._since_ns.setdefault(document, now_ns)
         if len(self._since_ns) > _DOCUMENTS_MAX:
@@ -47,24 +51,26 @@ async def has_ambiguous_condition(entries: Sequence[Mapping[str, Any]], server: 
 
 
 async def remove_labels(labels: Mapping[str, list[Resource]], client: FhirClient, clock: Clock) -> str | None:
-    """Remove security labels, given by `Type/id`. Return None, or why the server refuses.
+    """Remove security labels, given by `Type/id`.
+
+    Return None, or the reason why the server rejects the request.
 
     Many servers keep the labels that an update omits (R4, "Updating metadata"), and need `$meta-delete`.
     """
     for path, unwanted in labels.items():
         stored = await RemoteState(client, clock).read(*path.split("/"))
-        left = [one for key, one in security_labels(stored or {}).items() if key in _keys(unwanted)]
+        left = [label for key, label in security_labels(stored or {}).items() if key in _keys(unwanted)]
         if not left:
             continue
         parameter = {"name": "meta", "valueMeta": {"security": left}}
         body = write_json({"resourceType": "Parameters", "parameter": [parameter]})
-        answer = await client.ask("POST", f"{path}/$meta-delete", {}, body)
-        if answer.status >= 300 and answer.status not in LATER and answer.status != 401:
+        response = await client.ask("POST", f"{path}/$meta-delete", {}, body)
+        if response.status >= 300 and response.status not in LATER and response.status != 401:
             return (
                 f"the update is stored, but the server keeps a security label of the {path.split('/')[0]}: "
-                f"it answers {answer.status_text} to $meta-delete"
+                f"it responded to $meta-delete with {response.status_text}"
             )
-        refusal_in(answer, now_s=clock.wall_ns() / 1e9)  # raises if the request has to be retried
+        refusal_in(response, now_s=clock.wall_ns() / 1e9)  # raises if the request has to be retried
     return None
 
 

@@ -1,4 +1,6 @@
-"""Weighs whether a stored result is an earlier version of a group, or another result with its number."""
+"""Decides whether a stored result is an earlier version of an incoming one, or a different result with the
+same number.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +25,7 @@ from drivers.fhir.results.lateness import reported_at, sent_at
 from drivers.fhir.updates.event_times import EventTime, parse_event_time
 from drivers.fhir.updates.server_state import UpdateRefused
 
-NEAR_S: Final = 12 * 3600  # times that may belong to the same sample
+NEAR_S: Final = 12 * 3600  # times this close may belong to the same sample
 FAR_DAYS: Final = 7  # beyond this, a reused number is more likely than a corrected time
 FAR_S: Final = FAR_DAYS * 24 * 3600
 LIVE_S: Final = 5 * 60  # a device sends a reading within this time
@@ -72,7 +74,9 @@ def has_same_numbers(stored: Resource, resource: Resource) -> bool:
 
 
 def belongs_to(version: Version, reports: Sequence[Resource]) -> bool:
-    """Return whether a stored observation is of these reports, and not of another use of their number."""
+    """Return whether a stored observation belongs to these reports, rather than to another use of their
+    number.
+    """
     if not set(results_of(reports)).isdisjoint(map(path_of, version)):
         return True
     # A legacy report lists only the results of its last message.
@@ -94,7 +98,9 @@ def is_orphan(group: Group, version: Version) -> bool:
 
 
 def choose(group: Group, versions: Sequence[Version], has_equal_value: Callable[[Version], bool]) -> Version:
-    """Return the version that a correction means, or raise `UpdateRefused` if the evidence is not clear."""
+    """Return the version that a correction refers to, or raise `UpdateRefused` if the evidence
+    is ambiguous.
+    """
     if len(versions) <= 1:
         return versions[0] if versions else []
     equal = [version for version in versions if has_equal_value(version)]
@@ -118,9 +124,9 @@ def choose(group: Group, versions: Sequence[Version], has_equal_value: Callable[
 def plausible(
     group: Group, versions: Sequence[Version], has_equal_value: Callable[[Version], bool]
 ) -> list[Version]:
-    """Return the versions whose time the group may be correcting, without other uses of its number.
+    """Return the versions whose time the group may be correcting, excluding other uses of its number.
 
-    Raises `UpdateRefused` if only a distant version remains that has the same value.
+    Raises `UpdateRefused` if the only remaining version with the same value is distant in time.
     """
     near = [
         version
@@ -150,7 +156,7 @@ def _is_prompt(time: str, sent: EventTime | None) -> bool:
 
 
 def _is_next_reading(group: Group, version: Version) -> bool:
-    """Return whether both were sent as they were observed, and the group after the version was sent."""
+    """Return whether both are live readings and the group was observed after the version was sent."""
     reported, observed = reported_at(version[0]), parse_event_time(group.time)
     is_later = bool(reported and observed and reported.is_before(observed))
     return is_later and is_live(group) and _is_prompt(time_of(version[0]), reported)
@@ -163,7 +169,7 @@ def _was_reported_before(group: Group, version: Version) -> bool:
 
 
 def is_recent(group: Group, version: Version) -> bool:
-    """Return whether a version is recent enough to be meant by a cancellation without a time."""
+    """Return whether a version is recent enough to be the target of a cancellation without a time."""
     sent, last = sent_at(group), reported_at(version[0]) or parse_event_time(time_of(version[0]))
     return sent is None or last is None or sent.start_s - last.start_s <= FAR_S
 

@@ -20,7 +20,7 @@ SPECIMEN: Final = "Specimen"
 class Revision(Enum):
     """How the sender relates a result to an earlier one: the map's instruction `revision`."""
 
-    NONE = ""  # at another time it is another result
+    NONE = ""  # a result with a different time is a different result
     STATUS = "status"  # withdraws or finalises a result, and does not change its time
     REPORT = "report"  # only its report is marked as corrected, so it may also be an additional result
     CORRECTION = "correction"  # may also change the time
@@ -39,11 +39,12 @@ class Group:
     entries: list[Entry] = field(default_factory=list)
     stored: list[Resource] = field(default_factory=list)
     obsolete: list[Resource] = field(default_factory=list)  # numbered lines that a shorter text lacks
-    cancelled: list[Resource] = field(default_factory=list)  # of a report: the results that end with it
+    # for a report: the stored results that are cancelled with it
+    cancelled: list[Resource] = field(default_factory=list)
     later_status: str = ""  # the status that a newer message gave it, its whole order or its report
-    is_late: bool = False  # the server has a later version, which stays
+    is_late: bool = False  # the server has a newer version, which is kept
     report: Group | None = None  # the report that refers to it
-    members: list[Group] = field(default_factory=list)  # of a report: its observations, specimens and order
+    members: list[Group] = field(default_factory=list)  # for a report: its observations, specimens and order
 
     @property
     def resource(self) -> Resource:
@@ -58,7 +59,7 @@ class Group:
 
     @property
     def key(self) -> str:
-        """The value of the identifier that is the same at any time."""
+        """The identifier value that does not depend on the observation time."""
         return value_in(self.resource, KEY)
 
     @property
@@ -80,7 +81,7 @@ class Group:
 
     @property
     def cancels_results(self) -> bool:
-        """Whether this is a cancelled report that names no result, and so applies to all."""
+        """Whether this is a cancelled report that lists no results, and so cancels all of them."""
         return self.type_ == REPORT and self.resource.get("status") == CANCELLED and not self.observations
 
     def is_at_time_of(self, stored: Resource) -> bool:

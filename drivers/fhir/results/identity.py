@@ -17,7 +17,7 @@ KEY: Final = "urn:edge-gateway:result"
 TEXT: Final = "urn:edge-gateway:result-text"
 """Identifier system shared by the lines of a text that are numbered in OBX-4 or OBX-21."""
 WITHDRAWN: Final = "entered-in-error"
-_DERIVED: Final = re.compile(r"urn:uuid:[0-9a-f]{8}-[0-9a-f]{4}-5[0-9a-f-]{21}")  # version 5
+_DERIVED: Final = re.compile(r"urn:uuid:[0-9a-f]{8}-[0-9a-f]{4}-5[0-9a-f-]{21}")  # a version 5 UUID
 _DATE_LENGTH: Final = len("2026-01-31")
 
 Token: TypeAlias = tuple[str, str]

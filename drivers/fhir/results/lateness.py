@@ -1,4 +1,4 @@
-"""Keeps a message that is late or sent again, for example by `retry`, from undoing a newer one."""
+"""Prevents a late or resent message, for example after `retry`, from overwriting a newer one."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from drivers.fhir.results.groups import CANCELLED, CORRECTIONS, OBSERVATION, ORD
 from drivers.fhir.results.identity import WITHDRAWN, is_legacy, objects, observed_value
 from drivers.fhir.updates.event_times import EventTime, PartTimes, parse_event_time
 
-# The parts of `meta.source`
+# Keys of the timestamps stored in `meta.source`
 _LAST: Final = "status"  # the message that last wrote the resource
 _CORRECTED: Final = "corrected"  # the last correction, which may have left the status `final`
 _NO_ORIGINAL: Final = "no original"  # the correction that created the resource
@@ -41,12 +41,13 @@ def written_at(stored: Resource) -> EventTime | None:
 
 def is_older(group: Group, stored: Resource) -> bool:
     """Return whether the group's message is certainly older than the one that last wrote `stored`."""
-    ours, theirs = sent_at(group), reported_at(stored)
-    return ours is not None and theirs is not None and ours.is_before(theirs)
+    sent, reported = sent_at(group), reported_at(stored)
+    return sent is not None and reported is not None and sent.is_before(reported)
 
 
 def is_overtaken(group: Group) -> bool:
-    """Return whether a newer message has brought the stored resource at least as far as the group would.
+    """Return whether a newer message has already advanced the stored status at least as far as the group
+    would.
 
     An older message that advances the status still applies, because a sender's clock can be set back.
     """
@@ -58,8 +59,8 @@ def is_overtaken_by(group: Group, stored: Resource) -> bool:
     """Return whether one stored resource is a later version than the group."""
     rank = _REVISED if _is_correction(group) else max(_rank(entry["resource"]) for entry in group.entries)
     if is_legacy(stored) and is_corrected(stored) and rank < _REVISED:  # it has no message time
-        ours, written = sent_at(group), written_at(stored)
-        return not (ours and written and written.is_before(ours))
+        sent, written = sent_at(group), written_at(stored)
+        return not (sent and written and written.is_before(sent))
     if group.type_ == OBSERVATION and stored.get("status") == "final" and not observed_value(stored):
         return False  # only the status has arrived so far
     stored_rank = _REVISED if _times(stored).get(_CORRECTED) else _rank(stored)
@@ -88,7 +89,7 @@ def is_corrected(stored: Resource) -> bool:
 
 
 def lacks_original(stored: Resource) -> bool:
-    """Return whether the first version that the server got was already a correction."""
+    """Return whether the first version that the server received was already a correction."""
     return _times(stored).get(_NO_ORIGINAL) is not None
 
 

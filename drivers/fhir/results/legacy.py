@@ -1,4 +1,4 @@
-"""Matches the resources that have the older form of identifier. Many have a date but no time of day."""
+"""Matches legacy resources, which have the older form of identifier. Many have a date but no time of day."""
 
 from __future__ import annotations
 
@@ -14,12 +14,16 @@ from drivers.fhir.updates.server_state import UpdateRefused
 
 
 def at_same_time(group: Group, legacy: Sequence[Resource]) -> list[Resource]:
-    """Return the legacy resources that are certainly of the group's time.
+    """Return the legacy resources that certainly have the group's time.
 
-    A finished result of the same day with another value may be that of a second sample.
+    A final result from the same day with a different value may belong to a second sample.
     """
-    same = [one for one in legacy if time_of(one) == group.time or distance_to(group, [one]) == 0]
-    if group.type_ == OBSERVATION and group.instruction("parent"):  # the lines may be of several isolates
+    same = [
+        resource
+        for resource in legacy
+        if time_of(resource) == group.time or distance_to(group, [resource]) == 0
+    ]
+    if group.type_ == OBSERVATION and group.instruction("parent"):  # the lines may belong to several isolates
         if group.revision is Revision.CORRECTION:
             return []
         if len(same) > len(group.entries) or group.revision is Revision.NONE:
@@ -33,7 +37,7 @@ def at_same_time(group: Group, legacy: Sequence[Resource]) -> list[Resource]:
         return exact
     same = [line for line in same if not _is_earlier_reading(group, line)]
     if _may_be_series(group, same):
-        if group.revision is Revision.CORRECTION:  # the new value may be that of another point by chance
+        if group.revision is Revision.CORRECTION:  # the new value may match another point by chance
             return []
         return [line for line in same if has_value(group, line)][: len(group.entries)]
     is_certain = any(line.get("status") in UNFINISHED or has_value(group, line) for line in same)
@@ -102,7 +106,7 @@ def _is_earlier_reading(group: Group, line: Resource) -> bool:
 
 
 def _has_only_date(group: Group, line: Resource) -> bool:
-    """Return whether a legacy line is of the group's day, and lacks the time of day that the group has."""
+    """Return whether a legacy line has the group's date but lacks the time of day that the group has."""
     return (
         is_legacy(line)
         and has_time_of_day(group.time)

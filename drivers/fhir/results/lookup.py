@@ -17,7 +17,10 @@ _MERGE_LINKS: Final = frozenset({"replaces", "replaced-by"})
 
 
 class ResultLookup:
-    """The resources that one attempt at a transaction has read. Search results are verified locally."""
+    """Cache of the resources read during one attempt at a transaction.
+
+    Search results are verified locally.
+    """
 
     def __init__(self, server: ServerState, entries: Sequence[Entry]) -> None:
         self._server: Final = server

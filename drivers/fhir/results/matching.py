@@ -55,7 +55,7 @@ from drivers.fhir.results.originals import (
 from drivers.fhir.results.texts import are_separate_findings
 from drivers.fhir.updates.server_state import UpdateRefused
 
-_TEXT: Final = "<text>"  # in the instruction `legacy-pattern`
+_TEXT: Final = "<text>"  # placeholder in the instruction `legacy-pattern`
 
 
 class Matcher:
@@ -64,8 +64,9 @@ class Matcher:
     def __init__(self, lookup: ResultLookup) -> None:
         self._lookup: Final = lookup
         self._claimed: Final[set[str]] = set()
-        self._paired: Final[set[Group]] = set()  # points of a legacy series
-        self._preceding: Final[set[Group]] = set()  # reports that are older than one at another time
+        self._paired: Final[set[Group]] = set()  # points of a legacy series that were matched by position
+        # reports whose message is older than a stored report with a different time
+        self._preceding: Final[set[Group]] = set()
 
     async def match(self, groups: Sequence[Group]) -> None:
         """Match all groups. Raises `UpdateRefused` if the earlier version of a result is in doubt."""
@@ -73,8 +74,8 @@ class Matcher:
             type_: [group for group in groups if group.type_ == type_]
             for type_ in (OBSERVATION, REPORT, SPECIMEN, ORDER)
         }
-        for type_, several in of_type.items():
-            await self._match_same_time(type_, several)
+        for type_, type_groups in of_type.items():
+            await self._match_same_time(type_, type_groups)
         for group in of_type[REPORT]:
             if not group.stored:
                 await self._match_report(group)
@@ -118,8 +119,8 @@ class Matcher:
                 tokens.append((KEY, group.key))
         await lookup.load(type_, tokens)
         for group in groups:
-            own = [(UNIQUE, value_in(entry["resource"], UNIQUE)) for entry in group.entries]
-            self._claim(group, lookup.having(type_, *own))
+            unique_tokens = [(UNIQUE, value_in(entry["resource"], UNIQUE)) for entry in group.entries]
+            self._claim(group, lookup.having(type_, *unique_tokens))
         if type_ == OBSERVATION:
             await self._match_legacy_series(groups)
         shared: list[tuple[Group, list[Resource]]] = []
@@ -127,7 +128,7 @@ class Matcher:
             same = lookup.having(type_, (KEY_AND_TIME, value_in(group.resource, KEY_AND_TIME)))
             same = await self._available(group, same)
             self._claim(group, filter(group.is_at_time_of, same))
-            if not group.stored:  # what remains had this time until it was corrected
+            if not group.stored:  # the remaining resources had this time before it was corrected
                 self._claim(group, (moved for moved in same if is_older(group, moved)))
                 group.is_late = bool(group.stored)
             texts = [] if group in self._paired else self._known_texts(group)
@@ -140,7 +141,7 @@ class Matcher:
         for group in groups:
             if not group.stored:  # announced before its time was known
                 timeless = await self._available(group, lookup.having(type_, (KEY_AND_TIME, group.key)))
-                self._claim(group, (one for one in timeless if awaits_time(one)))
+                self._claim(group, (resource for resource in timeless if awaits_time(resource)))
             if not group.stored and group.revision is Revision.NONE and group.instruction("unordered"):
                 others = await self._available(group, lookup.having(type_, (KEY, group.key)))
                 self._claim(group, repeated(group, versions_of(others)))
@@ -169,7 +170,9 @@ class Matcher:
         return lines
 
     async def _at_any_time(self, group: Group, *aliases: str) -> list[Resource]:
-        """Return the patient's resources with the key or an alias, and legacy ones by numbers and code."""
+        """Return the patient's resources of any time that match by key or alias, or if legacy, by order
+        number and code.
+        """
         lookup, type_ = self._lookup, group.type_
         numbers = [] if type_ == OBSERVATION else sorted(order_numbers(group.resource, "PLAC", "FILL"))
         keys = [(KEY, key) for key in (group.key, *aliases)]
@@ -202,8 +205,12 @@ class Matcher:
         same = [version for version in numbered if distance_to(report, version) == 0]
         is_original = revisions == {Revision.NONE} and not matched and not report.cancels_results
         if is_original:  # the same report with another offset, or before it had a filler number
-            again = [one for one in same if is_same_instant(report, one) or not order_numbers(one[0], "FILL")]
-            self._claim(report, (one[0] for one in again))
+            repeats = [
+                version
+                for version in same
+                if is_same_instant(report, version) or not order_numbers(version[0], "FILL")
+            ]
+            self._claim(report, (version[0] for version in repeats))
             numbered = [version for version in numbered if (distance_to(report, version) or 0) < NEAR_S]
             if same or len(numbered) != 1 or not may_finish(report, numbered[0]):
                 return
@@ -226,7 +233,9 @@ class Matcher:
         self._claim(report, choose(report, versions, has_equal_value))
 
     async def _match_observations(self, groups: Sequence[Group]) -> None:
-        """Match revisions first: what they replace is no reason to doubt the other observations."""
+        """Match the observations, revisions first, so that the resources they replace do not make other
+        matches ambiguous.
+        """
         for group in sorted(groups, key=lambda group: group.revision is Revision.REPORT):
             if not group.stored and group.revision is not Revision.NONE:
                 await self._match_revision(group)
@@ -256,7 +265,7 @@ class Matcher:
         if group.stored:
             return
         require_certainty(group, lines)
-        if group.report not in self._preceding and not any(is_older(group, one) for one in earlier):
+        if group.report not in self._preceding and not any(is_older(group, report) for report in earlier):
             return
         for line in await self._at_any_time(group):
             is_near = (distance_to(group, [line]) or 0) <= FAR_S
@@ -326,7 +335,7 @@ class Matcher:
     async def _find_obsolete_lines(self, group: Group) -> None:
         """Find the separately numbered lines that a corrected or final text does not repeat."""
         earlier = group.earlier_reports
-        if group.revision is Revision.NONE and not any(one.get("status") != "final" for one in earlier):
+        if group.revision is Revision.NONE and not any(report.get("status") != "final" for report in earlier):
             return
         token = TEXT, value_in(group.resource, TEXT)
         await self._lookup.load(OBSERVATION, [token], subject=group.subject)
@@ -344,12 +353,13 @@ class Matcher:
         self._claimed.update(map(path_of, group.obsolete))
 
     async def _match_order(self, order: Group) -> None:
-        if order.revision is Revision.STATUS:  # names no service, so it applies to all of the order
+        if order.revision is Revision.STATUS:  # it names no service, so it applies to the whole order
             self._claim(order, await self._at_any_time(order))
         elif order.revision is Revision.CORRECTION and not order.stored:
             services = await self._at_any_time(order)
             self._claim(order, filter(is_legacy, services))
-            for stored in services:  # a status for the whole order has overtaken the order
+            # a newer status message for the whole order arrived before the order itself
+            for stored in services:
                 if not first_coding(stored) and is_older(order, stored):
                     order.later_status = str(stored.get("status", ""))
 

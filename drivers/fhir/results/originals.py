@@ -1,4 +1,4 @@
-"""Finds the earlier version of a result that is not marked as a correction and has another identifier."""
+"""Finds the earlier version of a result that is not marked as a correction and has a different identifier."""
 
 from __future__ import annotations
 
@@ -38,12 +38,12 @@ def as_separate_reading(entry: Entry) -> Entry:
     resource, request = entry["resource"], entry["request"]
     unique, shared = value_in(resource, UNIQUE), value_in(resource, KEY_AND_TIME)
     new_unique, new_shared = (
-        uuid.uuid5(uuid.NAMESPACE_OID, f"{one} {sent[0]}").urn for one in (unique, shared)
+        uuid.uuid5(uuid.NAMESPACE_OID, f"{value} {sent[0]}").urn for value in (unique, shared)
     )
     changes = {(UNIQUE, unique): new_unique, (KEY_AND_TIME, shared): new_shared}
     identifiers = [
-        {**one, "value": changes[token]} if (token := token_of(one)) in changes else one
-        for one in objects(resource.get("identifier"))
+        {**identifier, "value": changes[token]} if (token := token_of(identifier)) in changes else identifier
+        for identifier in objects(resource.get("identifier"))
     ]
     return {
         **entry,
@@ -65,7 +65,9 @@ def repeated(group: Group, versions: Sequence[Version]) -> Version:
 def finished_report(
     report: Group, versions: Sequence[Version], has_equal_value: Callable[[Version], bool]
 ) -> Version:
-    """Return the only stored report if a final one completes it and adjusts its time."""
+    """Return the only stored report if this final report completes it with an adjusted time, otherwise an
+    empty list.
+    """
     if len(versions) != 1 or not may_finish(report, versions[0]):
         return []
     (version,) = versions
@@ -76,7 +78,7 @@ def finished_report(
 
 
 def may_finish(report: Group, version: Version) -> bool:
-    """Return whether a report is final, and a stored one near its time is not."""
+    """Return whether a report is final and the stored version is unfinished and close in time."""
     distance = distance_to(report, version)
     is_near = distance is not None and distance < NEAR_S
     return is_near and report.resource.get("status") == "final" and version[0].get("status") in UNFINISHED
@@ -95,11 +97,11 @@ def earlier_in_report(group: Group, versions: Sequence[Version], *, is_series: b
     """
     if same := [version for version in versions if is_same_instant(group, version)]:
         return same[0]
-    if not group.time and versions and (again := repeated(group, [max(versions, key=_reported_s)])):
-        return again
+    if not group.time and versions and (duplicate := repeated(group, [max(versions, key=_reported_s)])):
+        return duplicate
     if len(versions) != 1 or any(line.get("status") not in UNFINISHED for line in versions[0]):
         return []
-    if not any(map(observed_value, versions[0])):  # only announced
+    if not any(map(observed_value, versions[0])):  # announced, but without a value so far
         return versions[0]
     is_complete = group.report is not None and group.report.resource.get("status") not in UNFINISHED
     return versions[0] if is_complete and not is_series and group.resource.get("status") == "final" else []

@@ -56,7 +56,8 @@ async def supersede(entries: list[Entry], server: ServerState) -> list[Entry]:
         return entries
     await Matcher(ResultLookup(server, entries)).match(groups)
     rewriter = _Rewriter()
-    for group in sorted(groups, key=lambda group: group.type_ == REPORT):  # reports list the others
+    # reports last, because they refer to the other resources
+    for group in sorted(groups, key=lambda group: group.type_ == REPORT):
         rewriter.rewrite(group)
     rewritten = (rewriter.replaced.get(id(entry), entry) for entry in entries)
     return [*(entry for entry in rewritten if entry is not None), *rewriter.added]
@@ -66,13 +67,16 @@ class _Rewriter:
     """Collects the new entries of one transaction."""
 
     def __init__(self) -> None:
-        self.replaced: Final[dict[int, Entry | None]] = {}  # by `id()` of the original; None leaves it out
+        # keyed by `id()` of the original entry; None removes the entry
+        self.replaced: Final[dict[int, Entry | None]] = {}
         self.added: Final[list[Entry]] = []
         self._urls: Final[dict[str, str]] = {}  # path of a stored resource → fullUrl of its new version
         self._dropped: Final[set[str]] = set()  # paths and fullUrls of lines that their report must not list
 
     def rewrite(self, group: Group) -> None:
-        """Pair the group's entries with its stored resources, and deal with those that are left over."""
+        """Pair the group's entries with its stored resources, and withdraw or update the stored ones left
+        over.
+        """
         if group.is_late and group.type_ == OBSERVATION:
             self.replaced.update(dict.fromkeys(map(id, group.entries)))
             self._dropped.update(entry.get("fullUrl", "") for entry in group.entries)
@@ -99,23 +103,23 @@ class _Rewriter:
                 self._add(group, line, _merged(line, {"status": CANCELLED}, {}))
 
     def _entry(self, group: Group, entry: Entry, stored: Resource | None) -> Entry:
-        plain, resource = without_instructions(entry), entry["resource"]
+        bare_entry, resource = without_instructions(entry), entry["resource"]
         if group.type_ == REPORT:
             resource = _with_list(resource, "result", self._results(group, stored, resource))
         if group.later_status:
             resource = {**resource, "status": group.later_status}
         if stored is None:
-            return {**plain, "resource": stamped(resource, group, None)}
+            return {**bare_entry, "resource": stamped(resource, group, None)}
         if entry["request"].get("method") == "POST":  # created only if it is missing
             condition = token_query(
                 "identifier", *next(filter(is_derived, map(token_of, stored["identifier"])))
             )
-            return {**plain, "request": {**entry["request"], "ifNoneExist": condition}}
+            return {**bare_entry, "request": {**entry["request"], "ifNoneExist": condition}}
         self._urls[path_of(stored)] = entry.get("fullUrl", path_of(stored))
         if group.type_ == ORDER and is_overtaken_by(group, stored):
-            return {**plain, **_update(stored, stored)}
+            return {**bare_entry, **_update(stored, stored)}
         if group.is_late:  # a report still gains the results that the server lacks
-            return {**plain, **_update(stored, _with_list(stored, "result", resource.get("result", [])))}
+            return {**bare_entry, **_update(stored, _with_list(stored, "result", resource.get("result", [])))}
         base = stored
         if group.type_ == OBSERVATION and _has_new_value(group):
             base = _without_outdated(stored, resource, group)
@@ -128,7 +132,7 @@ class _Rewriter:
         else:
             base = _with_former_time(base, group)
         resource = _merged(base, resource, instructions_of(entry))
-        return {**plain, **_update(stored, stamped(resource, group, stored))}
+        return {**bare_entry, **_update(stored, stamped(resource, group, stored))}
 
     def _results(self, group: Group, stored: Resource | None, resource: Resource) -> list[dict[str, Any]]:
         """Return the report's results: those that it had and still has, then the new ones."""
@@ -168,13 +172,16 @@ class _Rewriter:
 
 
 def _paired(group: Group) -> tuple[list[tuple[Entry, Resource | None]], list[Resource]]:
-    """Give each entry the stored resource with its own identifier, or else the next one. Return the rest."""
+    """Pair each entry with the stored resource that has its identifier, or else with the next unpaired one.
+
+    Return the pairs and the remaining stored resources.
+    """
     left = sorted(group.stored, key=lambda stored: stored.get("status") == WITHDRAWN)
     exact: dict[int, Resource] = {}
     for index, entry in enumerate(group.entries):
-        own = value_in(entry["resource"], UNIQUE)
+        unique = value_in(entry["resource"], UNIQUE)
         if same := [
-            stored for stored in left if (UNIQUE, own) in map(token_of, objects(stored.get("identifier")))
+            stored for stored in left if (UNIQUE, unique) in map(token_of, objects(stored.get("identifier")))
         ]:
             exact[index] = same[0]
             left.remove(same[0])
@@ -195,7 +202,7 @@ def _has_new_value(group: Group) -> bool:
 
 
 def _keeps_time(group: Group, stored: Resource) -> bool:
-    """Return whether the stored time stays, and with it the identifiers that are derived from it."""
+    """Return whether the stored time is kept, along with the identifiers derived from it."""
     if group.type_ == ORDER:
         return group.revision is Revision.STATUS
     if not time_of(stored) or "effective" in group.instruction("delete"):
@@ -222,9 +229,15 @@ def _without_outdated(stored: Resource, resource: Resource, group: Group) -> Res
         outdated.add("note")
     if list(_units(old)) != list(_units(new)):
         outdated.add("referenceRange")
-    kept = {name: value for name, value in stored.items() if name not in outdated}
+    remaining = {name: value for name, value in stored.items() if name not in outdated}
     return _with_list(
-        kept, "extension", [one for one in objects(kept.get("extension")) if "valueAttachment" not in one]
+        remaining,
+        "extension",
+        [
+            extension
+            for extension in objects(remaining.get("extension"))
+            if "valueAttachment" not in extension
+        ],
     )
 
 
@@ -260,19 +273,23 @@ def _repeats(group: Group, stored: Resource) -> bool:
 
 
 def _moved(line: Resource, group: Group) -> Resource:
-    """Return a line that the message does not repeat with the identifiers of the group's time."""
+    """Return a stored line that the message does not repeat, updated with the identifiers for the group's
+    time.
+    """
     if group.is_at_time_of(line):
         return line
     shared = [
-        one
-        for one in objects(group.resource.get("identifier"))
-        if one.get("system") in {KEY, KEY_AND_TIME, TEXT}
+        identifier
+        for identifier in objects(group.resource.get("identifier"))
+        if identifier.get("system") in {KEY, KEY_AND_TIME, TEXT}
     ]
     return {**line, "identifier": [*objects(_without_identity(line).get("identifier")), *shared]}
 
 
 def _with_list(resource: Resource, name: str, items: list[dict[str, Any]]) -> Resource:
-    """Return a copy with this list, or without the element if it is empty, which FHIR forbids."""
+    """Return a copy with element `name` set to `items`, or removed if the list is empty, which
+    FHIR forbids.
+    """
     return (
         {**resource, name: items} if items else {key: value for key, value in resource.items() if key != name}
     )

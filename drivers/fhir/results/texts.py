@@ -41,5 +41,10 @@ def _is_grouped_with(line: Resource, other: Resource) -> bool:
 
 def _sub_id(line: Resource) -> object:
     return next(
-        (one.get("value") for one in objects(line.get("identifier")) if one.get("type") == _SUB_ID), ""
+        (
+            identifier.get("value")
+            for identifier in objects(line.get("identifier"))
+            if identifier.get("type") == _SUB_ID
+        ),
+        "",
     )

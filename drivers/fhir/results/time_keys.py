@@ -21,7 +21,10 @@ _ALL_DIGITS: Final = 14
 
 
 def _local_digits(text: str) -> str | Absent:
-    """Return an HL7 v2 time without its zone, so that 0750 and 075000.0 are equal. Zeros are no time."""
+    """Normalise an HL7 v2 time and drop its zone, so that 0750 and 075000.0 are equal.
+
+    All zeros means no time.
+    """
     if ZERO_TIME.fullmatch(text):
         return ABSENT
     match = _LOCAL.fullmatch(text)

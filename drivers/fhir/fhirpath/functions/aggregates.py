@@ -1,4 +1,4 @@
-"""One value of many. FHIRPath N1, "Aggregates"; release 3."""
+"""Functions that reduce a collection to one value. FHIRPath N1, "Aggregates", and release 3."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ def _aggregate(call: Invocation) -> Compiled:
         outer = context.total
         try:
             total: Items = start(this, context) if start else ()
-            for one in spread(run(this, context)):
+            for item in spread(run(this, context)):
                 context.total = total
-                total = step(one, context)
+                total = step(item, context)
             return total
         finally:
             context.total = outer
@@ -38,9 +38,9 @@ def _of_all(calculate: Callable[[list[Any]], Any]) -> Function:
         run = call.source.run
 
         def calculated(this: Items, context: Context) -> Items:
-            found = [system_value(item) for item in run(this, context)]
-            answer = calculate(found) if found and None not in found else None
-            return () if answer is None else (answer,)
+            values = [system_value(item) for item in run(this, context)]
+            result = calculate(values) if values and None not in values else None
+            return () if result is None else (result,)
 
         return Compiled(calculated, frozenset())
 
@@ -48,11 +48,11 @@ def _of_all(calculate: Callable[[list[Any]], Any]) -> Function:
 
 
 def _extreme(sign: int) -> Callable[[list[Any]], Any]:
-    def choose(best: Any, one: Any) -> Any:
-        order = compare(one, best)
+    def choose(best: Any, item: Any) -> Any:
+        order = compare(item, best)
         if order is None:
-            raise Undecidable("found values whose order is open")
-        return one if order == sign else best
+            raise Undecidable("the order of these values is indeterminate")
+        return item if order == sign else best
 
     return lambda items: reduce(choose, items)
 

@@ -1,4 +1,4 @@
-"""One type of value to another. FHIRPath N1, "Conversion"."""
+"""Type conversion functions. FHIRPath N1, "Conversion"."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _QUANTITY: Final = re.compile(r"([+-]?\d+(?:\.\d+)?)\s*(?:'([^']+)'|([a-z]+))?",
 
 
 def to_boolean(value: Any) -> bool | None:
-    """None: it cannot be converted. So with all of these."""
+    """Convert a value to a Boolean, or return None if that is impossible."""
     if isinstance(value, bool):
         return value
     if is_number(value):
@@ -33,21 +33,21 @@ def to_boolean(value: Any) -> bool | None:
 
 
 def to_integer(value: Any) -> int | None:
-    """As `to_boolean`."""
+    """Convert a value to an Integer, or return None if that is impossible."""
     if isinstance(value, int):
         return int(value)
     return int(value) if isinstance(value, str) and _INTEGER.fullmatch(value) else None
 
 
 def to_decimal(value: Any) -> Decimal | None:
-    """As `to_boolean`."""
+    """Convert a value to a Decimal, or return None if that is impossible."""
     if isinstance(value, bool | int | Decimal):
         return Decimal(value)
     return Decimal(value) if isinstance(value, str) and _DECIMAL.fullmatch(value) else None
 
 
 def to_text(value: Any) -> str | None:
-    """As `to_boolean`."""
+    """Convert a value to a String, or return None if that is impossible."""
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, Decimal):
@@ -56,14 +56,14 @@ def to_text(value: Any) -> str | None:
 
 
 def to_quantity(value: Any, unit: str | None = None) -> Quantity | None:
-    """As `to_boolean`. `unit`: the one wanted."""
+    """Convert a value to a Quantity, in `unit` if given, or return None if that is impossible."""
     if isinstance(value, bool | int | Decimal):
-        found: Quantity | None = Quantity(Decimal(value))
+        quantity: Quantity | None = Quantity(Decimal(value))
     elif isinstance(value, str):
-        found = _read_quantity(value)
+        quantity = _read_quantity(value)
     else:
-        found = value if isinstance(value, Quantity) else None
-    return found if found is None or unit is None else in_unit(found, CALENDAR_UNITS.get(unit, unit))
+        quantity = value if isinstance(value, Quantity) else None
+    return quantity if quantity is None or unit is None else in_unit(quantity, CALENDAR_UNITS.get(unit, unit))
 
 
 def _read_quantity(text: str) -> Quantity | None:
@@ -75,18 +75,21 @@ def _read_quantity(text: str) -> Quantity | None:
 
 def _to_time(kind: str) -> Callable[[Any], Temporal | None]:
     def convert(value: Any) -> Temporal | None:
-        found = Temporal.read(value) if isinstance(value, str) else value
-        if not isinstance(found, Temporal) or (found.kind == "Time") != (kind == "Time"):
+        parsed = Temporal.read(value) if isinstance(value, str) else value
+        if not isinstance(parsed, Temporal) or (parsed.kind == "Time") != (kind == "Time"):
             return None
-        if found.kind == kind or kind == "Time":
-            return found
-        return Temporal(kind, found.fields[:3] if kind == "Date" else found.fields, found.zone_minutes)
+        if parsed.kind == kind or kind == "Time":
+            return parsed
+        return Temporal(kind, parsed.fields[:3] if kind == "Date" else parsed.fields, parsed.zone_minutes)
 
     return convert
 
 
 def _iif(call: Invocation) -> Compiled:
-    """The arguments are asked of what stands before; only the branch that is needed is."""
+    """Compile `iif()`.
+
+    Its arguments are evaluated on the input, and only the selected branch is evaluated.
+    """
     condition, *branches = (call.on_items(number) for number in range(len(call.arguments)))
     is_true, run = truth_of(condition), call.source.run
 
@@ -108,8 +111,8 @@ def _can_convert(convert: Callable[..., Any]) -> Function:
 
         def can_convert(this: Items, context: Context) -> bool | None:
             value = single(run(this, context))
-            given = [single(argument(this, context)) for argument in arguments]
-            return None if value is None else convert(value, *given) is not None
+            argument_values = [single(argument(this, context)) for argument in arguments]
+            return None if value is None else convert(value, *argument_values) is not None
 
         return of_truth(can_convert)
 

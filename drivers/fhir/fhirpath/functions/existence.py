@@ -1,4 +1,4 @@
-"""Whether there is something. FHIRPath N1, "Existence"."""
+"""Functions that test for the existence of items. FHIRPath N1, "Existence"."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ def _exists(call: Invocation) -> Compiled:
     matches, spread = truth_of(call.on_items(0)), call.spread()
 
     def exists(this: Items, context: Context) -> bool:
-        is_open: Undecidable | None = None
-        for one in spread(run(this, context)):
+        undecidable: Undecidable | None = None
+        for item in spread(run(this, context)):
             try:
-                if matches(one, context):
+                if matches(item, context):
                     return True
             except Undecidable as reason:
-                is_open = reason
-        if is_open is not None:
-            raise is_open
+                undecidable = reason
+        if undecidable is not None:
+            raise undecidable
         return False
 
     return of_truth(exists)
@@ -47,31 +47,37 @@ def _all(call: Invocation) -> Compiled:
     run, matches, spread = call.source.run, truth_of(call.on_items(0)), call.spread()
 
     def every(this: Items, context: Context) -> bool:
-        is_open: Undecidable | None = None
-        for one in spread(run(this, context)):
+        undecidable: Undecidable | None = None
+        for item in spread(run(this, context)):
             try:
-                if not matches(one, context):
+                if not matches(item, context):
                     return False
             except Undecidable as reason:
-                is_open = reason
-        if is_open is not None:
-            raise is_open
+                undecidable = reason
+        if undecidable is not None:
+            raise undecidable
         return True
 
     return of_truth(every)
 
 
 def _quantifier(*, wanted: bool, is_any: bool) -> Function:
-    """`allTrue`, `anyTrue`, `allFalse`, `anyFalse`."""
+    """Build `allTrue`, `anyTrue`, `allFalse` or `anyFalse`."""
 
     def build(call: Invocation) -> Compiled:
         run = call.source.run
 
         def quantified(this: Items, context: Context) -> bool:
-            found = [system_value(item) for item in run(this, context)]
-            if any(not isinstance(one, bool) for one in found):
-                raise EvaluationError(f"found another value, expected true or false before {call.name}()")
-            return any(one is wanted for one in found) if is_any else all(one is wanted for one in found)
+            values = [system_value(item) for item in run(this, context)]
+            if any(not isinstance(value, bool) for value in values):
+                raise EvaluationError(
+                    f"found a non-Boolean value before {call.name}(), expected true or false"
+                )
+            return (
+                any(value is wanted for value in values)
+                if is_any
+                else all(value is wanted for value in values)
+            )
 
         return of_truth(quantified)
 
@@ -98,9 +104,11 @@ def _subset(*, is_superset: bool) -> Function:
         run, other = call.source.run, call.outside(0).run
 
         def contained(this: Items, context: Context) -> bool:
-            mine, theirs = ({equality_key(one) for one in each(this, context)} for each in (run, other))
-            context.spend(len(theirs))
-            return mine >= theirs if is_superset else mine <= theirs
+            keys, other_keys = (
+                {equality_key(item) for item in evaluate(this, context)} for evaluate in (run, other)
+            )
+            context.spend(len(other_keys))
+            return keys >= other_keys if is_superset else keys <= other_keys
 
         return of_truth(contained)
 

@@ -1,4 +1,7 @@
-"""Which items, and what of each. FHIRPath N1, "Filtering and Projection"; `extension` is FHIR's."""
+"""Functions that filter and project items.
+
+FHIRPath N1, "Filtering and Projection"; `extension` is from FHIR.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ def _where(call: Invocation) -> Compiled:
     run, matches, spread = call.source.run, truth_of(call.on_items(0)), call.spread()
 
     def where(this: Items, context: Context) -> Items:
-        return [one[0] for one in spread(run(this, context)) if matches(one, context)]
+        return [item[0] for item in spread(run(this, context)) if matches(item, context)]
 
     return Compiled(where, call.source.kinds)
 
@@ -28,7 +31,7 @@ def _select(call: Invocation) -> Compiled:
     project = projection.run
 
     def select(this: Items, context: Context) -> Items:
-        return [found for one in spread(run(this, context)) for found in project(one, context)]
+        return [projected for item in spread(run(this, context)) for projected in project(item, context)]
 
     return Compiled(select, projection.kinds)
 
@@ -39,19 +42,19 @@ def _repeat(*, is_distinct: bool) -> Function:
         project = call.on_any(0).run
 
         def repeat(this: Items, context: Context) -> Items:
-            found: list[Any] = []
+            result: list[Any] = []
             seen: set[Any] = set()
             waiting = run(this, context)
             while waiting:
                 context.spend(len(waiting))
-                new = [one for each in spread(waiting) for one in project(each, context)]
+                new = [projected for item in spread(waiting) for projected in project(item, context)]
                 if is_distinct:
-                    keys = {equality_key(one): one for one in reversed(new)}
-                    new = [one for key, one in reversed(keys.items()) if key not in seen]
+                    keys = {equality_key(projected): projected for projected in reversed(new)}
+                    new = [projected for key, projected in reversed(keys.items()) if key not in seen]
                     seen |= keys.keys()
-                found += new
+                result += new
                 waiting = new
-            return found
+            return result
 
         return Compiled(repeat)
 
@@ -59,28 +62,31 @@ def _repeat(*, is_distinct: bool) -> Function:
 
 
 def _extension(call: Invocation) -> Compiled:
-    """`extension('http://…')` is `extension.where(url = 'http://…')`."""
-    run, wanted, types = call.source.run, call.outside(0).run, call.types
+    """Compile `extension('http://…')`, which is short for `extension.where(url = 'http://…')`."""
+    run, run_url, types = call.source.run, call.outside(0).run, call.types
 
     def extension(this: Items, context: Context) -> Items:
-        urls = wanted(this, context)
+        urls = run_url(this, context)
         if not urls:
             return ()
-        found: list[Any] = []
+        extensions: list[Any] = []
         for item in run(this, context):
             if type(item) is TypedValue:
-                add_named(types, found, item, "extension")
-        return [one for one in found if one.value.get("url") == urls[0]]
+                add_named(types, extensions, item, "extension")
+        return [candidate for candidate in extensions if candidate.value.get("url") == urls[0]]
 
     kind = call.types.named("Extension")
     return Compiled(extension, None if kind is None else frozenset({kind}))
 
 
 def _define_variable(call: Invocation) -> Compiled:
-    """`%name` behind it; the items stay. Its value is asked of all items at once."""
+    """Compile `defineVariable()`, which defines `%name` for the rest of the expression and returns its input.
+
+    The variable's value is evaluated once, on the whole input collection.
+    """
     name = call.arguments[0]
     if not isinstance(name, Literal) or not isinstance(name.value, str):
-        raise ExpressionError("found no text in defineVariable(), expected the name of the variable")
+        raise ExpressionError("defineVariable() needs a string literal as the variable name")
     key, run = name.value, call.source.run
     value = call.on_items(1).run if len(call.arguments) > 1 else lambda this, _context: this
 

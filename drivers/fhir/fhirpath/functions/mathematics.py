@@ -1,4 +1,4 @@
-"""Numbers. FHIRPath N1, "Math"."""
+"""Mathematical functions. FHIRPath N1, "Math"."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ DIGITS_MAX: Final = 28
 
 
 def _of_number(calculate: Callable[..., Any], least: int = 0, most: int = 0) -> Function:
-    """Of an Integer or Decimal; an answer that is no number is `{}`."""
+    """Build a function of an Integer or Decimal. An undefined or non-finite result becomes `{}`."""
 
     def calculated(value: Any, *arguments: Any) -> Any:
-        if not is_number(value) or not all(is_number(one) for one in arguments):
-            raise EvaluationError("found another type of value, expected a number")
+        if not is_number(value) or not all(is_number(argument) for argument in arguments):
+            raise EvaluationError("found a value of another type, expected a number")
         try:
-            found = calculate(value, *arguments)
+            result = calculate(value, *arguments)
         except (InvalidOperation, Overflow, OverflowError, ZeroDivisionError, ValueError):
             return None
-        return None if isinstance(found, Decimal) and not found.is_finite() else found
+        return None if isinstance(result, Decimal) and not result.is_finite() else result
 
     return function(calculated, least, most, wants=object)
 
@@ -35,14 +35,14 @@ def _abs(value: Any) -> Any:
     if isinstance(value, Quantity):
         return Quantity(abs(value.value), value.unit)
     if not is_number(value):
-        raise EvaluationError("found another type of value, expected a number before abs()")
+        raise EvaluationError("found a value of another type before abs(), expected a number")
     return abs(value)
 
 
 def _power(base: Any, exponent: Any) -> Any:
     if isinstance(base, int) and isinstance(exponent, int) and exponent >= 0:
-        found = Decimal(base) ** exponent
-        return int(found) if abs(found) < 2**63 else found
+        result = Decimal(base) ** exponent
+        return int(result) if abs(result) < 2**63 else result
     return Decimal(base) ** Decimal(exponent)
 
 

@@ -1,4 +1,7 @@
-"""What FHIR adds to FHIRPath, and walking through elements. FHIR R4, "Additional functions"."""
+"""Tree navigation functions, and the functions that FHIR adds to FHIRPath.
+
+FHIR R4, "Additional functions".
+"""
 
 from __future__ import annotations
 
@@ -48,19 +51,19 @@ def _get_value(call: Invocation) -> Compiled:
 
 
 def _resolve(call: Invocation) -> Compiled:
-    """What cannot be found is left out."""
+    """Compile `resolve()`. References that cannot be resolved are omitted."""
     run, types = call.source.run, call.types
     any_resource = types.at("Resource")
 
     def resolve(this: Items, context: Context) -> Items:
-        found: list[Any] = []
+        targets: list[Any] = []
         for item in run(this, context):
             value = item.value if type(item) is TypedValue else item
             reference = value.get("reference") if isinstance(value, dict) else value
             resource = _resolved(reference, context) if isinstance(reference, str) else None
             if resource is not None:
-                found.append(TypedValue(types.actual(any_resource, resource), resource))
-        return found
+                targets.append(TypedValue(types.actual(any_resource, resource), resource))
+        return targets
 
     return Compiled(resolve)
 
@@ -71,8 +74,15 @@ def _resolved(reference: str, context: Context) -> Mapping[str, Any] | None:
     if reference == "#":
         return context.root
     contained = context.root.get("contained")
-    one_of = contained if isinstance(contained, list) else ()
-    return next((one for one in one_of if isinstance(one, dict) and one.get("id") == reference[1:]), None)
+    candidates = contained if isinstance(contained, list) else ()
+    return next(
+        (
+            candidate
+            for candidate in candidates
+            if isinstance(candidate, dict) and candidate.get("id") == reference[1:]
+        ),
+        None,
+    )
 
 
 def _member_of(call: Invocation) -> Compiled:
@@ -85,10 +95,10 @@ def _member_of(call: Invocation) -> Compiled:
         if len(items) > 1:
             raise EvaluationError(f"found {len(items)} items, expected one before memberOf()")
         item = items[0]
-        found = context.is_member(url, item.value if type(item) is TypedValue else item)
-        if found is None:
-            raise Undecidable(f"the codes of {url} are not here")
-        return found
+        result = context.is_member(url, item.value if type(item) is TypedValue else item)
+        if result is None:
+            raise Undecidable(f"the codes of {url} are not available")
+        return result
 
     return of_truth(member_of)
 
@@ -102,10 +112,10 @@ def _conforms_to(call: Invocation) -> Compiled:
             return None
         if len(items) > 1 or type(items[0]) is not TypedValue:
             raise EvaluationError("expected one element or resource before conformsTo()")
-        found = context.conforms(items[0].value, url)
-        if found is None:
-            raise Undecidable(f"the profile {url} is not here")
-        return found
+        result = context.conforms(items[0].value, url)
+        if result is None:
+            raise Undecidable(f"the profile {url} is not available")
+        return result
 
     return of_truth(conforms_to)
 
@@ -120,7 +130,10 @@ def _html_checks(call: Invocation) -> Compiled:
 
 
 def _is_narrative(text: str, context: Context) -> bool:
-    """Two rules ask the same of each."""
+    """Return whether a narrative is valid.
+
+    The result is cached because two invariants check each narrative.
+    """
     key = (is_narrative, text)
     if key not in context.constants:
         context.constants[key] = is_narrative(text)
@@ -128,7 +141,7 @@ def _is_narrative(text: str, context: Context) -> bool:
 
 
 def _trace(call: Invocation) -> Compiled:
-    """Gives what it gets. Nothing is written: it may be a patient's."""
+    """Compile `trace()`, which returns its input. It logs nothing, because the input may be patient data."""
     return call.source
 
 

@@ -1,4 +1,4 @@
-"""Texts. FHIRPath N1, "String Manipulation", and what its release 3 adds."""
+"""String functions. FHIRPath N1, "String Manipulation", and the additions of release 3."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ from drivers.fhir.fhirpath.patterns import has_match, is_full_match, replace_mat
 
 
 def function(change: Callable[..., Any], least: int = 0, most: int = 0, *, wants: type = str) -> Function:
-    """Of one value and of one value for each argument; any that is missing makes the answer `{}`."""
+    """Build a function whose input and arguments are single values.
+
+    If any of them is empty, the result is `{}`.
+    """
 
     def build(call: Invocation) -> Compiled:
         run = call.source.run
@@ -27,15 +30,15 @@ def function(change: Callable[..., Any], least: int = 0, most: int = 0, *, wants
             if value is None:
                 return ()
             if not isinstance(value, wants):
-                raise EvaluationError(f"found another type of value before {call.name}()")
-            given = [single(argument(this, context)) for argument in arguments]
-            if None in given:
+                raise EvaluationError(f"wrong input type for {call.name}()")
+            argument_values = [single(argument(this, context)) for argument in arguments]
+            if None in argument_values:
                 return ()
             try:
-                found = change(value, *given)
+                result = change(value, *argument_values)
             except (TypeError, AttributeError) as error:
-                raise EvaluationError(f"found another type of value in {call.name}()") from error
-            return () if found is None else found if isinstance(found, list) else (found,)
+                raise EvaluationError(f"wrong argument type for {call.name}()") from error
+            return () if result is None else result if isinstance(result, list) else (result,)
 
         return Compiled(changed, frozenset())
 
@@ -50,20 +53,20 @@ def _substring(text: str, start: int, length: int | None = None) -> str | None:
 
 def _encode(text: str, kind: str) -> str | None:
     data = text.encode()
-    known: Mapping[str, Callable[[bytes], bytes]] = {
+    encoders: Mapping[str, Callable[[bytes], bytes]] = {
         "hex": binascii.hexlify, "base64": base64.b64encode, "urlbase64": base64.urlsafe_b64encode,
     }  # fmt: skip
-    return known[kind](data).decode() if kind in known else None
+    return encoders[kind](data).decode() if kind in encoders else None
 
 
 def _decode(text: str, kind: str) -> str | None:
-    known: Mapping[str, Callable[[str], bytes]] = {
+    decoders: Mapping[str, Callable[[str], bytes]] = {
         "hex": binascii.unhexlify, "base64": base64.b64decode, "urlbase64": base64.urlsafe_b64decode,
     }  # fmt: skip
     try:
-        return known[kind](text).decode() if kind in known else None
+        return decoders[kind](text).decode() if kind in decoders else None
     except (binascii.Error, ValueError):
-        raise EvaluationError(f"found a text that is no {kind}") from None
+        raise EvaluationError(f"the string is not valid {kind}") from None
 
 
 def _escape(text: str, kind: str) -> str | None:
@@ -76,7 +79,7 @@ def _unescape(text: str, kind: str) -> str | None:
     try:
         return str(json.loads(f'"{text}"')) if kind == "json" else None
     except json.JSONDecodeError:
-        raise EvaluationError("found a text that is no JSON") from None
+        raise EvaluationError("the string has invalid JSON escaping") from None
 
 
 def _join(call: Invocation) -> Compiled:
@@ -86,7 +89,7 @@ def _join(call: Invocation) -> Compiled:
     def join(this: Items, context: Context) -> Items:
         texts = [single((item,)) for item in run(this, context)]
         between = single(separator(this, context)) or ""
-        return (between.join(one for one in texts if isinstance(one, str)),) if texts else ()
+        return (between.join(text for text in texts if isinstance(text, str)),) if texts else ()
 
     return Compiled(join, frozenset())
 

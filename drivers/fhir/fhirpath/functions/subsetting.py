@@ -1,4 +1,4 @@
-"""Some of the items, or those of several. FHIRPath N1, "Subsetting" and "Combining"."""
+"""Functions that select from or combine collections. FHIRPath N1, "Subsetting" and "Combining"."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ def _single(items: Items) -> Items:
 
 def _counted(choose: Callable[[Items, int], Items]) -> Function:
     def build(call: Invocation) -> Compiled:
-        run, wanted = call.source.run, call.outside(0).run
+        run, run_count = call.source.run, call.outside(0).run
 
         def counted(this: Items, context: Context) -> Items:
-            number = single(wanted(this, context))
+            number = single(run_count(this, context))
             if not isinstance(number, int) or isinstance(number, bool):
-                raise EvaluationError(f"found no whole number in {call.name}()")
+                raise EvaluationError(f"the argument of {call.name}() is not an integer")
             return choose(run(this, context), max(0, number))
 
         return Compiled(counted, call.source.kinds)
@@ -47,7 +47,7 @@ def _combined(choose: Callable[[Items, Items], Items]) -> Function:
 
         def combined(this: Items, context: Context) -> Items:
             items, others = run.run(this, context), other.run(this, context)
-            context.spend(len(others))  # for each of many items they can be as many
+            context.spend(len(others))  # this may run for each of many items, which makes the work quadratic
             return choose(items, others)
 
         return Compiled(combined, kinds)
@@ -56,34 +56,37 @@ def _combined(choose: Callable[[Items, Items], Items]) -> Function:
 
 
 def _compared(choose: Callable[[Items, frozenset[Any]], Items]) -> Function:
-    """With the keys of the others. Where many items are asked, the others are often the same."""
+    """Build a function that matches items against the keys of its argument.
+
+    The keys are cached, because the argument is often the same across many evaluations.
+    """
 
     def build(call: Invocation) -> Compiled:
         run, other = call.source.run, call.outside(0).run
 
         def compared(this: Items, context: Context) -> Items:
             others = other(this, context)
-            known = context.constants.get(compared)
-            if known is None or known[0] is not others:
+            cached = context.constants.get(compared)
+            if cached is None or cached[0] is not others:
                 context.spend(len(others))
-                known = context.constants[compared] = (others, frozenset(map(equality_key, others)))
-            return choose(run(this, context), known[1])
+                cached = context.constants[compared] = (others, frozenset(map(equality_key, others)))
+            return choose(run(this, context), cached[1])
 
         return Compiled(compared, call.source.kinds)
 
     return Function(build, 1, 1)
 
 
-def _intersect(items: Items, wanted: frozenset[Any]) -> Items:
-    return [one for one in distinct(items) if equality_key(one) in wanted]
+def _intersect(items: Items, keys: frozenset[Any]) -> Items:
+    return [item for item in distinct(items) if equality_key(item) in keys]
 
 
 def _exclude(items: Items, unwanted: frozenset[Any]) -> Items:
-    return [one for one in items if equality_key(one) not in unwanted]
+    return [item for item in items if equality_key(item) not in unwanted]
 
 
 def union(items: Items, others: Items) -> Items:
-    """Both without repetitions: `|`."""
+    """Return the items of both collections without duplicates, as the `|` operator does."""
     return distinct([*items, *others])
 
 

@@ -1,4 +1,7 @@
-"""The present time, parts of times and limits of what is known. FHIRPath N1, "Utility"; release 3."""
+"""Functions for the current time, date and time components, and precision boundaries.
+
+FHIRPath N1, "Utility", and release 3.
+"""
 
 from __future__ import annotations
 
@@ -16,18 +19,18 @@ from drivers.fhir.fhirpath.temporal import ZONE_MINUTES_MAX, Temporal
 
 _LAST: Final = (9999, 12, 31, 23, 59, Decimal("59.999"))
 _FIRST: Final = (1, 1, 1, 0, 0, Decimal("0.000"))
-_DECIMALS: Final = 8  # where nobody says how many
+_DECIMALS: Final = 8  # default number of decimal places
 _DIGITS_MAX: Final = 15
-_FIELDS: Final = {4: 1, 6: 2, 8: 3, 10: 4, 12: 5}  # that a date and time with so many digits has
+_FIELDS: Final = {4: 1, 6: 2, 8: 3, 10: 4, 12: 5}  # number of fields in a date and time with this many digits
 
 
 def _present(part: Callable[[Temporal], Temporal]) -> Function:
-    """Needs the time in the context: nothing here looks at a clock."""
+    """Build a function of the current time. The time comes from the context; no clock is read here."""
 
     def build(_call: Invocation) -> Compiled:
         def present(_this: Items, context: Context) -> Items:
             if context.now is None:
-                raise Undecidable("found nobody who tells the time")
+                raise Undecidable("the current time is not available")
             return (part(context.now),)
 
         return Compiled(present, frozenset())
@@ -51,24 +54,24 @@ def _boundary(*, is_high: bool) -> Function:
         number = value.value if isinstance(value, Quantity) else Decimal(value)
         exponent = number.as_tuple().exponent
         half = Decimal(5).scaleb((exponent if isinstance(exponent, int) else 0) - 1)
-        wanted = _DECIMALS if digits is None else digits
-        if not 0 <= wanted <= _DIGITS_MAX:
+        decimals = _DECIMALS if digits is None else digits
+        if not 0 <= decimals <= _DIGITS_MAX:
             return None
-        found = number + (half if is_high else -half)
-        found = found.quantize(Decimal(1).scaleb(-wanted), ROUND_CEILING if is_high else ROUND_FLOOR)
-        return Quantity(found, value.unit) if isinstance(value, Quantity) else found
+        limit = number + (half if is_high else -half)
+        limit = limit.quantize(Decimal(1).scaleb(-decimals), ROUND_CEILING if is_high else ROUND_FLOOR)
+        return Quantity(limit, value.unit) if isinstance(value, Quantity) else limit
 
     return function(boundary, 0, 1, wants=object)
 
 
-def _time_boundary(value: Temporal, wanted: int, *, is_high: bool) -> Temporal:
-    known = len(value.fields)
-    wanted = min(wanted, 3) if value.kind == "Date" else wanted
-    fields = [*value.fields, *(_LAST if is_high else _FIRST)[known:]][:wanted]
-    if is_high and known == 2 and wanted > 2:
+def _time_boundary(value: Temporal, field_count: int, *, is_high: bool) -> Temporal:
+    precision = len(value.fields)
+    field_count = min(field_count, 3) if value.kind == "Date" else field_count
+    fields = [*value.fields, *(_LAST if is_high else _FIRST)[precision:]][:field_count]
+    if is_high and precision == 2 and field_count > 2:
         fields[2] = calendar.monthrange(fields[0], fields[1])[1]
     zone = value.zone_minutes
-    if zone is None and wanted > 3:
+    if zone is None and field_count > 3:
         zone = (1 - 2 * is_high) * ZONE_MINUTES_MAX + is_high * 120  # from +14:00 to -12:00
     return Temporal(value.kind, tuple(fields), zone)
 

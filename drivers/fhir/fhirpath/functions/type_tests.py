@@ -1,4 +1,4 @@
-"""Of which type a value is. FHIRPath N1, "Types" and "Reflection"."""
+"""Functions that test and report the type of a value. FHIRPath N1, "Types" and "Reflection"."""
 
 from __future__ import annotations
 
@@ -17,61 +17,70 @@ _SYSTEM: Final = frozenset(
 
 
 def type_test(types: Types, name: str) -> tuple[Callable[[Any], bool], frozenset[ValueType] | None]:
-    """Whether an item is of this type or of one that derives from it. Raises `ExpressionError`.
+    """Return a predicate for items of this type or a derived one, and the resulting types.
 
-    A name without `FHIR.` or `System.` is FHIR's where it has one.
+    Raises `ExpressionError`.
+
+    A name without `FHIR.` or `System.` refers to the FHIR type if there is one.
     """
-    space, _, plain = name.rpartition(".")
-    kind = types.named(plain) if space in {"", "FHIR"} else None
+    namespace, _, short_name = name.rpartition(".")
+    kind = types.named(short_name) if namespace in {"", "FHIR"} else None
     if kind is not None:
-        found = kind
+        fhir_type = kind
 
         def is_of_type(item: Any) -> bool:
             if type(item) is not TypedValue:
-                return isinstance(item, Quantity) and plain == "Quantity"  # of both
-            return found.name in item.type.names
+                # Quantity is both a FHIR and a system type
+                return isinstance(item, Quantity) and short_name == "Quantity"
+            return fhir_type.name in item.type.names
 
         return is_of_type, frozenset({kind}) if not kind.is_abstract else None
-    if space in {"", "System"} and plain in _SYSTEM:
-        return lambda item: type(item) is not TypedValue and plain in {system_type(item), "Any"}, frozenset()
-    raise ExpressionError(f"found the type {name!r}, expected one of FHIR R4 or FHIRPath")
+    if namespace in {"", "System"} and short_name in _SYSTEM:
+        return (
+            lambda item: type(item) is not TypedValue and short_name in {system_type(item), "Any"},
+            frozenset(),
+        )
+    raise ExpressionError(f"found the type {name!r}, expected a FHIR R4 or FHIRPath type")
 
 
 def is_type(types: Types, source: Compiled, name: str) -> Compiled:
-    """`source is Type`."""
+    """Compile `source is Type`."""
     matches, _ = type_test(types, name)
     run = source.run
 
     def truth(this: Items, context: Context) -> bool | None:
         items = run(this, context)
         if len(items) > 1:
-            raise EvaluationError(f"found {len(items)} items, expected one before is {name}")
+            raise EvaluationError(f"found {len(items)} items, expected one before 'is {name}'")
         return matches(items[0]) if items else None
 
     return of_truth(truth)
 
 
 def as_type(types: Types, source: Compiled, name: str) -> Compiled:
-    """The items of a type. `as` is asked of several items by FHIR's own invariants, such as dom-3."""
+    """Compile a filter by type.
+
+    It accepts several items, because FHIR invariants such as dom-3 use `as` that way.
+    """
     matches, kinds = type_test(types, name)
     run = source.run
-    return Compiled(lambda this, context: [one for one in run(this, context) if matches(one)], kinds)
+    return Compiled(lambda this, context: [item for item in run(this, context) if matches(item)], kinds)
 
 
 def _type(call: Invocation) -> Compiled:
-    """An object with the `name` of the type and its `namespace`: FHIR or System."""
+    """Compile `type()`, which returns an object with the type's `name` and `namespace` (FHIR or System)."""
     run, text = call.source.run, call.types.at("string")
     info = ValueType(
-        "TypeInfo", frozenset({"TypeInfo"}), lambda: {one: Child(one, text) for one in ("namespace", "name")}
+        "TypeInfo", frozenset({"TypeInfo"}), lambda: {key: Child(key, text) for key in ("namespace", "name")}
     )
 
     def type_of(this: Items, context: Context) -> Items:
-        found: list[TypedValue] = []
+        infos: list[TypedValue] = []
         for item in run(this, context):
             is_element = type(item) is TypedValue
             name = item.type.name if is_element else system_type(item)
-            found.append(TypedValue(info, {"namespace": "FHIR" if is_element else "System", "name": name}))
-        return found
+            infos.append(TypedValue(info, {"namespace": "FHIR" if is_element else "System", "name": name}))
+        return infos
 
     return Compiled(type_of, frozenset({info}))
 
