@@ -110,8 +110,8 @@ class BoardWriter:
                 await self._change(command, target)
         except _Refused as rejection:
             return command.result(Outcome.REJECTED, str(rejection), cause=rejection.cause)
-        except BoardRefusal as refusal:
-            reason = f"rejected by the board: {refusal}"
+        except BoardRefusal as board_error:
+            reason = f"rejected by the board: {board_error}"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.DEVICE)
         except OutcomeUnknown as error:
             return command.result(Outcome.UNKNOWN, str(error))
@@ -135,8 +135,8 @@ class BoardWriter:
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
         try:
             update = await updater.begin(version)
-        except ImageFault as fault:
-            return command.result(Outcome.REJECTED, str(fault), cause=RefusalCause.VALUE)
+        except ImageFault as image_error:
+            return command.result(Outcome.REJECTED, str(image_error), cause=RefusalCause.VALUE)
         except LinkError as error:
             return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.OFFLINE, is_passing=True)
         except GatewayError as error:

@@ -147,9 +147,9 @@ class S7Client(AsyncClient):
                     self.protocol.check_write_response(await self._ask(request))
                 except S7Error as error:
                     raise LinkError(str(error)) from error
-                except Refusal as refusal:
+                except Refusal as rejection:
                     if written:
-                        raise Refusal(f"{refusal}, after a partial write", Cause.FAULT) from refusal
+                        raise Refusal(f"{rejection}, after a partial write", Cause.FAULT) from rejection
                     raise
 
     async def halted_mode(self, *, reconnects: bool) -> str:

@@ -178,8 +178,8 @@ async def _ask(link: RtosLink, handler: Question) -> int:
         await wait_at_most(_OPEN_S, is_open)
         for line in await handler(board):
             echo(line)
-    except BoardRefusal as refusal:
-        echo(f"rejected by the board: {refusal}", err=True)
+    except BoardRefusal as rejection:
+        echo(f"rejected by the board: {rejection}", err=True)
     except GatewayError as error:
         echo(f"{link.peer()}: {error}", err=True)
     else:

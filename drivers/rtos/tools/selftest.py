@@ -42,8 +42,8 @@ async def selftest(board: Board) -> Iterable[str]:
         started = time.monotonic()
         try:
             result = _shown(await check())
-        except (NoAgent, BoardRefusal) as refusal:
-            result = _refused(refusal)
+        except (NoAgent, BoardRefusal) as rejection:
+            result = _refused(rejection)
         except GatewayError as error:
             result = f"BROKEN: {error}"
         broken += result.startswith("BROKEN")

@@ -36,8 +36,7 @@ class BoardPeer(asyncio.DatagramProtocol):
         self._now_us: Final = now_us
         self._transport: asyncio.DatagramTransport | None = None
 
-    # of datagrams
-    def connection_made(self, transport: asyncio.DatagramTransport) -> None:  # type: ignore[override]
+    def connection_made(self, transport: asyncio.DatagramTransport) -> None:  # type: ignore[override]  # UDP
         self._transport = transport
 
     def datagram_received(self, data: bytes, address: tuple[str | bytes, int]) -> None:
