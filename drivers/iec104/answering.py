@@ -1,4 +1,6 @@
-"""Answers of many ASDUs: interrogations, and what is sent in a period, from the values of one moment."""
+"""Responses that span many ASDUs: interrogations and periodic transmissions, built from a snapshot of the
+values.
+"""
 
 from __future__ import annotations
 
@@ -12,35 +14,38 @@ from gateway.pipeline.flow.point_in_time import PointInTimeView
 
 
 class Answer(msgspec.Struct, eq=False):
-    """ASDUs still to be sent. It begins once `after` entries were taken from the feed: those before it."""
+    """A response whose ASDUs are still to be sent.
+
+    It starts once `after` entries, the events that precede it, have been taken from the feed.
+    """
 
     asdus: Iterator[Asdu]
     after: int
-    name: tuple[int, ...] = ()  # by which it can be ended early: common address, type, qualifier
+    name: tuple[int, ...] = ()  # key for cancelling the response early: common address, type, qualifier
 
 
 def answers(
     chunks: Iterable[Chunk], moment: PointInTimeView, *, common_address: int, cause: int, originator: int = 0
 ) -> Iterator[Asdu]:
-    """The objects as they were. Worked out one ASDU at a time."""
+    """Yield ASDUs with the values that the objects had at `moment`. Each ASDU is built on demand."""
     for chunk in chunks:
         type_id = chunk.type_id
-        found = [(one, *moment.of(one.layout, one.column)) for one in chunk.served]
-        shown = [
-            (one.address, *one.elements(type_id, value, quality, native))
-            for one, value, quality, native in found
+        samples = [(obj, *moment.of(obj.layout, obj.column)) for obj in chunk.served]
+        rows = [
+            (obj.address, *obj.elements(type_id, value, quality, native))
+            for obj, value, quality, native in samples
             if tells(type_id, quality)
         ]
-        if not shown:
+        if not rows:
             continue
-        columns = tuple(zip(*shown, strict=True))
-        is_sequence = chunk.is_sequence and len(shown) == len(chunk.served)
+        columns = tuple(zip(*rows, strict=True))
+        is_sequence = chunk.is_sequence and len(rows) == len(chunk.served)
         first = chunk.served[0].address
         yield Asdu(
             type_id,
             cause,
             common_address,
-            range(first, first + len(shown)) if is_sequence else columns[0],
+            range(first, first + len(rows)) if is_sequence else columns[0],
             columns[1:],
             originator=originator,
             sequence=is_sequence,

@@ -1,4 +1,4 @@
-"""From the configuration of one link and its stations to a driver that runs them."""
+"""Compile the configuration of a link and its stations, and build the driver that runs them."""
 
 from __future__ import annotations
 
@@ -44,7 +44,9 @@ _FREEZES: Final = {
 
 
 class StationParts(msgspec.Struct, frozen=True):
-    """One station: its points, and for each family which of them each information object is."""
+    """A compiled station: its points and, for each type family, a map from information object address to
+    column.
+    """
 
     device: DeviceSpec
     layout: Layout
@@ -52,7 +54,7 @@ class StationParts(msgspec.Struct, frozen=True):
 
 
 class LinkParts(msgspec.Struct, frozen=True):
-    """Everything of one link that needs no I/O."""
+    """A compiled link: everything that can be built without I/O."""
 
     link: LinkSpec
     stations: tuple[StationParts, ...]
@@ -61,24 +63,33 @@ class LinkParts(msgspec.Struct, frozen=True):
 
     @property
     def layouts(self) -> tuple[Layout, ...]:
-        """One for each station."""
+        """The layout of each station."""
         return tuple(station.layout for station in self.stations)
 
     def reports(self) -> str:
-        """What comes over the link, for people who plan."""
+        """Return a human-readable summary of the link's traffic, for the plan."""
         every = {_device(station.device).interrogation.every_ns for station in self.stations}
-        asked = " or ".join(duration_text(one) if one else "never" for one in sorted(every))
+        intervals = " or ".join(
+            duration_text(interval_ns) if interval_ns else "never" for interval_ns in sorted(every)
+        )
         points = sum(len(station.layout) for station in self.stations)
         stations = counted(len(self.stations), "station")
-        return f"{stations} with {points} points, which report by themselves; asked for all: every {asked}"
+        return (
+            f"{stations} with {points} points, reported spontaneously; general interrogation: "
+            f"every {intervals}"
+        )
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> Iec104Driver:
-        """As `CompiledLink.make_driver`."""
+        """Build the driver; see `CompiledLink.make_driver`."""
         return make_driver(self, sink=sink, clock=clock)
 
 
-def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[str, ScanClass]) -> LinkParts:  # noqa: ARG001 - stations report by themselves
-    """Place every information object. Faults that only show here are in `problems`."""
+# stations report by themselves
+def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[str, ScanClass]) -> LinkParts:  # noqa: ARG001
+    """Assign every information object to a column.
+
+    Errors that only compilation can detect are returned in `problems`.
+    """
     problems: list[Problem] = []
     stations: list[StationParts] = []
     addresses: dict[int, DeviceSpec] = {}
@@ -86,44 +97,44 @@ def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[s
         common_address = _device(device).common_address
         first = addresses.setdefault(common_address, device)
         if first is not device:
-            found = f"common address {common_address}, which device {first.name} has already"
-            expected = "one device for one station: put its tags there"
-            problems.append(Problem((*device.path, "common_address"), found, expected))
+            actual = f"common address {common_address}, which device {first.name} already uses"
+            expected = "one device per station: move the tags to that device"
+            problems.append(Problem((*device.path, "common_address"), actual, expected))
         stations.append(_station(device, problems))
     problems += _size_problems(_link(link), stations)
-    tls, faults = open_tls(link, _link(link))
-    return LinkParts(link, tuple(stations), (*problems, *faults), tls)
+    tls, tls_problems = open_tls(link, _link(link))
+    return LinkParts(link, tuple(stations), (*problems, *tls_problems), tls)
 
 
 def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Iec104Driver:
-    """The driver of a link; nothing is opened before `run`."""
+    """Build the driver of a link. No connection is opened until `run` is called."""
     link = _link(parts.link)
     zone, frames = Zone(link.time_zone), FrameLog(frame_words)
     intakes = {
-        _device(one.device).common_address: Intake(
-            layout=one.layout,
-            objects=one.objects,
+        _device(station.device).common_address: Intake(
+            layout=station.layout,
+            objects=station.objects,
             zone=zone,
-            limits=limits_of(one.device, one.layout),
-            deadbands=[deadband_of(one.layout, column) for column in range(len(one.layout))],
+            limits=limits_of(station.device, station.layout),
+            deadbands=[deadband_of(station.layout, column) for column in range(len(station.layout))],
         )
-        for one in parts.stations
+        for station in parts.stations
     }
 
     def stations(driver: Iec104Driver) -> list[Device]:
         return [
             Device(
-                name=one.device.name,
-                common_address=_device(one.device).common_address,
-                intake=intakes[_device(one.device).common_address],
-                poll_settings=_poll_settings(_device(one.device)),
+                name=station.device.name,
+                common_address=_device(station.device).common_address,
+                intake=intakes[_device(station.device).common_address],
+                poll_settings=_poll_settings(_device(station.device)),
                 zone=zone,
                 clock=clock,
                 send=driver.ask,
                 fell_silent=driver.fell_silent,
                 originator=link.originator,
             )
-            for one in parts.stations
+            for station in parts.stations
         ]
 
     def commands(driver: Iec104Driver) -> tuple[StationCommands, Executor]:
@@ -132,8 +143,10 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Iec104Driver:
         )
         executor = CommandExecutor(
             protocol,
-            dict(target for one in parts.stations for target in write_targets(one)),
-            at_once={one.device.name: _device(one.device).commands_at_once for one in parts.stations},
+            dict(target for station in parts.stations for target in write_targets(station)),
+            at_once={
+                station.device.name: _device(station.device).commands_at_once for station in parts.stations
+            },
             bounds=(COMMANDS, SELECTIONS),
             clock=clock,
             peer="station",
@@ -156,7 +169,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Iec104Driver:
 def make_endpoint(
     name: str, link: Iec104Link, host: HostPort, *, clock: Clock, tls: ssl.SSLContext | None
 ) -> Endpoint:
-    """What opens one connection; nothing is opened yet."""
+    """Build the endpoint for one connection, without opening it."""
     return Endpoint(
         name,
         TcpOpener(host.host, host.port, tls=tls, server_name=link.server_name),
@@ -195,15 +208,15 @@ def _connections(parts: LinkParts, frames: FrameLog, clock: Clock, driver: Iec10
 def _station(device: DeviceSpec, problems: list[Problem]) -> StationParts:
     tags = sorted(device.tags.values(), key=lambda tag: _tag(tag).at)
     objects: dict[str, dict[int, int]] = {}
-    taken: dict[int, TagSpec] = {}
+    by_address: dict[int, TagSpec] = {}
     for column, spec in enumerate(tags):
         tag = _tag(spec)
         if tag.type.is_command:
-            continue  # nothing is reported there
-        first = taken.setdefault(tag.at, spec)
+            continue  # a command address reports no values
+        first = by_address.setdefault(tag.at, spec)
         if first is not spec:
-            found = f"{tag.at}, where {first.name} is already"
-            problems.append(Problem((*spec.path, "at"), found, "an address of its own"))
+            actual = f"{tag.at}, which {first.name} already uses"
+            problems.append(Problem((*spec.path, "at"), actual, "an unused address"))
         objects.setdefault(tag.type.family.name, {})[tag.at] = column
     points = [tag.point for tag in tags]
     layout = Layout(device=device.name, scan="", points=points, attributes=device.attributes)
@@ -211,26 +224,26 @@ def _station(device: DeviceSpec, problems: list[Problem]) -> StationParts:
 
 
 def _size_problems(link: Iec104Link, stations: Iterable[StationParts]) -> Iterable[Problem]:
-    """Addresses that the link's frames have no room for."""
+    """Yield a problem for each address that is too large for the link's address field sizes."""
     common_max = (1 << 8 * link.sizes.common_address) - 2
     object_max = (1 << 8 * link.sizes.object_address) - 1
     for station in stations:
         device = station.device
         if _device(device).common_address > common_max:
-            found = f"common address {_device(device).common_address} with sizes: of one octet"
-            yield Problem((*device.path, "common_address"), found, f"1 to {common_max}")
+            actual = f"common address {_device(device).common_address} with a one-octet field in sizes:"
+            yield Problem((*device.path, "common_address"), actual, f"1 to {common_max}")
         for spec in device.tags.values():
             if _tag(spec).at > object_max:
                 yield Problem((*spec.path, "at"), f"address {_tag(spec).at}", f"1 to {object_max}")
 
 
 def _poll_settings(device: Iec104Device) -> PollSettings:
-    asked, counted, clock = device.interrogation, device.counters, device.clock
+    interrogation, counted, clock = device.interrogation, device.counters, device.clock
     return PollSettings(
-        at_start=asked.at_start,
-        interrogate_every_ns=asked.every_ns,
-        groups=tuple(asked.groups),
-        timeout_ns=asked.timeout_ns,
+        at_start=interrogation.at_start,
+        interrogate_every_ns=interrogation.every_ns,
+        groups=tuple(interrogation.groups),
+        timeout_ns=interrogation.timeout_ns,
         counters_every_ns=0 if counted is None else counted.every_ns,
         counter_groups=() if counted is None else tuple(counted.groups),
         freeze=Freeze.READ if counted is None else _FREEZES[counted.freeze],
@@ -239,7 +252,7 @@ def _poll_settings(device: Iec104Device) -> PollSettings:
 
 
 def write_targets(station: StationParts) -> Iterable[tuple[tuple[str, str], Target]]:
-    """(device, tag) → how it is written, for every tag that is."""
+    """Yield ((device, tag), write target) for every writable tag."""
     device = _device(station.device)
     for column, point in enumerate(station.layout.points):
         tag = _tag(station.device.tags[point.tag])

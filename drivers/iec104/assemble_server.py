@@ -1,4 +1,4 @@
-"""From the configuration of one server link and what is exposed on it to a server that runs."""
+"""Compile the configuration of a server link and its exposed points, and build the server."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ ObjectKey: TypeAlias = tuple[str, int, int]
 
 
 class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything of a server that needs no I/O on a wire."""
+    """A compiled server: everything that can be built without network I/O."""
 
     link: LinkSpec
-    made_from: tuple[object, ...]  # to see whether a new configuration changes anything of it
+    made_from: tuple[object, ...]  # compared to detect whether a new configuration changes the server
     served: tuple[ServedObject, ...]
     files: dict[tuple[int, int], Path]
     stale_ns: dict[Layout, int]
@@ -45,36 +45,39 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
     problems: tuple[Problem, ...]
 
     def shows(self) -> str:
-        """What is exposed, in a line for people."""
+        """Return a one-line, human-readable summary of the exposed points."""
         counts: dict[int, int] = {}
-        for one in self.served:
-            counts[one.common_address] = counts.get(one.common_address, 0) + 1
+        for obj in self.served:
+            counts[obj.common_address] = counts.get(obj.common_address, 0) + 1
         return ", ".join(
             f"station {address} with {count} points" for address, count in sorted(counts.items())
         )
 
     def make_server(self, *, command_service: CommandService, launch: Launch, clock: Clock) -> Iec104Server:
-        """As `CompiledServer.make_server`."""
+        """Build the server; see `CompiledServer.make_server`."""
         return make_server(self, command_service=command_service, launch=launch, clock=clock)
 
 
 def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> ServerParts:
-    """Place every information object. What only shows here is in `problems`."""
+    """Assign an address to every exposed point.
+
+    Errors that only compilation can detect are returned in `problems`.
+    """
     rules = site.exposed_on(link.name)
-    places = columns_by_name(layouts)
+    columns = columns_by_name(layouts)
     problems: list[Problem] = []
     served: list[ServedObject] = []
-    taken: dict[ObjectKey, ExposedPoint] = {}
+    by_address: dict[ObjectKey, ExposedPoint] = {}
     for rule in rules:
-        for one in rule.points:
-            if one.point.name not in places:
-                continue  # its device has a fault of its own
-            problems += _type_problems(one)
-            found = _served(site, rule, one, *places[one.point.name])
-            problems += _clashes(found, one, taken)
-            served.append(found)
-    tls, faults = open_tls(link, _link(link), is_server=True)
-    used = {one.layout for one in served}
+        for exposed in rule.points:
+            if exposed.point.name not in columns:
+                continue  # its device has a configuration error, which is reported separately
+            problems += _type_problems(exposed)
+            obj = _served(site, rule, exposed, *columns[exposed.point.name])
+            problems += _clashes(obj, exposed, by_address)
+            served.append(obj)
+    tls, tls_problems = open_tls(link, _link(link), is_server=True)
+    used = {obj.layout for obj in served}
     return ServerParts(
         link=link,
         made_from=(
@@ -87,19 +90,19 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
         files=_served_files(rules),
         stale_ns=stale_after(site, used),
         tls=tls,
-        problems=(*problems, *faults),
+        problems=(*problems, *tls_problems),
     )
 
 
 def make_server(
     parts: ServerParts, *, command_service: CommandService, launch: Launch, clock: Clock
 ) -> Iec104Server:
-    """The server of a link; nothing is opened before `run`."""
+    """Build the server of a link. No socket is opened until `run` is called."""
     model, name = _link(parts.link), parts.link.name
     codec = model.codec()
     stations = {
-        address: ServedStation(address, [one for one in parts.served if one.common_address == address], codec)
-        for address in sorted({one.common_address for one in parts.served})
+        address: ServedStation(address, [obj for obj in parts.served if obj.common_address == address], codec)
+        for address in sorted({obj.common_address for obj in parts.served})
     }
     plant = ServerState(
         stations=stations,
@@ -126,7 +129,7 @@ def make_server(
         plant=plant,
         groups=model.networks(),
         objects_of=served_columns(
-            (one.point.name, one) for one in parts.served if one.send in {Send.SPONTANEOUS, Send.BACKGROUND}
+            (obj.point.name, obj) for obj in parts.served if obj.send in {Send.SPONTANEOUS, Send.BACKGROUND}
         ),
         settings=model.settings(Acknowledgement.ON_RECEIPT),
         codec=codec,
@@ -160,13 +163,13 @@ def _listener(
     )
 
 
-def _served(site: Site, rule: ExposeRule, one: ExposedPoint, layout: Layout, column: int) -> ServedObject:
-    model, exposure = one.model, rule.model
+def _served(site: Site, rule: ExposeRule, exposed: ExposedPoint, layout: Layout, column: int) -> ServedObject:
+    model, exposure = exposed.model, rule.model
     assert isinstance(model, Iec104Exposed)
     assert isinstance(exposure, Iec104Exposure)
-    device = site.devices.get(one.point.device)
+    device = site.devices.get(exposed.point.device)
     return ServedObject(
-        point=one.point,
+        point=exposed.point,
         layout=layout,
         column=column,
         common_address=exposure.common_address,
@@ -184,33 +187,35 @@ def _served(site: Site, rule: ExposeRule, one: ExposedPoint, layout: Layout, col
 
 
 def _served_files(rules: Iterable[ExposeRule]) -> dict[tuple[int, int], Path]:
-    found: dict[tuple[int, int], Path] = {}
+    files: dict[tuple[int, int], Path] = {}
     for rule in rules:
         assert isinstance(rule.model, Iec104Exposure)
         address = rule.model.common_address
-        found |= {(address, number): Path(path) for number, path in rule.model.files.items()}
-    return found
+        files |= {(address, number): Path(path) for number, path in rule.model.files.items()}
+    return files
 
 
-def _type_problems(one: ExposedPoint) -> Iterable[Problem]:
-    model, kind = one.model, one.point.type
+def _type_problems(exposed: ExposedPoint) -> Iterable[Problem]:
+    model, kind = exposed.model, exposed.point.type
     assert isinstance(model, Iec104Exposed)
-    found = f"{one.point.name}, a {kind.value}, as {model.type}"
+    actual = f"{exposed.point.name}, a {kind.value}, as {model.type}"
     if kind in _TEXTS:
-        yield Problem((*one.path, "type"), found, "a point with a number or a state: no type holds text")
+        yield Problem((*exposed.path, "type"), actual, "a numeric or state point: no ASDU type carries text")
     elif kind is ValueType.FLOAT and model.type.family.name in _STATES:
-        yield Problem((*one.path, "type"), found, "float, scaled or normalized for a number with fractions")
+        yield Problem(
+            (*exposed.path, "type"), actual, "float, scaled or normalized for a floating-point value"
+        )
 
 
 def _clashes(
-    found: ServedObject, one: ExposedPoint, taken: dict[ObjectKey, ExposedPoint]
+    obj: ServedObject, exposed: ExposedPoint, by_address: dict[ObjectKey, ExposedPoint]
 ) -> Iterable[Problem]:
-    """Two objects, or two commands, at one address of a station."""
-    for key, address in (("at", found.address), ("command_at", found.command_address)):
-        first = taken.setdefault((key, found.common_address, address), one) if address else one
-        if first is not one:
-            text = f"{one.point.name} at {address}, where {first.point.name} is already"
-            yield Problem((*one.path, key), text, "an address of its own, or stride for a pattern")
+    """Yield a problem if two objects, or two commands, share an address within a station."""
+    for key, address in (("at", obj.address), ("command_at", obj.command_address)):
+        first = by_address.setdefault((key, obj.common_address, address), exposed) if address else exposed
+        if first is not exposed:
+            text = f"{exposed.point.name} at {address}, which {first.point.name} already uses"
+            yield Problem((*exposed.path, key), text, "an unused address, or stride for a pattern")
             return
 
 

@@ -1,4 +1,6 @@
-"""What cases of maps and configurations ask of this driver: elements to values, and a command to ASDUs."""
+"""Support for test cases of device maps and configurations: decode elements to values and encode a command as
+ASDUs.
+"""
 
 from __future__ import annotations
 
@@ -13,19 +15,22 @@ from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
 
 MODEL: Final = {"driver": "iec104", "host": "127.0.0.1"}
-"""A link that a site for cases can have; nothing is opened."""
+"""Link settings for the site that runs the test cases. No connection is opened."""
 DEVICE: Final = {"common_address": 1}
-"""What a device of it needs besides its link."""
+"""The settings that a device on that link requires."""
 
 
-def read_case(parts: CompiledLink, given: Mapping[str | int, Given]) -> Reading:
-    """Tag → (value, quality) of every tag whose object is given: its address, and its elements as bytes.
+def read_case(parts: CompiledLink, inputs: Mapping[str | int, Given]) -> Reading:
+    """Return tag → (value, quality) for every tag whose object is in the inputs, which map addresses to
+    element bytes.
 
-    Raises ValueError, for people.
+    Raises ValueError with a human-readable message.
     """
     assert isinstance(parts, LinkParts)
-    objects = {object_address(int(key) if str(key).isdecimal() else key): data for key, data in given.items()}
-    shown: Reading = {}
+    objects = {
+        object_address(int(key) if str(key).isdecimal() else key): data for key, data in inputs.items()
+    }
+    reading: Reading = {}
     for station in parts.stations:
         for name, spec in station.device.tags.items():
             assert isinstance(spec.model, Iec104Tag)
@@ -35,17 +40,20 @@ def read_case(parts: CompiledLink, given: Mapping[str | int, Given]) -> Reading:
             if not isinstance(data, bytes):
                 raise ValueError(f'found a list at {spec.model.at}, expected bytes such as "0000E642 00"')
             read = read_steps(parts, station.device.name, name, data)
-            shown[name] = read.value, read.quality
-    return shown
+            reading[name] = read.value, read.quality
+    return reading
 
 
 def write_case(
     parts: CompiledLink,
     tag: str,
     value: Value,
-    given: Mapping[str | int, Given],  # noqa: ARG001 - nothing depends on what is there
+    inputs: Mapping[str | int, Given],  # noqa: ARG001 - a command does not depend on current values
 ) -> tuple[bytes, ...]:
-    """The ASDUs that command a tag. Raises ValueError, for people, for a refusal."""
+    """Return the ASDUs that write `value` to a tag.
+
+    Raises ValueError with a human-readable message if the write is rejected.
+    """
     assert isinstance(parts, LinkParts)
     (station,) = parts.stations
     steps = write_steps(parts, station.device.name, tag, value, None)

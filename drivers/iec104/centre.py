@@ -1,4 +1,7 @@
-"""A control centre's connection, and the redundancy group it belongs to: events in order, answers between."""
+"""A control centre's connection and its redundancy group.
+
+Events are sent in order, interleaved with responses.
+"""
 
 from __future__ import annotations
 
@@ -42,16 +45,17 @@ from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 
 _log = logging.getLogger("gateway.iec104")
 
-AHEAD: Final = 8  # ASDUs given to a session beyond its window, so that a confirmation finds more to send
-ANSWERS_MAX: Final = 32  # interrogations and periodic answers that wait on one connection
+# ASDUs queued in a session beyond its window, so that more are ready when an acknowledgement arrives
+AHEAD: Final = 8
+ANSWERS_MAX: Final = 32  # limit on pending interrogation and periodic responses per connection
 CROWDED_ANSWERS: Final = "too many answers"
 TAKEN: Final = "another control centre has the data"
 
 ANSWERS: Final = Bound(
     noun="iec104_server_answers",
     unit="answers",
-    what="interrogations by clients that are being answered",
-    beyond="further ones are refused",
+    what="client interrogations with a response in progress",
+    beyond="further interrogations are rejected",
     lost="refused",
     labels=("server",),
     holds=("Client._answers",),
@@ -59,10 +63,10 @@ ANSWERS: Final = Bound(
 
 
 class Group:
-    """A redundancy group: clients of which one at a time is told what happens.
+    """A redundancy group: a set of clients of which only one at a time receives events.
 
-    Where nobody said who belongs to it, clients from one address do: two control centres that took the events
-    from each other would each miss some.
+    If no members are configured, the group consists of the clients from a single address. Otherwise two
+    control centres could take the event stream from each other, and each would miss some events.
     """
 
     def __init__(self, name: str, networks: tuple[Network, ...], teller: EventEncoder) -> None:
@@ -71,17 +75,20 @@ class Group:
         self.teller: Final = teller
         self.feed: Final = DeliveryQueue(self._wake)
         self.started: Client | None = None
-        self.was_greeted = False  # told that the stations initialised
-        self._turned_away = ""  # who was, last
+        self.was_greeted = False  # whether the end of initialisation has been sent
+        self._turned_away = ""  # host of the last rejected client
 
     def holds(self, host: str) -> bool:
-        """Whether a client from there belongs to it."""
+        """Return whether a client at `host` belongs to the group."""
         return not self.networks or is_in(host, self.networks)
 
     def start(self, client: Client) -> bool:
-        """Its events go to this client from now on. Another one that was started gives back what it has.
+        """Send the group's events to `client` from now on.
 
-        False where somebody else has them, and nobody said that the two belong together.
+        A previously started client is disconnected and its unconfirmed events are requeued.
+
+        Return False if a client on another host is receiving the events and the two are not configured as one
+        group.
         """
         before = self.started
         if before is not None and before is not client:
@@ -89,17 +96,18 @@ class Group:
                 if self._turned_away != client.host:
                     self._turned_away = client.host
                     _log.warning(
-                        "a second control centre wants the data: name each of them in `clients` of the link",
+                        "a second control centre requested data transfer: list each control centre under "
+                        "`clients` of the link",
                         extra={"client": client.host, "has_it": before.host},
                     )
                 return False
-            before.give_way(f"{client.name} was started, another connection of {self.name}")
+            before.give_way(f"replaced by {client.name}, another connection of {self.name}")
         self.started = client
         self.feed.online()
         return True
 
     def stop(self, client: Client) -> None:
-        """No more events for now."""
+        """Stop sending events to `client`, if it is the active one."""
         if self.started is client:
             self.started = None
             self.feed.offline()
@@ -155,7 +163,7 @@ class Server(Protocol):
 
 
 class Client:
-    """One connection. An `Owner` for the pump, and the host of its requests."""
+    """One client connection. It implements `Owner` for the pump and `Host` for its requests."""
 
     def __init__(self, server: Server, group: Group, connection: Connection) -> None:
         self._server: Final = server
@@ -168,7 +176,7 @@ class Client:
         )
         self._fill_below: Final = server.settings.k + AHEAD
         self._answers: deque[Answer] = deque()  # at most ANSWERS_MAX
-        self._taken = 0  # entries of the feed
+        self._taken = 0  # number of entries taken from the feed
         self._is_fill_due = False
         self.operator: Final = Operator(
             command_service=server.command_service,
@@ -206,11 +214,11 @@ class Client:
 
     @property
     def answers(self) -> int:
-        """How many are under way."""
+        """The number of responses in progress."""
         return len(self._answers)
 
     def wake(self) -> None:
-        """There are events."""
+        """Schedule the sending of new events."""
         if not self._is_fill_due:
             self._is_fill_due = True
             asyncio.get_running_loop().call_soon(self._fill_and_send)
@@ -218,11 +226,11 @@ class Client:
     # Owner
 
     def link_up(self) -> None:
-        """Silence until STARTDT."""
+        """Start the session. No data is sent until STARTDT arrives."""
         self.session.connected(self._server.clock.monotonic_ns())
 
     def link_events(self, events: list[Event]) -> None:
-        """What the client did."""
+        """Handle the session's events, then refill the send queue."""
         for event in events:
             if isinstance(event, Confirmed):
                 for token in event.tokens:
@@ -241,14 +249,19 @@ class Client:
         return bool(counters.u_received or counters.i_received)
 
     def link_phase(self) -> Phase:
-        """Return whether a command is in progress. STARTDT is no protection: the client may be gone."""
+        """Return whether a command is in progress.
+
+        STARTDT alone does not protect against eviction, because the client may be gone.
+        """
         return Phase.ANSWERING if self.operator.under_way else Phase.IDLE
 
     def link_closing(self) -> None:
-        """There is no farewell; a client reconnects where STOPDT would make it wait."""
+        """Send nothing before closing: a client reconnects after a disconnect, whereas STOPDT would make it
+        wait.
+        """
 
     def link_down(self, reason: str) -> None:  # noqa: ARG002 - counted by the listener
-        """What it selected is not kept for it."""
+        """Discard the client's selections and file transfers, and unregister it."""
         self.operator.close()
         self._file_server.close()
         self._inbox.close()
@@ -270,20 +283,26 @@ class Client:
             self._group.stop(self)
         elif isinstance(event, Received | Ignored):
             self._server.not_understood.tell(event.fault, event.octets, {"client": self.host})
-            if isinstance(event, Received):  # acknowledged as any other, or the client would repeat it
+            # acknowledged like any other frame, or the client would repeat it
+            if isinstance(event, Received):
                 self._requests.take_not_understood(self.session.codec.first_object(event.octets))
         elif isinstance(event, NoResponse):
             self._connection.drop(f"no {event.expected} within {event.waited_ns / 1e9:.0f} s (t1)")
 
     def give_way(self, reason: str) -> None:
-        """Another connection of the group takes over: at once, so that it goes on where this one was."""
+        """Close this connection immediately, so that another connection of the group can resume where it
+        stopped.
+        """
         self.link_events(self.session.lost(self._server.clock.monotonic_ns()))
         self._connection.drop(reason)
 
     def _keep(self, unconfirmed: list[object], unsent: list[object]) -> None:
-        """Events that the client may not have go to the next one that is started, first."""
-        told = [token for token in (*unconfirmed, *unsent) if isinstance(token, EventAsdu)]
-        self._group.teller.put_back(told)
+        """Requeue the events that the client may not have received.
+
+        The next started client gets them first.
+        """
+        events = [token for token in (*unconfirmed, *unsent) if isinstance(token, EventAsdu)]
+        self._group.teller.put_back(events)
 
     def _greet(self) -> None:
         if not self._group.was_greeted:
@@ -294,20 +313,23 @@ class Client:
     # Host of requests
 
     def send(self, asdu: Asdu) -> None:
-        """An answer that does not wait for events."""
+        """Send a response ahead of any waiting events."""
         if self.session.state is not State.STARTED:
-            return  # stopped or gone meanwhile
+            return  # stopped or disconnected in the meantime
         if self.session.capacity() <= 0:
-            self._connection.drop("a flood of requests whose answers nobody takes")
+            self._connection.drop("request flood: the client is not accepting responses")
             return
         self.session.send(asdu, token=None)
-        self._connection.wake()  # a command's outcome or a file may come long after the question
+        self._connection.wake()  # a command result or a file may be ready long after the request
 
-    def _reply(self, asdu: Asdu, cause: int, **said: Any) -> None:
-        self._requests.reply(asdu, cause, **said)
+    def _reply(self, asdu: Asdu, cause: int, **options: Any) -> None:
+        self._requests.reply(asdu, cause, **options)
 
     def begin(self, asdus: Iterator[Asdu], name: tuple[int, ...]) -> bool:
-        """Answer from values of now: what happened before goes first, what happens meanwhile comes after."""
+        """Queue a response built from current values; return False if too many are pending.
+
+        Earlier events are sent before it and later events after it.
+        """
         if len(self._answers) >= ANSWERS_MAX:
             self._server.plant.refused[CROWDED_ANSWERS] += 1
             return False
@@ -316,62 +338,64 @@ class Client:
         return True
 
     def end(self, name: tuple[int, ...]) -> bool:
-        """Stop an answer."""
-        found = next((one for one in self._answers if one.name == name), None)
-        if found is not None:
-            self._answers.remove(found)
-        return found is not None
+        """Cancel the named response; return whether it was pending."""
+        response = next((pending for pending in self._answers if pending.name == name), None)
+        if response is not None:
+            self._answers.remove(response)
+        return response is not None
 
     def has(self, name: tuple[int, ...]) -> bool:
-        """Whether such an answer is not at its end."""
-        return any(one.name == name for one in self._answers)
+        """Return whether the named response is still in progress."""
+        return any(pending.name == name for pending in self._answers)
 
     def restart(self) -> None:
-        """Forget selections and answers under way."""
+        """Discard the selections and the responses in progress."""
         self.operator.close()
         self._answers.clear()
 
-    # Out
+    # Sending
 
     def _fill_and_send(self) -> None:
         self._is_fill_due = False
         try:
             self._fill()
-        except Exception:  # noqa: BLE001 - of one client: the others are served
-            _log.exception("events cannot be told, the connection ends", extra={"client": self.name})
-            self._connection.drop("a fault of the gateway itself")
+        except Exception:  # noqa: BLE001 - a failure of one client must not affect the others
+            _log.exception("cannot send events; closing the connection", extra={"client": self.name})
+            self._connection.drop("internal gateway error")
         self._connection.flush()
 
     def _fill(self) -> None:
-        """Give the session as much as it can send soon, and no more: answers to commands queue behind it."""
+        """Queue only as many ASDUs as the session can send soon, because command responses must wait behind
+        them.
+        """
         session = self.session
         if session.state is not State.STARTED or self._group.started is not self:
             return
         queue_max = session.settings.queue_max
         while queue_max - session.capacity() < self._fill_below:
-            told = self._next_events()
-            if told is not None:
-                session.send(told.asdu, token=told)
+            event = self._next_events()
+            if event is not None:
+                session.send(event.asdu, token=event)
                 continue
             if not self._answers:
                 return
-            answer = self._answers[0]
-            answer.after = 0  # events wait until its end
-            asdu = next(answer.asdus, None)
+            response = self._answers[0]
+            response.after = 0  # events wait until the response is complete
+            asdu = next(response.asdus, None)
             if asdu is None:
                 self._answers.popleft()
             else:
                 session.send(asdu, token=None)
 
     def _next_events(self) -> EventAsdu | None:
-        """None where there are none now, or where an answer has its turn."""
-        teller, feed = self._group.teller, self._group.feed
-        while not len(teller):
-            is_turn_of_answer = bool(self._answers) and self._taken >= self._answers[0].after
-            entry = None if is_turn_of_answer else feed.take()
+        """Return the next event ASDU, or None if there is none or a response is due first."""
+        encoder, feed = self._group.teller, self._group.feed
+        while not len(encoder):
+            is_response_due = bool(self._answers) and self._taken >= self._answers[0].after
+            entry = None if is_response_due else feed.take()
             if entry is None:
-                teller.close()
+                encoder.close()
                 break
             self._taken += 1
-            teller.add(entry)
-        return teller.take()
+            encoder.add(entry)
+        return encoder.take()

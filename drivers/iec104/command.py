@@ -1,7 +1,7 @@
-"""Commands to stations: direct, or select before operate; what each answer means for who asked.
+"""Commands to stations, direct or select-before-operate, and the mapping of responses to command results.
 
 IEC 60870-5-101 §7.4.7: a selection and an execution are activations that the station confirms, positively or
-not; an execution may end with a termination. A deactivation takes a selection back.
+negatively; an execution may end with a termination. A deactivation cancels a selection.
 """
 
 from __future__ import annotations
@@ -33,26 +33,26 @@ COMMANDS, SELECTIONS = command_bounds("iec104", "stations")
 
 
 class Reply(enum.Enum):
-    """What became of one activation."""
+    """The outcome of one activation."""
 
     DONE = "confirmed"
     REFUSED = "refused"
-    SILENT = "no answer in time"
-    AMBIGUOUS = "refused, but the refusal may be that of an earlier command which had no answer in time"
-    DIFFERENT = "but the station confirmed another value"
-    LOST = "the link went down before the answer"
-    UNSENT = "the link went down before it was sent"
+    SILENT = "timed out waiting for a response"
+    AMBIGUOUS = "rejected, but the rejection may belong to an earlier command that timed out"
+    DIFFERENT = "but the station confirmed a different value"
+    LOST = "the link went down before the response arrived"
+    UNSENT = "the link went down before the command was sent"
 
 
 Answer: TypeAlias = tuple[Reply, str]
-"""With why, for people, where the station refused."""
+"""A reply, with a human-readable reason if the station rejected the command."""
 _DONE: Final[Answer] = (Reply.DONE, "")
 Key: TypeAlias = tuple[int, int, int]
-"""Common address, type, object address: a station answers with the same."""
+"""Common address, type and object address. The station's response repeats all three."""
 
 
 class Target(msgspec.Struct, frozen=True, kw_only=True):
-    """How one tag is written."""
+    """The settings for writing one tag."""
 
     common_address: int
     address: int
@@ -63,13 +63,13 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
     waits_for_end: bool = False
     low: float | None = None
     high: float | None = None
-    verify_within_ns: int = 0  # 0: the station's confirmation is enough
-    column: int | None = None  # where the station reports what is written …
-    reported_at: int | None = None  # … and the address of that object
+    verify_within_ns: int = 0  # 0: no read-back; the station's confirmation is sufficient
+    column: int | None = None  # column in which the station reports the written value
+    reported_at: int | None = None  # address of the object that reports the written value
 
     @property
     def is_switch(self) -> bool:
-        """Whether it never waits for others."""
+        """Whether this is a switching command, which is never queued behind other commands."""
         return self.selects or COMMAND_OF[self.type_id].name in SWITCHES
 
 
@@ -81,7 +81,10 @@ _STATES: Final[Mapping[str, tuple[str, Mapping[float, int]]]] = {
 
 
 def elements(target: Target, value: Value, *, select: bool) -> tuple[Any, ...]:
-    """The columns of a command without time. Raises ValueError, for people, for what cannot be written."""
+    """Return the information elements of a command, without a timestamp.
+
+    Raises ValueError with a human-readable message if the value cannot be written.
+    """
     family = COMMAND_OF[target.type_id].name
     low, high = target.low, target.high
     if isinstance(value, int | float) and (
@@ -89,23 +92,23 @@ def elements(target: Target, value: Value, *, select: bool) -> tuple[Any, ...]:
     ):
         raise ValueError(f"found {value!r}, expected {range_text(low, high)}")
     if family in _STATES:
-        words, states = _STATES[family]
+        expected, states = _STATES[family]
         state = states.get(value) if isinstance(value, int | float) else None
         if state is None or (isinstance(value, bool) and family != "single"):
-            raise ValueError(f"found {value!r}, expected {words}")
+            raise ValueError(f"found {value!r}, expected {expected}")
         return (e.command(state, pulse=target.qualifier, select=select),)
     if isinstance(value, bool | str | bytes | None):
         raise ValueError(f"found {value!r}, expected a number")
-    made = COMMAND_OF[target.type_id].write(value, 0, 0)[0]
+    raw = COMMAND_OF[target.type_id].write(value, 0, 0)[0]
     if family == "bitstring":
-        return (made,)
+        return (raw,)
     if family == "float":
-        made = as_singles([made])[0]  # as the answer will repeat it
-    return made, target.qualifier | (e.SELECT if select else 0)
+        raw = as_singles([raw])[0]  # round to single precision, as the confirmation will echo it
+    return raw, target.qualifier | (e.SELECT if select else 0)
 
 
 def set_point_value(target: Target, value: Value) -> Value:
-    """Return `value` as the command's type holds it. Raises ValueError if it cannot be written."""
+    """Return `value` rounded to the command's type. Raises ValueError if it cannot be written."""
     family = COMMAND_OF[target.type_id].name
     if family in _STATES:
         return value
@@ -116,23 +119,25 @@ def set_point_value(target: Target, value: Value) -> Value:
 
 
 class _Pending:
-    """One activation that the station has not answered; the token of its frame."""
+    """An activation that awaits the station's response. It also serves as the token of its frame."""
 
     __slots__ = ("answer", "cause", "columns", "end", "sent", "target")
 
     def __init__(self, target: Target, cause: int, columns: Columns, *, must_match: bool) -> None:
-        """`must_match`: only an answer that repeats `columns` counts, because an older one may still come."""
+        """With `must_match`, only a response that echoes `columns` is accepted, because a response to an
+        older command may still arrive.
+        """
         self.target = target
         self.columns = columns
         loop = asyncio.get_running_loop()
         self.answer: asyncio.Future[Answer] = loop.create_future()
-        self.end: asyncio.Future[Answer] = loop.create_future()  # its termination
-        self.cause = cause  # of the answer that is awaited
+        self.end: asyncio.Future[Answer] = loop.create_future()  # resolved by the activation termination
+        self.cause = cause  # cause of transmission of the expected response
         self.sent = columns if must_match else None
 
 
 class StationCommands(DeviceCommands[Target, bool]):
-    """The commands of one link. The owner hands it every ASDU of a command's type."""
+    """The commands of one link. The driver passes it every received ASDU that has a command type."""
 
     def __init__(
         self,
@@ -143,55 +148,62 @@ class StationCommands(DeviceCommands[Target, bool]):
         send: Callable[[Asdu, object], str],
         originator: int = 0,
     ) -> None:
-        """`send(asdu, token)` sends it at once, or says why not. `intakes`, by common address."""
+        """`send(asdu, token)` sends an ASDU immediately or returns the reason why it cannot.
+
+        `intakes` is keyed by common address.
+        """
         self._intakes: Final = intakes
         self._zone: Final = zone
         self._clock: Final = clock
         self._send: Final = send
         self._originator: Final = originator
         self._pending: dict[Key, _Pending] = {}  # at most one for each target
-        self._unanswered: dict[Key, Columns | None] = {}  # by target: the command whose answer may come late
+        # by target: the timed-out command whose response may still arrive
+        self._unanswered: dict[Key, Columns | None] = {}
 
-    # What the owner tells
+    # Called by the driver
 
     def take(self, asdu: Asdu) -> bool:
-        """An answer to a command; False where nobody waits for it."""
-        found = False
+        """Handle a response to a command. Return False if no command is waiting for it."""
+        matched = False
         for address in asdu.addresses:
             key = asdu.common_address, asdu.type_id, address
             is_late = asdu.cause != Cause.ACTIVATION_TERMINATION and self._unanswered.get(key) == asdu.columns
             if is_late:
-                self._unanswered[key] = None  # it is answered once
+                self._unanswered[key] = None  # only one late response is expected
             pending = self._pending.get(key)
             if pending is None:
                 continue
-            found = True
+            matched = True
             if asdu.cause == Cause.ACTIVATION_TERMINATION:
                 if not pending.answer.done():
-                    continue  # of a command before, which nobody waits for any more
-                answer, awaited = (Reply.REFUSED, "the station ended it as failed"), pending.end
+                    continue  # termination of an earlier command that is no longer awaited
+                response, awaited = (
+                    (Reply.REFUSED, "the station sent a negative activation termination"),
+                    pending.end,
+                )
             elif asdu.cause >= Cause.UNKNOWN_TYPE or (
                 asdu.cause == pending.cause and pending.sent in (None, asdu.columns)
             ):
-                answer = (Reply.AMBIGUOUS, "") if is_late else _refusal(asdu, pending.target)
+                response = (Reply.AMBIGUOUS, "") if is_late else _refusal(asdu, pending.target)
                 awaited = pending.answer
             else:
                 continue
             if not (asdu.negative or asdu.cause >= Cause.UNKNOWN_TYPE):
-                answer = _DONE
+                response = _DONE
                 if asdu.cause == Cause.ACTIVATION_CONFIRMATION:
                     value, selects = _value_and_select(asdu.type_id, asdu.columns)
                     sent_value, sent_selects = _value_and_select(asdu.type_id, pending.columns)
                     if selects and not sent_selects:
                         continue  # a repeated confirmation of the selection
                     if value != sent_value:
-                        answer = Reply.DIFFERENT, ""
+                        response = Reply.DIFFERENT, ""
             if not awaited.done():
-                awaited.set_result(answer)
-        return found
+                awaited.set_result(response)
+        return matched
 
     def lost(self, unsent: list[object]) -> None:
-        """The link is gone."""
+        """Complete all pending commands after the link has gone down."""
         never = {id(token) for token in unsent}
         for pending in self._pending.values():
             for awaited in (pending.answer, pending.end):
@@ -202,7 +214,7 @@ class StationCommands(DeviceCommands[Target, bool]):
     # DeviceCommands
 
     def objection(self, target: Target, value: Value) -> str:
-        """Why the object cannot be given this value; empty where it can."""
+        """Return the reason why `value` cannot be written to the object, or "" if it can."""
         try:
             elements(target, value, select=False)
         except ValueError as error:
@@ -210,39 +222,42 @@ class StationCommands(DeviceCommands[Target, bool]):
         return ""
 
     def rounded(self, target: Target, value: Value) -> Value:
-        """As `DeviceCommands.rounded`."""
+        """Return `value` rounded to the command's type; see `DeviceCommands.rounded`."""
         return set_point_value(target, value)
 
     def waits(self, target: Target) -> bool:
-        """Set-points do."""
+        """Return whether the command queues behind others. Set-points do; switching commands do not."""
         return not target.is_switch
 
     def needs_selection(self, target: Target) -> bool:
-        """As the configuration says."""
+        """Return whether the target is configured for select-before-operate."""
         return target.selects
 
     async def select(self, command: Command, target: Target) -> bool | CommandResult | None:
-        """The selection lasts as long as the station says."""
+        """Select the object. The station decides how long the selection lasts."""
         if COMMAND_OF[target.type_id].name == "bitstring":
-            return None  # it has no room for it
+            return None  # a bitstring command has no select bit
         return await self._activate(command, target, select=True) or True
 
     async def operate(
         self,
         command: Command,
         target: Target,
-        selection: bool | None,  # noqa: ARG002, FBT001 - the station knows it
+        selection: bool | None,  # noqa: ARG002, FBT001 - the station keeps track of the selection
     ) -> CommandResult | None:
-        """None where the station confirmed it, and ended it where that is waited for."""
+        """Execute the command. Return None if the station confirmed it and, where required, terminated it."""
         return await self._activate(command, target, select=False)
 
-    async def cancel(self, target: Target, value: Value, selection: bool) -> None:  # noqa: ARG002, FBT001 - as above
-        """The station's answer changes nothing."""
+    # as above
+    async def cancel(self, target: Target, value: Value, selection: bool) -> None:  # noqa: ARG002, FBT001
+        """Send a deactivation to cancel the selection. The station's response is ignored."""
         columns = elements(target, value, select=True)
         await self._ask(target, columns, Cause.DEACTIVATION, target.timeout_ns)
 
     def read_back(self, target: Target, value: Value) -> ReadBack | None:
-        """The station's report of the object."""
+        """Return how to verify the write against the station's report of the object, or None if it is not
+        verified.
+        """
         if target.column is None or not target.verify_within_ns:
             return None
         return ReadBack(
@@ -251,46 +266,49 @@ class StationCommands(DeviceCommands[Target, bool]):
             expected=value,
             within_ns=target.verify_within_ns,
             ask=partial(self._read, target),
-            least=1 / e.NORMALIZED_UNIT,  # it may go through 16 bits
+            least=1 / e.NORMALIZED_UNIT,  # the value may pass through a 16-bit type
         )
 
-    # Parts
+    # Helpers
 
     def _read(self, target: Target) -> None:
-        """One that changed nothing reports nothing; where this cannot be sent, a report may still come."""
+        """Send a read command, because a write that changes nothing causes no report.
+
+        A send failure is ignored, since a report may still arrive.
+        """
         if target.reported_at is not None:
-            where = target.common_address, (target.reported_at,)
-            self._send(Asdu(TypeId.C_RD_NA_1, Cause.REQUEST, *where, originator=self._originator), None)
+            address = target.common_address, (target.reported_at,)
+            self._send(Asdu(TypeId.C_RD_NA_1, Cause.REQUEST, *address, originator=self._originator), None)
 
     async def _activate(self, command: Command, target: Target, *, select: bool) -> CommandResult | None:
-        """None where the station confirmed it, and ended it where that is waited for."""
+        """Send an activation. Return None if the station confirmed it and, where required, terminated it."""
         if (target.common_address, target.type_id, target.address) in self._pending:
-            reason = "a command for the same object is under way"
+            reason = "a command for the same object is in progress"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.BUSY)
         columns = elements(target, command.value, select=select)
         left_ns = command.deadline_monotonic_ns - self._clock.monotonic_ns()
         if left_ns <= 0:
-            return command.result(Outcome.EXPIRED, "its time ran out before it was sent")
+            return command.result(Outcome.EXPIRED, "the command expired before it was sent")
         within_ns = min(left_ns, target.timeout_ns)
         has_end = target.waits_for_end and not select
         first, last = await self._ask(target, columns, Cause.ACTIVATION, within_ns, has_end=has_end)
         if first[0] is Reply.DONE:
             if last[0] is Reply.DONE:
                 return None
-            return command.result(Outcome.UNKNOWN, f"confirmed, and then: {last[1] or last[0].value}")
-        reply, why = first
+            return command.result(Outcome.UNKNOWN, f"confirmed, but then: {last[1] or last[0].value}")
+        reply, detail = first
         if reply in {Reply.REFUSED, Reply.UNSENT}:
             cause = RefusalCause.DEVICE if reply is Reply.REFUSED else None
-            return command.result(Outcome.REJECTED, why or reply.value, cause=cause)
+            return command.result(Outcome.REJECTED, detail or reply.value, cause=cause)
         return command.result(Outcome.UNKNOWN, f"sent, {reply.value}")
 
     async def _ask(
         self, target: Target, columns: tuple[Any, ...], cause: Cause, within_ns: int, *, has_end: bool = False
     ) -> tuple[Answer, Answer]:
-        """The confirmation and, where there is one, the termination."""
+        """Send a command and return the replies for its confirmation and, if `has_end`, its termination."""
         if target.type_id in TIMED:
             if not self._clock.is_synchronised():
-                return (Reply.UNSENT, f"it needs a time, and {UNSYNCHRONISED}"), _DONE
+                return (Reply.UNSENT, f"the command needs a timestamp, but {UNSYNCHRONISED}"), _DONE
             columns = (*columns, self._zone.write(self._clock.wall_ns()))
         asdu = Asdu(
             target.type_id,
@@ -304,9 +322,9 @@ class StationCommands(DeviceCommands[Target, bool]):
         pending = _Pending(target, cause + 1, asdu.columns, must_match=key in self._unanswered)
         self._pending[key] = pending
         try:
-            why = self._send(asdu, pending)
-            if why:
-                return (Reply.UNSENT, why), _DONE
+            reason = self._send(asdu, pending)
+            if reason:
+                return (Reply.UNSENT, reason), _DONE
             first = await _within(pending.answer, within_ns)
             if first[0] is Reply.SILENT:
                 self._unanswered[key] = asdu.columns
@@ -322,7 +340,10 @@ Executor: TypeAlias = CommandExecutor[Target, bool]
 
 
 def _value_and_select(type_id: int, columns: Columns) -> tuple[object, bool]:
-    """Return the value and the S/E bit of a command. Stations do not always repeat its qualifier and time."""
+    """Return the value and the S/E bit of a command.
+
+    Stations do not always echo its qualifier and timestamp.
+    """
     family, first = COMMAND_OF[type_id].name, columns[0][0]
     if family in _STATES:
         return first & e.STATE_MASK, bool(first & e.SELECT)
@@ -330,8 +351,10 @@ def _value_and_select(type_id: int, columns: Columns) -> tuple[object, bool]:
 
 
 def _refusal(asdu: Asdu, target: Target) -> Answer:
-    why = command_refused(asdu.cause, type_id=target.type_id, address=target.address, selects=target.selects)
-    return Reply.REFUSED, why
+    reason = command_refused(
+        asdu.cause, type_id=target.type_id, address=target.address, selects=target.selects
+    )
+    return Reply.REFUSED, reason
 
 
 async def _within(awaited: asyncio.Future[Answer], within_ns: int) -> Answer:

@@ -1,4 +1,4 @@
-"""One connection to a station, of one or of several that stand by for each other."""
+"""A connection to a station, either the only one or a member of a redundancy group."""
 
 from __future__ import annotations
 
@@ -13,61 +13,70 @@ from gateway.core.clock import Clock
 
 
 class Group(Protocol):
-    """Who decides which connection carries the data."""
+    """The owner of a set of redundant connections. It decides which one carries the data."""
 
     def opened(self, connection: Connection) -> None:
-        """It is open, and data transfer is stopped."""
+        """Handle a newly opened connection, on which data transfer is still stopped."""
         ...
 
     def closed(self, connection: Connection, reason: str) -> None:
-        """It is gone."""
+        """Handle a closed connection."""
         ...
 
     def heard(self, connection: Connection, events: list[Event]) -> None:
-        """What its session understood, in order."""
+        """Handle the events of a connection's session, in order."""
         ...
 
     def acknowledged(self) -> None:
-        """The station is to be told of what is safe, at `quiet_ns` at the latest."""
+        """Schedule a wake-up, so that committed frames are acknowledged by the connection's `quiet_ns` at the
+        latest.
+        """
         ...
 
 
-QUIET_NS: Final = 100_000_000  # a station that falls silent for so long may be waiting for us
+QUIET_NS: Final = 100_000_000  # a station that is idle for this long may be waiting for an acknowledgement
 
 
 class Connection:
-    """An `Owner` for the pump: a session, what keeps its link open, and what may be acknowledged on it."""
+    """An `Owner` for the pump.
+
+    It holds a session, the endpoint that keeps it connected, and the acknowledgement state.
+    """
 
     def __init__(self, *, endpoint: Endpoint, session: Session, group: Group, clock: Clock) -> None:
         self.endpoint: Final = endpoint
         self.session: Final = session
         self.is_open = False
-        self.is_closing = False  # by us, for good
-        self.unsafe: CommitAcknowledger[int] = CommitAcknowledger(self._acknowledge)  # frames, by number
+        self.is_closing = False  # the gateway is closing it permanently
+        # numbers of the frames that are not yet on disk
+        self.unsafe: CommitAcknowledger[int] = CommitAcknowledger(self._acknowledge)
         self.safe = 0  # every frame up to this one is on disk
-        self.quiet_ns: int | None = None  # when to acknowledge fewer than w frames, if nothing more comes
+        self.quiet_ns: int | None = None  # when to acknowledge fewer than w frames if no more arrive
         self._group: Final = group
         self._clock: Final = clock
-        self._is_hearing = False  # what the session has to send goes out right after
+        self._is_hearing = False  # while events are handled; the session's output is sent right afterwards
 
     async def run(self) -> None:
-        """Keep it open until cancelled."""
+        """Keep the connection open until cancelled."""
         try:
             await self.endpoint.keep(self)
         finally:
             self.session.lost(self._clock.monotonic_ns())
 
-    # Owner: what the pump tells
+    # Owner: callbacks from the pump
 
     def link_up(self) -> None:
-        """Data transfer is stopped on a new connection."""
+        """Start a session on the new connection, with data transfer stopped."""
         self.session.connected(self._clock.monotonic_ns())
         self.is_open, self.is_closing, self.safe = True, False, 0
         self.unsafe = CommitAcknowledger(self._acknowledge)
         self._group.opened(self)
 
     def link_events(self, events: list[Event]) -> None:
-        """The session never gets over a missing response: drop the link."""
+        """Pass events to the group.
+
+        Drop the connection after a response timeout, from which a session cannot recover.
+        """
         self._is_hearing = True
         try:
             self._group.heard(self, events)
@@ -78,13 +87,13 @@ class Connection:
                 self.endpoint.drop(f"no {event.expected} within {event.waited_ns / 1e9:.0f} s")
 
     def link_closing(self) -> None:
-        """Acknowledge what is safe, and take leave."""
+        """Acknowledge the committed frames and stop data transfer."""
         self.is_closing = True
         if self.session.state is State.STARTED:
             self.session.stop()
 
     def link_down(self, reason: str) -> None:
-        """Nothing more can be acknowledged on it; what stood in front of the fault is heard first."""
+        """Stop acknowledging, deliver the events that preceded the failure, and then notify the group."""
         self.unsafe.is_closed = True
         events = self.session.lost(self._clock.monotonic_ns())
         self._group.heard(self, events)
@@ -92,7 +101,9 @@ class Connection:
         self._group.closed(self, reason)
 
     def on_quiet(self, now_ns: int) -> None:
-        """Tell a station that may be waiting."""
+        """Send outstanding acknowledgements once `quiet_ns` has passed, because the station may be waiting
+        for them.
+        """
         if self.quiet_ns is not None and now_ns >= self.quiet_ns:
             self.quiet_ns = None
             self.session.hasten()

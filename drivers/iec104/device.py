@@ -1,4 +1,4 @@
-"""One station behind a link: what it is asked and when, and what is known of its health."""
+"""A station on a link: the schedule of its requests, and its health."""
 
 from __future__ import annotations
 
@@ -23,14 +23,16 @@ from gateway.core.figures import first_few
 
 _log = logging.getLogger("drivers.iec104")
 
-LATE_NS: Final = 10_000_000_000  # an event that is older than its connection by more was kept for us
+# an event that predates its connection by more than this was buffered by the station
+LATE_NS: Final = 10_000_000_000
 MISSING_SHOWN_MAX: Final = 10
-AGAIN_NS: Final = 60_000_000_000  # how soon an interrogation that failed is asked for again
-READ_AGAIN_NS: Final = 600_000_000_000  # the least between interrogations for what could not be understood
+AGAIN_NS: Final = 60_000_000_000  # delay before a failed interrogation is retried
+# minimum interval between interrogations triggered by undecodable data
+READ_AGAIN_NS: Final = 600_000_000_000
 
 
 class PollSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """What a station is asked, and how often; 0: never."""
+    """The requests sent to a station and their intervals. An interval of 0 means never."""
 
     at_start: bool = True
     interrogate_every_ns: int = 0
@@ -43,7 +45,10 @@ class PollSettings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Device:
-    """One common address. The driver tells it when data flows, and hands it what is its own."""
+    """A station with one common address.
+
+    The driver notifies it when data transfer starts or stops, and passes it its ASDUs.
+    """
 
     def __init__(
         self,
@@ -58,14 +63,15 @@ class Device:
         fell_silent: Callable[[Device, int], None] = lambda _station, _since_ns: None,
         originator: int = 0,
     ) -> None:
-        """`send(asdu)` sends it now, or says why it cannot.
+        """`send(asdu)` sends an ASDU immediately or returns the reason why it cannot.
 
-        `fell_silent(station, since_ns)`: it answered interrogations before, and nothing came since the last.
+        `fell_silent(station, since_ns)` is called if the station has responded to interrogations before but
+        has sent nothing since the last request.
         """
         self.name: Final = name
         self.common_address: Final = common_address
         self.intake: Final = intake
-        self.health: Final = DeviceHealth(name)  # a scan is an interrogation
+        self.health: Final = DeviceHealth(name)  # each interrogation counts as a scan
         self._poll_settings: Final = poll_settings
         self._zone: Final = zone
         self._clock: Final = clock
@@ -76,32 +82,36 @@ class Device:
             send=self._ask, began=self._began, ended=self._ended, timeout_ns=poll_settings.timeout_ns
         )
         self._is_started = False
-        self._started_ns = 0  # wall clock: when data began to flow
-        self._has_late = False  # events that the station had kept came in
+        self._started_ns = 0  # wall-clock time at which data transfer started
+        self._has_late = False  # whether events buffered by the station have arrived
         self._timetable: Final = Timetable(clock)
-        self._is_clock_told = False  # that ours is not good enough
+        self._is_clock_told = False  # whether the warning about the unsynchronised gateway clock was logged
         self._is_missing_told = False
-        self._is_whole = True  # nothing that came since the last question was beyond understanding
-        self._asked_ns = 0  # the last question
-        self._has_been_heard = False  # since then
-        self._has_been_interrogated = False  # it answered one to its end
-        self._has_delivered = False  # values, or a whole interrogation, since data transfer started
-        self._read_again_ns = 0  # not before, because of what could not be understood
+        self._is_whole = True  # whether everything received since the last request could be decoded
+        self._asked_ns = 0  # time of the last request
+        self._has_been_heard = False  # whether anything was received since the last request
+        self._has_been_interrogated = False  # whether the station has ever completed an interrogation
+        # whether values or a complete interrogation arrived since data transfer started
+        self._has_delivered = False
+        self._read_again_ns = 0  # earliest time for the next interrogation triggered by undecodable data
 
     @property
     def waiting(self) -> int:
-        """Questions that wait or run."""
+        """The number of requests that are queued or in progress."""
         return len(self._inquiries)
 
     @property
     def delivers(self) -> bool:
-        """Whether values can flow: some came, or the station is not interrogated for them."""
+        """Whether the station is delivering: values have arrived, or it is not interrogated at start."""
         return self._has_delivered or not self._poll_settings.at_start
 
-    # What the driver tells
+    # Called by the driver
 
     def started(self, now_ns: int) -> None:
-        """Data flows: ask for everything, for what was missed has no other way to show."""
+        """Handle the start of data transfer.
+
+        Schedule the requests and interrogate the station, which is the only way to recover missed values.
+        """
         poll_settings = self._poll_settings
         self._is_started, self._has_late = True, False
         self._started_ns = self._clock.wall_ns()
@@ -117,19 +127,19 @@ class Device:
             self._timetable.repeat("counters", poll_settings.counters_every_ns, now_ns, by_clock=True)
 
     def stopped(self) -> None:
-        """Data flows no more."""
+        """Handle the end of data transfer by cancelling all scheduled and pending requests."""
         self._is_started = self._has_delivered = False
         self._timetable.clear()
         self._inquiries.forget()
         self.intake.give_up_interrogation()
 
     def read_now(self, now_ns: int) -> None:
-        """Somebody wants to know."""
+        """Schedule an immediate interrogation if data transfer is started."""
         if self._is_started:
             self._timetable.set("interrogation", now_ns)
 
     def take_report(self, asdu: Asdu, *, received_ns: int, now_ns: int) -> None:
-        """Values."""
+        """Handle an ASDU that carries values."""
         self.health.is_there = self._has_been_heard = self._has_delivered = True
         self.intake.take(asdu, received_ns=received_ns, monotonic_ns=now_ns)
         if asdu.cause > Cause.FILE_TRANSFER:
@@ -141,9 +151,10 @@ class Device:
     def take_not_understood(
         self, addresses: Iterable[int], *, is_broken: bool, received_ns: int, now_ns: int
     ) -> None:
-        """Something that names these objects. Everything is asked for again, but not each time.
+        """Handle an undecodable ASDU that refers to `addresses`, and schedule a rate-limited interrogation.
 
-        `is_broken`: what it names may be as wrong as the rest; else it is whole, of a type that nobody knows.
+        If `is_broken`, the ASDU is malformed and the addresses may be wrong too. Otherwise it is well-formed
+        but of an unknown type.
         """
         self.health.failure_count += 1
         self._has_been_heard = True
@@ -153,7 +164,7 @@ class Device:
             self._timetable.set_by("reading again", max(now_ns, self._read_again_ns))
 
     def note_unmapped(self, now_ns: int) -> bool:
-        """Whether there is a new deadline, for a line about objects that no tag has."""
+        """Schedule a log message about objects that have no tag; return whether that is a new deadline."""
         if not self.intake.unmapped.is_new or "unmapped points" in self._timetable:
             return False
         self._timetable.set("unmapped points", now_ns + GATHER_NS)
@@ -167,7 +178,7 @@ class Device:
         return True
 
     def take_answer(self, asdu: Asdu, now_ns: int) -> None:
-        """An answer to what was asked, or the end of its initialisation."""
+        """Handle a response to a request, or the station's end of initialisation."""
         self._has_been_heard = True
         if asdu.type_id == TypeId.M_EI_NA_1:
             _log.info("station has initialised", extra={"device": self.name})
@@ -181,25 +192,25 @@ class Device:
                 self.intake.end(MISSING, received_ns=self._clock.wall_ns(), monotonic_ns=now_ns)
 
     def deadline_ns(self) -> int | None:
-        """When `on_deadline` wants to be called."""
+        """Return the time at which `on_deadline` must be called, or None."""
         deadlines = self._timetable.next_ns(), self._inquiries.deadline_ns
         return min([at_ns for at_ns in deadlines if at_ns is not None], default=None)
 
     def on_deadline(self, now_ns: int) -> None:
-        """What is due."""
+        """Run the tasks that are due."""
         self._inquiries.on_deadline(now_ns)
         poll_settings = self._poll_settings
-        for what in self._timetable.take(now_ns):
-            if what == "interrogation":
+        for task in self._timetable.take(now_ns):
+            if task == "interrogation":
                 self._interrogate(now_ns)
-            elif what == "clock":
+            elif task == "clock":
                 self._set_clock(now_ns)
-            elif what == "unmapped points":
+            elif task == "unmapped points":
                 self.intake.unmapped.tell()
-            elif what == "periodic":
+            elif task == "periodic":
                 self.intake.mark_overdue(received_ns=self._clock.wall_ns(), monotonic_ns=now_ns)
                 self.watch_periodic(now_ns)
-            elif what == "reading again":
+            elif task == "reading again":
                 self._read_again_ns = now_ns + READ_AGAIN_NS
                 self._interrogate(now_ns)
                 if poll_settings.counters_every_ns:
@@ -209,7 +220,7 @@ class Device:
                     inquiry.counters(poll_settings.counter_groups, poll_settings.freeze), now_ns
                 )
 
-    # Asking
+    # Requests
 
     def _interrogate(self, now_ns: int) -> None:
         if self._poll_settings.interrogate_every_ns:
@@ -227,7 +238,7 @@ class Device:
                 if not self._is_clock_told:
                     self._is_clock_told = True
                     _log.warning(
-                        "station's clock is not set",
+                        "station clock was not set",
                         extra={"device": self.name, "reason": UNSYNCHRONISED},
                     )
                 return None
@@ -252,12 +263,15 @@ class Device:
             self.intake.begin_interrogation(has_counters=step.type_id == TypeId.C_CI_NA_1)
 
     def _tell_missing(self) -> None:
-        """Most often the address is wrong. Told once, for a station may well have less to say today."""
+        """Log the tags that the interrogation omitted, usually because of a wrong address.
+
+        Logged only once, since a station may legitimately report fewer points at times.
+        """
         missing = [] if self._is_missing_told else self.intake.missing()
         if missing:
             self._is_missing_told = True
             _log.warning(
-                "station answered an interrogation without some of its tags",
+                "some tags are missing from the station's interrogation response",
                 extra={"device": self.name, "tags": first_few(missing, MISSING_SHOWN_MAX)},
             )
 
@@ -275,35 +289,34 @@ class Device:
         )
         if missing:
             _log.warning(
-                "station does not have these points any more: their tags are bad",
+                "station no longer reports these points; their tags are set to bad quality",
                 extra={"device": self.name, "tags": first_few(missing, MISSING_SHOWN_MAX)},
             )
 
-    def _ended(self, step: Step, fault: str) -> None:
+    def _ended(self, step: Step, error: str) -> None:
         now_ns = self._clock.monotonic_ns()
-        if step.has_end and fault:
+        if step.has_end and error:
             self.intake.give_up_interrogation()
             if step.type_id == TypeId.C_IC_NA_1 and self._has_been_interrogated and not self._has_been_heard:
                 self._has_delivered = False
                 self._fell_silent(self, self._asked_ns)
         elif step.has_end:
             self._end_interrogation(step, now_ns)
-        if fault:
+        if error:
             self.health.failure_count += 1
-            reason = f"{step.words}: {fault}"
+            reason = f"{step.words}: {error}"
             if reason != self.health.reason:
-                _log.warning(
-                    "station does not answer as asked", extra={"device": self.name, "reason": reason}
-                )
+                _log.warning("request to station failed", extra={"device": self.name, "reason": reason})
             self.health.reason = reason
             if step.type_id == TypeId.C_IC_NA_1:
                 self._timetable.set_by("interrogation", now_ns + AGAIN_NS)
             return
         if self.health.reason.startswith(step.words):
-            _log.info("station answers as asked again", extra={"device": self.name})
+            _log.info("requests to station succeed again", extra={"device": self.name})
             self.health.reason = ""
         if step.type_id == TypeId.C_IC_NA_1 and self._has_late:
-            # What it had kept for us may have come behind newer values: ask once more what is now.
+            # Buffered events may have arrived after newer values, so interrogate again to get the current
+            # state.
             self._has_late = False
             self._started_ns = 0
             self._inquiries.ask(inquiry.interrogation(self._poll_settings.groups), now_ns)

@@ -1,4 +1,7 @@
-"""The controlling station of a link: one connection carries data, others stand by; N(R) follows the disk."""
+"""The controlling station of a link.
+
+One connection carries data while the others stand by; N(R) advances as frames reach the disk.
+"""
 
 from __future__ import annotations
 
@@ -45,25 +48,27 @@ from gateway.core.wire_counts import WireCounts
 
 _log = logging.getLogger("drivers.iec104")
 
-SWITCH_NS: Final = 2_000_000_000  # what another connection gets to take over before every value is bad
-TEST_NS: Final = (
-    5_000_000_000  # of silence while an answer is due: then the station has to show that it is there
-)
-IDLE_NS: Final = 5_000_000_000  # a station that closes after such a silence will take the next connection
+# time allowed for failover to another connection before all values become bad
+SWITCH_NS: Final = 2_000_000_000
+TEST_NS: Final = 5_000_000_000  # idle time while a response is outstanding, after which a test frame is sent
+IDLE_NS: Final = 5_000_000_000  # a station that disconnects after this much idle time will accept a reconnect
 HELD: Final = Bound(
     noun="iec104_held",
     unit="frames",
-    what="received frames that are not on disk yet",
-    beyond="the connection is closed, and the station sends them again",
+    what="received frames that are not yet on disk",
+    beyond="the connection is closed and the station resends the frames",
     lost="",
     labels=("link",),
     holds=("journal_writer.JournalWriter._accepted",),
 )
-NO_ROOM: Final = "its frames wait for acknowledgement, nothing more is sent now"
+NO_ROOM: Final = "the send window is full: earlier frames are not yet acknowledged"
 
 
 class Iec104Driver:
-    """One link with all its stations. A `Group` for its connections, a `CommandTarget` for the gatekeeper."""
+    """The driver of a link and all its stations.
+
+    It is the `Group` of its connections and a `CommandTarget` for the command service.
+    """
 
     def __init__(
         self,
@@ -77,11 +82,14 @@ class Iec104Driver:
         clock: Clock,
         waits_for_disk: bool = True,
     ) -> None:
-        """Connections in order of preference. `waits_for_disk`: frames are acknowledged once committed."""
+        """Connections are given in order of preference.
+
+        With `waits_for_disk`, frames are acknowledged only after they are committed.
+        """
         self.name: Final = name
         self.frames: Final = frames
         self.stations: Final = {station.common_address: station for station in make_stations(self)}
-        self.devices: Final = {one.name: one.health for one in self.stations.values()}
+        self.devices: Final = {station.name: station.health for station in self.stations.values()}
         self._connections: Final = tuple(make_connections(self))
         self._commands, executor = make_commands(self)
         self._executor: Final = executor
@@ -93,10 +101,11 @@ class Iec104Driver:
         self._sink: Final = sink
         self._clock: Final = clock
         self._alarm: DeadlineTimer | None = None
-        self._active: Connection | None = None  # the one that carries the data, or is asked to
+        # the connection that carries the data, or has been asked to start
+        self._active: Connection | None = None
         self._is_flowing = False
-        self._grace_ns = 0  # until then a link whose connection is being replaced still counts as up
-        self._station_ns: int | None = None  # when the first of the stations has something to do, or before
+        self._grace_ns = 0  # during failover, the link is reported as up until this time
+        self._station_ns: int | None = None  # no later than the earliest deadline of any station
         self._lost: Final = LostValues(sink, clock)
         self._not_understood: Final = NotUnderstood(_log, clock=clock, link=name)
         self._reports: Final = Reports(
@@ -105,11 +114,11 @@ class Iec104Driver:
         self._writer: Final = JournalWriter(
             name, self._reports, sink=sink, clock=clock, waits_for_disk=waits_for_disk
         )
-        self._is_asking = False  # a station has not answered all it was asked
-        self._tested_ns = 0  # when one was asked whether it is there, because of that
-        self._heard_ns: int | None = None  # the last ASDU on the connection that carries the data
+        self._is_asking = False  # whether a station has outstanding requests
+        self._tested_ns = 0  # when the last test frame was sent because of an outstanding request
+        self._heard_ns: int | None = None  # arrival time of the last ASDU on the active connection
 
-    # Life
+    # Lifecycle
 
     async def run(self) -> None:
         """Keep every connection open until cancelled."""
@@ -129,16 +138,16 @@ class Iec104Driver:
 
     @property
     def session(self) -> Session:
-        """Of the connection that carries the data, else the first."""
+        """The session of the active connection, or of the first connection if none is active."""
         return (self._active or self._connections[0]).session
 
     @property
     def endpoint(self) -> Endpoint:
-        """As `session`."""
+        """The endpoint of the active connection, or of the first connection if none is active."""
         return (self._active or self._connections[0]).endpoint
 
     def report(self, now_ns: int) -> LinkReport:
-        """As `LinkDriver.report`."""
+        """Return the status of the link; see `LinkDriver.report`."""
         report = link_report(
             self.endpoint,
             self.counts(now_ns),
@@ -149,74 +158,77 @@ class Iec104Driver:
             return report
         if not self._is_flowing:
             return msgspec.structs.replace(report, state=LinkState.CONNECTING, reason=self.offline_reason(""))
-        fault = next((health.reason for health in self.devices.values() if health.reason), "")
-        state = LinkState.DOWN if fault else LinkState.CONNECTING
-        reason = f"connected, but no station sends values: {fault or 'waiting for the interrogation'}"
+        error = next((health.reason for health in self.devices.values() if health.reason), "")
+        state = LinkState.DOWN if error else LinkState.CONNECTING
+        reason = f"connected, but no station sends values: {error or 'waiting for the interrogation'}"
         return msgspec.structs.replace(report, state=state, reason=reason)
 
     def _delivers(self) -> bool:
         stations = self.stations.values()
         return self._is_flowing and (not stations or any(station.delivers for station in stations))
 
-    def counts(self, now_ns: int) -> WireCounts:  # noqa: ARG002 - frames pass whenever there is something
-        """What passed, over all connections; a request is a frame with data of ours."""
-        counters = [one.session.counters for one in self._connections]
+    def counts(self, now_ns: int) -> WireCounts:  # noqa: ARG002 - frames are sent on demand
+        """Return the traffic counters summed over all connections. Each I frame sent counts as a request."""
+        counters = [connection.session.counters for connection in self._connections]
         return WireCounts(
-            requests=sum(one.i_sent for one in counters),
-            errors=sum(one.violations + one.not_understood for one in counters)
-            + sum(one.failure_count for one in self.devices.values()),
-            timeouts=sum(one.no_response for one in counters),
-            late=sum(one.unasked for one in counters),
+            requests=sum(counter.i_sent for counter in counters),
+            errors=sum(counter.violations + counter.not_understood for counter in counters)
+            + sum(health.failure_count for health in self.devices.values()),
+            timeouts=sum(counter.no_response for counter in counters),
+            late=sum(counter.unasked for counter in counters),
             in_flight=self.session.in_flight,
             in_flight_limit=self.session.settings.k,
         )
 
     @property
     def points_read(self) -> int:
-        """Values, since the start."""
+        """The number of values received since start-up."""
         return sum(station.intake.gathered.values_taken for station in self.stations.values())
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
-        owed = sum(len(one.unsafe) for one in self._connections)
-        held = HELD.at(len(self._writer) + owed, UNACKNOWLEDGED_MAX)
-        unsent = [level for one in self._connections for level in one.endpoint.levels()]
+        """Return the depth and limit of each bounded queue of the link."""
+        owed = sum(len(connection.unsafe) for connection in self._connections)
+        uncommitted = HELD.at(len(self._writer) + owed, UNACKNOWLEDGED_MAX)
+        unsent = [level for connection in self._connections for level in connection.endpoint.levels()]
         first = unsent[0]
-        depth, limit = sum(one.depth for one in unsent), sum(one.limit for one in unsent)
+        depth, limit = sum(level.depth for level in unsent), sum(level.limit for level in unsent)
         waiting = sum(station.waiting for station in self.stations.values())
-        asked = INQUIRIES.at(waiting, QUEUE_MAX * len(self.stations))
-        return held, asked, *self._executor.levels(), first.bound.at(depth, limit)
+        inquiries = INQUIRIES.at(waiting, QUEUE_MAX * len(self.stations))
+        return uncommitted, inquiries, *self._executor.levels(), first.bound.at(depth, limit)
 
     def read_now(self, device: str) -> None:
-        """As `AskableDriver.read_now`."""
+        """Interrogate `device` as soon as possible; see `AskableDriver.read_now`."""
         for connection in self._connections:
             connection.endpoint.hurry()
         now_ns = self._clock.monotonic_ns()
-        next(one for one in self.stations.values() if one.name == device).read_now(now_ns)
+        next(station for station in self.stations.values() if station.name == device).read_now(now_ns)
         self._reports.is_look_due = True
         self._set_alarm()
 
-    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - a link's stations are there or not together
-        """Why a device cannot be commanded now; empty while it can."""
+    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - all stations share the link's state
+        """Return the reason why the device cannot accept commands now, or "" if it can."""
         if self._is_flowing and self.session.state is State.STARTED:
             return ""
         if self.endpoint.state is not LinkState.UP:
             return self.endpoint.reason_down
         if self._writer.is_behind:
-            return "data transfer is stopped until the journal follows"
-        return "the station has not confirmed yet that it starts data transfer (STARTDT)"
+            return "data transfer is stopped until the journal catches up"
+        return "the station has not yet confirmed the start of data transfer (STARTDT)"
 
-    # Group: what connections tell
+    # Group: callbacks from the connections
 
     def opened(self, connection: Connection) -> None:
-        """The first one open carries the data."""
+        """Start data transfer on the connection, unless another one is already active."""
         if self._active is None:
             self._start(connection)
         else:
             connection.endpoint.settled()
 
     def closed(self, connection: Connection, reason: str) -> None:
-        """Another one takes over at once, where one is open."""
+        """Handle a closed connection.
+
+        If it was the active one, fail over immediately to an open standby connection.
+        """
         self._writer.put_accepted(self._clock.monotonic_ns())
         if connection is not self._active:
             return
@@ -224,17 +236,17 @@ class Iec104Driver:
         now_ns = self._clock.monotonic_ns()
         is_quiet = self._is_flowing and now_ns - (self._heard_ns or 0) > IDLE_NS
         if is_quiet and reason == CLOSED_BY_PEER and not connection.is_closing:
-            connection.endpoint.reopen(Reopen.AT_ONCE)  # many stations close connections that are idle
+            connection.endpoint.reopen(Reopen.AT_ONCE)  # many stations close idle connections
         self._end_flow()
         self._writer.lost(connection)
-        if connection.is_closing:  # that we close says nothing about the stations: no value changes by it
+        if connection.is_closing:  # a local close says nothing about the stations, so values stay unchanged
             return
-        standby = next((one for one in self._connections if one.is_open), None)
+        standby = next((connection for connection in self._connections if connection.is_open), None)
         may_return = standby is not None or connection.endpoint.state is LinkState.UP
         self._expect_loss(now_ns + (SWITCH_NS if may_return else 0))
         if standby is not None:
             _log.warning(
-                "another connection takes over",
+                "failing over to a standby connection",
                 extra={"link": self.name, "address": standby.endpoint.address, "reason": reason},
             )
             self._start(standby)
@@ -243,7 +255,10 @@ class Iec104Driver:
         self._set_alarm()
 
     def heard(self, connection: Connection, events: list[Event]) -> None:
-        """Answers at once, values as one burst."""
+        """Handle session events.
+
+        Command responses are processed immediately, and values are passed on as one burst.
+        """
         now_ns = self._clock.monotonic_ns()
         reports: list[Received] = []
         for event in events:
@@ -268,7 +283,7 @@ class Iec104Driver:
         self._set_alarm()
 
     def acknowledged(self) -> None:
-        """The alarm has one more thing to look at."""
+        """Reschedule the timer to include the connection's acknowledgement deadline."""
         self._set_alarm()
 
     # Data transfer
@@ -285,7 +300,8 @@ class Iec104Driver:
         for station in self.stations.values():
             self._lost.heard(station.intake)
         self._writer.started()
-        if connection.session.state is State.STARTED:  # else it ended at once, and nothing can be asked
+        # otherwise the transfer has already stopped and no request can be sent
+        if connection.session.state is State.STARTED:
             for station in self.stations.values():
                 station.started(now_ns)
 
@@ -300,26 +316,29 @@ class Iec104Driver:
     # Values
 
     def fell_silent(self, station: Device, since_ns: int) -> None:
-        """It does not answer. Where nobody does on this connection any more, another one may help."""
+        """Handle an unresponsive station.
+
+        If no station has responded on this connection, drop it, because another connection may work.
+        """
         now_ns = self._clock.monotonic_ns()
         if self._heard_ns is not None and self._heard_ns < since_ns:
-            self.endpoint.drop("no station answers any more")
+            self.endpoint.drop("all stations have stopped responding")
             return
         station.intake.end(COMM_LOST, received_ns=self._clock.wall_ns(), monotonic_ns=now_ns)
 
     @property
     def strangers(self) -> Counter[int]:
-        """Reports by common address, of those that no device has."""
+        """The number of reports received from each common address that is not configured as a device."""
         return self._reports.strangers
 
-    # Loss
+    # Link loss
 
     def _expect_loss(self, at_ns: int) -> None:
         for station in self.stations.values():
             self._lost.expect(station.intake, at_ns)
 
     def _tell_lost(self, now_ns: int) -> None:
-        """No value is shown as fresh once its link is gone."""
+        """Mark values as bad once their link has been down past the failover deadline."""
         if self._lost.on_deadline(now_ns):
             for station in self.stations.values():
                 station.health.reason = ""
@@ -342,10 +361,10 @@ class Iec104Driver:
                     if deadline_ns is not None and deadline_ns <= now_ns:
                         station.on_deadline(now_ns)
                 self._reports.is_look_due = True
-                if not self._sink.is_blocked():  # else it goes with what comes next
+                if not self._sink.is_blocked():  # otherwise the values are written with the next burst
                     self._reports.put(self.stations.values(), self._clock.wall_ns(), now_ns)
             self._set_alarm()
-        except Exception as error:  # noqa: BLE001 - comes out of `run`, where the supervisor sees it
+        except Exception as error:  # noqa: BLE001 - re-raised from `run`, where the supervisor handles it
             self.endpoint.fail(error)
 
     def _test_ns(self) -> int:
@@ -358,9 +377,11 @@ class Iec104Driver:
         ]
         if self._reports.is_look_due:
             self._reports.is_look_due = False
-            wanted = [one.deadline_ns() for one in self.stations.values()] if self._is_flowing else []
-            self._station_ns = min([at_ns for at_ns in wanted if at_ns is not None], default=None)
-            self._is_asking = self._is_flowing and any(one.waiting for one in self.stations.values())
+            station_deadlines = (
+                [station.deadline_ns() for station in self.stations.values()] if self._is_flowing else []
+            )
+            self._station_ns = min([at_ns for at_ns in station_deadlines if at_ns is not None], default=None)
+            self._is_asking = self._is_flowing and any(station.waiting for station in self.stations.values())
         if self._is_asking:
             deadlines.append(self._test_ns())
         if self._station_ns is not None:
@@ -371,14 +392,19 @@ class Iec104Driver:
     # Sending
 
     def send(self, asdu: Asdu, token: object = None) -> str:
-        """Send it now, on the connection that carries the data, or say why not: no command waits."""
+        """Send an ASDU immediately on the active connection, or return the reason why not.
+
+        Commands are never queued.
+        """
         connection = self._active
         if connection is not None and not connection.session.is_window_open():
             return NO_ROOM
         return self.ask(asdu, token)
 
     def ask(self, asdu: Asdu, token: object = None) -> str:
-        """As `send`, for a question that may wait until the station acknowledged others."""
+        """Like `send`, but for a request that may be queued until the station has acknowledged earlier
+        frames.
+        """
         connection = self._active
         if connection is None or connection.session.state is not State.STARTED:
             return f"link {self.name} is down: {self.offline_reason('')}"

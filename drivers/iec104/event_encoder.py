@@ -1,7 +1,7 @@
-"""Events of the journal to ASDUs, in their order, as many in one as fit.
+"""Encode journal events as ASDUs, in order, with as many objects per ASDU as fit.
 
-What waits is sent together: one ASDU holds objects of one station and type that follow each other, of several
-entries too. A scan's changes have one moment, so they may change places with each other to share an ASDU.
+One ASDU holds consecutive objects of the same station and type, even from several entries. The changes of one
+scan share a timestamp, so they may be reordered to share an ASDU.
 """
 
 from __future__ import annotations
@@ -28,65 +28,69 @@ from gateway.core.quality import Quality
 from gateway.pipeline.flow.outbox import Entry
 
 Objects: TypeAlias = Mapping[int, tuple[ServedObject, ...]]
-"""Column of a layout → where the point shows."""
+"""Layout column → the information objects that expose the point."""
 Returns: TypeAlias = dict[tuple[int, int], int]
-"""(common address, address) of objects that were commanded → when; monotonic"""
+"""(common address, address) of a commanded object → monotonic time of the command"""
 _Key: TypeAlias = tuple[int, int, int]
-"""(common address, type, cause): what the objects of an ASDU share"""
+"""(common address, type, cause): the header that all objects of an ASDU share"""
 _Object: TypeAlias = tuple[Any, ...]
-"""Its address and its fields"""
+"""An information object's address followed by its fields"""
 _Row: TypeAlias = tuple[_Key, _Object]
-RETURN_NS: Final = 10_000_000_000  # a change later than that after a command is not its return information
+RETURN_NS: Final = 10_000_000_000  # a change later than this after a command is not its return information
 
 
 class EventAsdu(msgspec.Struct, eq=False, gc=False):
-    """An ASDU with events: the token of the session. Each of its entries waits for it."""
+    """An ASDU of events, used as the session's token.
+
+    Its entries are not acknowledged until it is confirmed.
+    """
 
     asdu: Asdu
     entries: list[Entry]
 
 
 class EventEncoder:
-    """For one group of clients: entries in, ASDUs out, each entry acknowledged once all of it is confirmed.
+    """Encodes journal entries as ASDUs for one client group, and acknowledges each entry once all its ASDUs
+    are confirmed.
 
-    What a client did not confirm stays here until the next one takes it, exactly that and no more: at most
-    the windows of one session, and the rest of one entry.
+    Only the ASDUs that a client did not confirm are kept for the next client: at most the windows of one
+    session plus the remainder of one entry.
     """
 
     def __init__(
         self, *, objects_of: Callable[[Layout], Objects], codec: Codec, zone: Zone, returns: Returns
     ) -> None:
-        """`objects_of(layout)`: also of layouts that only the journal knows.
+        """`objects_of(layout)` must also handle layouts that exist only in the journal.
 
-        `returns`: the first change of one of these is the return information of its command.
+        The first change of an object in `returns` is sent as the return information of its command.
         """
         self._returns: Final = returns
-        self._returned: Returns = {}  # those that were told so
+        self._returned: Returns = {}  # commands whose return information has been sent
         self._objects_of: Final = objects_of
         self._room: Final = {type_id: codec.room(type_id) for type_id in FAMILY_OF}
         self._zone: Final = zone
         self._ready: deque[EventAsdu] = deque()
-        self._key: _Key = (0, 0, 0)  # of the ASDU that is being filled
+        self._key: _Key = (0, 0, 0)  # header of the ASDU that is being filled
         self._rows: list[_Object] = []
         self._entries: list[Entry] = []
-        self.parameters: Final = Parameters()  # of its clients
-        self.values = 0  # told so far, repetitions not counted
+        self.parameters: Final = Parameters()  # parameters loaded by the group's clients
+        self.values = 0  # number of values encoded, excluding retransmissions
 
     def __len__(self) -> int:
-        """ASDUs that can be sent now."""
+        """Return the number of ASDUs that are ready to send."""
         return len(self._ready)
 
     def add(self, entry: Entry) -> None:
-        """Put an entry into ASDUs. One that nobody wants any more is done with."""
-        entry.waiting = 1  # so that it is not done before all of it is here
+        """Encode an entry as ASDUs. An entry with nothing to send is acknowledged immediately."""
+        entry.waiting = 1  # prevents acknowledgement until the whole entry is encoded
         for key, rows in self._groups_of(entry.batch):
             self.values += len(rows)
-            room, at = self._room[key[1]], 0
+            capacity, at = self._room[key[1]], 0
             while at < len(rows):
-                if key != self._key or len(self._rows) >= room:
+                if key != self._key or len(self._rows) >= capacity:
                     self.close()
                     self._key = key
-                part = rows[at : at + room - len(self._rows)]
+                part = rows[at : at + capacity - len(self._rows)]
                 at += len(part)
                 self._rows += part
                 if not self._entries or self._entries[-1] is not entry:
@@ -95,7 +99,7 @@ class EventEncoder:
         _count_down(entry)
 
     def close(self) -> None:
-        """Nothing more comes now: the ASDU that is being filled is ready."""
+        """Finish the ASDU that is being filled and make it ready to send."""
         if not self._rows:
             return
         common_address, type_id, cause = self._key
@@ -105,21 +109,21 @@ class EventEncoder:
         self._rows, self._entries = [], []
 
     def take(self) -> EventAsdu | None:
-        """The next ASDU to send."""
+        """Remove and return the next ASDU to send, or None."""
         return self._ready.popleft() if self._ready else None
 
-    def put_back(self, told: Iterable[EventAsdu]) -> None:
-        """These were not confirmed: they go first, in this order."""
-        self._ready.extendleft(reversed(list(told)))
+    def put_back(self, events: Iterable[EventAsdu]) -> None:
+        """Requeue unconfirmed ASDUs at the front, preserving their order."""
+        self._ready.extendleft(reversed(list(events)))
 
     @staticmethod
-    def confirmed(told: EventAsdu) -> None:
-        """The client has it."""
-        for entry in told.entries:
+    def confirmed(event: EventAsdu) -> None:
+        """Record that the client confirmed an ASDU, and acknowledge the entries that are now complete."""
+        for entry in event.entries:
             _count_down(entry)
 
     def _groups_of(self, batch: Batch) -> Iterator[tuple[_Key, list[_Object]]]:
-        """Objects that may share an ASDU, in order."""
+        """Yield, in order, the groups of objects that can share an ASDU."""
         is_alike = batch.kind is not Kind.EVENT and not batch.quality and not batch.native
         if is_alike and not self.parameters.thresholds and not self._is_awaited(batch):
             stamp = _Stamp(batch, self._zone)
@@ -130,25 +134,31 @@ class EventEncoder:
             yield key, [row for _key, row in rows]
 
     def _good_groups(self, batch: Batch, time: bytes) -> Iterator[tuple[_Key, list[_Object]]]:
-        """Of a scan whose values are all good and have this time: column by column."""
+        """Yield the groups of a scan whose values are all good and share `time`.
+
+        This fast path encodes column by column.
+        """
         objects, values = self._objects_of(batch.layout), batch.values
         columns = batch.columns if batch.columns is not None else range(len(values))
         groups: dict[tuple[int, int], list[tuple[ServedObject, Value]]] = {}
         for column, value in zip(columns, values, strict=True):
             for served in objects.get(column, ()):
                 groups.setdefault((served.common_address, served.event_type), []).append((served, value))
-        for (common_address, type_id), found in sorted(groups.items(), key=itemgetter(0)):
-            made = found[0][0].family.write_good([served.on_wire(value) for served, value in found])
-            if made is None:
-                rows = [served.elements(type_id, value, q.GOOD, None) for served, value in found]
-                made = tuple(zip(*rows, strict=True))
+        for (common_address, type_id), members in sorted(groups.items(), key=itemgetter(0)):
+            encoded = members[0][0].family.write_good([served.on_wire(value) for served, value in members])
+            if encoded is None:
+                rows = [served.elements(type_id, value, q.GOOD, None) for served, value in members]
+                encoded = tuple(zip(*rows, strict=True))
             if has_time(type_id):
-                made = (*made, (time if type_id >= _LONG else time[:CP24_SIZE],) * len(found))
-            addresses = [served.address for served, _value in found]
-            yield (common_address, type_id, _SPONTANEOUS), list(zip(addresses, *made, strict=True))
+                encoded = (*encoded, (time if type_id >= _LONG else time[:CP24_SIZE],) * len(members))
+            addresses = [served.address for served, _value in members]
+            yield (common_address, type_id, _SPONTANEOUS), list(zip(addresses, *encoded, strict=True))
 
     def _is_awaited(self, batch: Batch) -> bool:
-        """Whether something in it may be the return information of a command: the newest stands last."""
+        """Return whether the batch may hold the return information of a command.
+
+        The newest command is last in `_returns`.
+        """
         newest_ns = next(reversed(self._returns.values()), None)
         return newest_ns is not None and batch.monotonic_ns - newest_ns < RETURN_NS
 
@@ -164,8 +174,8 @@ class EventEncoder:
                 own_quality = quality[row] if isinstance(quality, tuple) else quality
                 if not tells(type_id, own_quality):
                     continue
-                own = native[row] if isinstance(native, tuple) else native
-                fields = served.elements(type_id, batch.values[row], own_quality, own)
+                native_flags = native[row] if isinstance(native, tuple) else native
+                fields = served.elements(type_id, batch.values[row], own_quality, native_flags)
                 cause = self._cause(served, batch) if self._returns else _SPONTANEOUS
                 if thresholds and not self.parameters.is_news(
                     served, fields, is_awaited=cause != _SPONTANEOUS
@@ -179,7 +189,7 @@ class EventEncoder:
         return rows
 
     def _cause(self, served: ServedObject, batch: Batch) -> int:
-        """Spontaneous, unless a client's command made it."""
+        """Return the cause of transmission: spontaneous, unless a client's command caused the change."""
         key = (served.common_address, served.address)
         since_ns = self._returns.get(key)
         if since_ns is None or self._returned.get(key) == since_ns:
@@ -191,7 +201,7 @@ class EventEncoder:
 
 
 _SPONTANEOUS: Final = int(Cause.SPONTANEOUS)
-_LONG: Final = 30  # types from here on have CP56Time2a, of which CP24Time2a is the beginning
+_LONG: Final = 30  # types from this one on have CP56Time2a, of which CP24Time2a is a prefix
 
 
 def _count_down(entry: Entry) -> None:
@@ -201,10 +211,10 @@ def _count_down(entry: Entry) -> None:
 
 
 class _Stamp:
-    """Time tags of one batch.
+    """The time tags of one batch.
 
-    A value that was read has the time of reading, which is ours and genuine: we are the station. An event
-    whose device gave no time has the time at which it came in, marked as substituted.
+    A polled value carries the time at which the gateway read it, marked as genuine because the gateway is the
+    station. An event without a device timestamp carries its arrival time, marked as substituted.
     """
 
     def __init__(self, batch: Batch, zone: Zone) -> None:
@@ -217,7 +227,7 @@ class _Stamp:
         self._one = b""
 
     def of(self, row: int) -> bytes:
-        """CP56Time2a of a value."""
+        """Return the CP56Time2a of the value in `row`."""
         if self.is_one and self._one:
             return self._one
         time_ns = self._times[row] if isinstance(self._times, tuple) else self._times
@@ -229,11 +239,11 @@ class _Stamp:
 
 
 def time_tag(zone: Zone, time_ns: int, quality: Quality) -> bytes:
-    """CP56Time2a of any time."""
+    """Encode a time as CP56Time2a. A time that is out of range is replaced and marked invalid."""
     try:
         return zone.write(time_ns, quality)
-    except ValueError:  # a year that has no tag: what is left of it is marked invalid
+    except ValueError:  # the year cannot be encoded: send a placeholder that is marked invalid
         return zone.write(_SOME_TIME_NS, q.worst(quality, q.BAD))
 
 
-_SOME_TIME_NS: Final = 946_684_800_000_000_000  # 2000-01-01, where tags begin
+_SOME_TIME_NS: Final = 946_684_800_000_000_000  # 2000-01-01, the earliest time that a time tag can hold

@@ -1,4 +1,7 @@
-"""What this driver tells of a tag's way: elements to a value, and a value to ASDUs. See `core/way.py`."""
+"""Trace how this driver converts a tag: from elements to a value, and from a value to ASDUs.
+
+See `core/way.py`.
+"""
 
 from __future__ import annotations
 
@@ -25,13 +28,18 @@ from gateway.core.way import Read, Step
 
 
 def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
-    """`data`: the elements of one information object, without its address. Raises ValueError."""
+    """Return the steps that decode `data`, the elements of one information object without its address.
+
+    Raises ValueError.
+    """
     station, model = _place(parts, device, tag)
     family = model.type.family
     sizes = {struct.calcsize("<" + LAYOUTS[type_id].format): type_id for type_id in family.types}
     type_id = sizes.get(len(data))
     if type_id is None:
-        expected = " or ".join(f"{size} ({TYPE_NAMES[found]})" for size, found in sorted(sizes.items()))
+        expected = " or ".join(
+            f"{size} ({TYPE_NAMES[candidate]})" for size, candidate in sorted(sizes.items())
+        )
         raise ValueError(f"found {len(data)} bytes, expected the elements of {family.name}: {expected}")
     row = struct.unpack("<" + LAYOUTS[type_id].format, data)
     columns = tuple((element,) for element in row)
@@ -40,24 +48,27 @@ def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
     asdu = Asdu(type_id, Cause.SPONTANEOUS, _station(station).common_address, (model.at,), columns)
     steps = [
         Step(name="object", how=describe_asdu(asdu), value=data.hex(" ")),
-        Step(name=family.name, how=describe(quality), value=read.values[0]),  # type: ignore[arg-type]  # no type has bytes
+        # no type has bytes
+        Step(name=family.name, how=describe(quality), value=read.values[0]),  # type: ignore[arg-type]
     ]
     limit = limits_of(station.device, station.layout).get(station.layout.index[tag])
     value, worse = judged(read.values[0], quality, limit)
     return Read(steps, value, worse)
 
 
-def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> bytes | None:  # noqa: ARG001 - as every driver has it
-    """What a station reported is not kept as octets."""
+# as every driver has it
+def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> bytes | None:  # noqa: ARG001
+    """Return None, because the driver does not keep the raw octets that a station reported."""
     return None
 
 
-def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: bytes | None) -> list[Step]:  # noqa: ARG001 - nothing depends on what is there
-    """The selection, where there is one, and the execution. Raises ValueError."""
+# nothing depends on what is there
+def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: bytes | None) -> list[Step]:  # noqa: ARG001
+    """Return the steps of a write: the selection, if configured, and the execution. Raises ValueError."""
     station, _ = _place(parts, device, tag)
     target = dict(write_targets(station)).get((device, tag))
     if target is None:
-        raise ValueError(f"found {device}/{tag}, which cannot be written, expected a tag with write:")
+        raise ValueError(f"found {device}/{tag}, which is read-only, expected a tag with write:")
     link = parts.link.model
     assert isinstance(link, Iec104Link)
     now = (Zone(link.time_zone).write(time.time_ns()),) if target.type_id in TIMED else ()
@@ -79,7 +90,7 @@ def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: 
 
 def _place(parts: CompiledLink, device: str, tag: str) -> tuple[StationParts, Iec104Tag]:
     assert isinstance(parts, LinkParts)
-    station = next(one for one in parts.stations if one.device.name == device)
+    station = next(candidate for candidate in parts.stations if candidate.device.name == device)
     model = station.device.tags[tag].model
     assert isinstance(model, Iec104Tag)
     return station, model

@@ -1,4 +1,4 @@
-"""Files that the clients of a server may fetch: read when they are asked for, sent section by section."""
+"""File downloads for the clients of a server. A file is read on request and sent section by section."""
 
 from __future__ import annotations
 
@@ -17,63 +17,64 @@ from gateway.disk.exchange import read_or_log
 
 _log = logging.getLogger("gateway.iec104")
 
-OPEN_MAX: Final = 4  # files that one client has selected; with one more the oldest is given up
+OPEN_MAX: Final = 4  # files that one client can have selected; selecting another evicts the oldest
 Files: TypeAlias = Mapping[tuple[int, int], Path]
-"""(common address, number) → where it is"""
+"""(common address, file number) → path"""
 Span: TypeAlias = tuple[bytes, bytes]
-"""From one CP56Time2a to another"""
+"""A time range: start and end as CP56Time2a"""
 Read: TypeAlias = Callable[[Path, Span | None], Coroutine[Any, Any, bytes | None]]
-"""A file; with a time what an archive has of it"""
+"""Reads a file or, given a time range, the matching part of an archive"""
 Listed: TypeAlias = list[tuple[int, int, bytes]]
-"""Number, size and CP56Time2a of files"""
+"""A directory listing: the number, size and CP56Time2a of each file"""
 
 
 class Host(Protocol):
-    """The connection."""
+    """The client connection on which files are sent."""
 
     def send(self, asdu: Asdu) -> None:
-        """Send at once."""
+        """Send an ASDU immediately."""
         ...
 
     def begin(self, asdus: Iterator[Asdu], name: tuple[int, ...]) -> bool:
-        """Queue behind the events that are there already; False where too many answers wait."""
+        """Queue a response behind the waiting events. Return False if too many responses are pending."""
         ...
 
     def wake(self) -> None:
-        """There is something to send."""
+        """Schedule the sending of queued responses."""
         ...
 
 
 def listed(files: Files, common_address: int) -> list[tuple[int, int, int]]:
-    """Those of a station that are there now and can be fetched: number, size and time of change. Blocking."""
-    found: list[tuple[int, int, int]] = []
+    """Return the number, size and modification time of each downloadable file of a station. Blocking."""
+    entries: list[tuple[int, int, int]] = []
     for (station, name), path in sorted(files.items()):
         if station != common_address:
             continue
         try:
             status = path.stat()
         except OSError:
-            continue  # it is not ready either when it is asked for, which says why in the log
+            continue  # a request for the file also fails, and logs the reason
         if stat.S_ISREG(status.st_mode) and status.st_size <= FILE_SIZE_MAX:
-            found.append((name, status.st_size, status.st_mtime_ns))
-    return found
+            entries.append((name, status.st_size, status.st_mtime_ns))
+    return entries
 
 
 def archived(path: Path, begin_ns: int, end_ns: int) -> bytes | None:
-    """What was changed in this time of a folder or a single file, the oldest first. Blocking.
+    """Return the concatenated contents of the files at `path` (a directory or a file) that were modified in
+    the time range, oldest first. Blocking.
 
-    None where nothing was, or where it is too much for one transfer.
+    Return None if there are none, or if they are too large for one transfer.
     """
     try:
-        files = [one for one in path.iterdir() if one.is_file()] if path.is_dir() else [path]
-        changed = sorted((one.stat().st_mtime_ns, one) for one in files)
+        files = [file for file in path.iterdir() if file.is_file()] if path.is_dir() else [path]
+        changed = sorted((file.stat().st_mtime_ns, file) for file in files)
     except OSError as error:
-        _log.warning("an archive cannot be read", extra={"path": str(path), "reason": error.strerror})
+        _log.warning("cannot read archive", extra={"path": str(path), "reason": error.strerror})
         return None
     data = b""
-    for at_ns, one in changed:
+    for at_ns, file in changed:
         if begin_ns <= at_ns <= end_ns:
-            part = read_or_log(one, FILE_SIZE_MAX - len(data))
+            part = read_or_log(file, FILE_SIZE_MAX - len(data))
             if part is None:
                 return None
             data += part
@@ -81,7 +82,7 @@ def archived(path: Path, begin_ns: int, end_ns: int) -> bytes | None:
 
 
 class FileServer:
-    """The files of one connection."""
+    """The file downloads of one connection."""
 
     def __init__(
         self,
@@ -94,8 +95,9 @@ class FileServer:
         segment_size: int,
         entries: int,
     ) -> None:
-        """`look`: for the files of a station; of one ASDU `segment_size`: octets of a file, `entries`: of a
-        directory.
+        """`look` lists the files of a station.
+
+        One ASDU holds `segment_size` octets of a file or `entries` directory entries.
         """
         self._files: Final = files
         self._host: Final = host
@@ -107,7 +109,10 @@ class FileServer:
         self._open: dict[tuple[int, int], FileSender] = {}  # at most OPEN_MAX
 
     def take(self, asdu: Asdu) -> bool:
-        """F_SC_NA_1, F_AF_NA_1 or F_SC_NB_1; False for what makes no sense now."""
+        """Handle F_SC_NA_1, F_AF_NA_1 or F_SC_NB_1.
+
+        Return False if the ASDU is not valid in the current state.
+        """
         key = (asdu.common_address, asdu.column("nof")[0])
         if asdu.type_id == TypeId.F_SC_NB_1:
             span = asdu.column("start")[0], asdu.column("stop")[0]
@@ -122,21 +127,21 @@ class FileServer:
             self._launch("iec104 file", self._select(asdu, key))
             return True
         offer = self._open.get(key)
-        answer = None if offer is None else offer.take(asdu)
-        if offer is None or answer is None:
+        response = None if offer is None else offer.take(asdu)
+        if offer is None or response is None:
             return False
         if offer.is_done:
             del self._open[key]
-        return self._host.begin(answer, (*key, int(TypeId.F_SG_NA_1)))
+        return self._host.begin(response, (*key, int(TypeId.F_SG_NA_1)))
 
     def close(self) -> None:
-        """The client is gone."""
+        """Discard all open transfers after the client has disconnected."""
         self._open.clear()
 
     async def _list(self, asdu: Asdu) -> None:
-        found = await self._look(asdu.common_address)
-        answer = directory(asdu, found, room=self._entries)
-        if found and self._host.begin(answer, (asdu.common_address, int(TypeId.F_DR_TA_1))):
+        listing = await self._look(asdu.common_address)
+        response = directory(asdu, listing, room=self._entries)
+        if listing and self._host.begin(response, (asdu.common_address, int(TypeId.F_DR_TA_1))):
             self._host.wake()
         else:
             self._host.send(confirmation(asdu, cause=Cause.REQUEST, negative=True))
@@ -146,7 +151,7 @@ class FileServer:
         data = None if path is None else await self._read(path, span)
         if data is not None:
             self._open.pop(key, None)
-            if len(self._open) >= OPEN_MAX:  # most likely the client never finished it
+            if len(self._open) >= OPEN_MAX:  # the client has most likely abandoned the oldest transfer
                 del self._open[next(iter(self._open))]
             self._open[key] = FileSender(data, segment_size=self._segment_size)
         self._host.send(file_ready(asdu, None if data is None else len(data)))

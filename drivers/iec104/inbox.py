@@ -1,4 +1,7 @@
-"""Files that clients of a server send: taken one at a time from each, confirmed once they are on disk."""
+"""File uploads from the clients of a server.
+
+Each client uploads one file at a time, which is confirmed once it is on disk.
+"""
 
 from __future__ import annotations
 
@@ -15,21 +18,24 @@ from gateway.core.errors import RemoteProtocolError
 from gateway.core.tasks import Launch
 
 Keep: TypeAlias = Callable[[str, bytes], Coroutine[Any, Any, bool]]
-"""Write a file under this name, durably; False where that failed."""
+"""Writes a file durably under the given name; returns False on failure."""
 SENT: Final = frozenset({TypeId.F_FR_NA_1, TypeId.F_SR_NA_1, TypeId.F_SG_NA_1, TypeId.F_LS_NA_1})
-"""What a client sends of a file."""
+"""The ASDU types that a client sends during an upload."""
 
 
 class Host(Protocol):
-    """The connection."""
+    """The client connection on which files are received."""
 
     def send(self, asdu: Asdu) -> None:
-        """Send at once."""
+        """Send an ASDU immediately."""
         ...
 
 
 class Inbox:
-    """What one connection sends. The exchange is that of a file that is fetched, begun by the client."""
+    """The file uploads of one connection.
+
+    The exchange is the same as for a download, but the client initiates it.
+    """
 
     def __init__(
         self,
@@ -39,16 +45,16 @@ class Inbox:
         launch: Launch,
         bytes_max: int,
     ) -> None:
-        """`bytes_max`: of one file."""
+        """`bytes_max` is the maximum size of one file."""
         self._host: Final = host
         self._keep: Final = keep
         self._launch: Final = launch
         self._bytes_max: Final = bytes_max
-        self._key = (0, 0)  # common address and number of the file that is coming
+        self._key = (0, 0)  # common address and number of the file being received
         self._file: Fetch | None = None
 
     def take(self, asdu: Asdu) -> bool:
-        """One of `SENT`; False for what makes no sense now."""
+        """Handle an ASDU of a type in `SENT`. Return False if it is not valid in the current state."""
         key = (asdu.common_address, asdu.column("nof")[0])
         if asdu.type_id == TypeId.F_FR_NA_1:
             size = int.from_bytes(asdu.column("lof")[0], "little")
@@ -61,27 +67,29 @@ class Inbox:
         if file is None or key != self._key:
             return False
         if asdu.type_id == TypeId.F_LS_NA_1 and asdu.column("lsq")[0] == LastQualifier.FILE_DEACTIVATED:
-            self._file = None  # given up by the client
+            self._file = None  # aborted by the client
             return True
         try:
-            answers = [msgspec.structs.replace(one, originator=asdu.originator) for one in file.take(asdu)]
+            responses = [
+                msgspec.structs.replace(reply, originator=asdu.originator) for reply in file.take(asdu)
+            ]
         except RemoteProtocolError:
             self._file = None
             self._host.send(file.refusal())
             return True
         if file.is_done:
             self._file = None
-            self._launch("iec104 inbox", self._finish(file, f"{key[0]}-{key[1]}", answers))
+            self._launch("iec104 inbox", self._finish(file, f"{key[0]}-{key[1]}", responses))
             return True
-        for answer in answers:
-            self._host.send(answer)
+        for response in responses:
+            self._host.send(response)
         return True
 
     def close(self) -> None:
-        """The client is gone."""
+        """Discard the upload in progress after the client has disconnected."""
         self._file = None
 
-    async def _finish(self, file: Fetch, name: str, answers: list[Asdu]) -> None:
-        is_kept = await self._keep(name, bytes(file.data))
-        for answer in answers if is_kept else [file.refusal()]:
-            self._host.send(answer)
+    async def _finish(self, file: Fetch, name: str, responses: list[Asdu]) -> None:
+        is_stored = await self._keep(name, bytes(file.data))
+        for response in responses if is_stored else [file.refusal()]:
+            self._host.send(response)

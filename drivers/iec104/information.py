@@ -1,12 +1,14 @@
-"""What an information object can hold: the families of types, and their elements ↔ values and flags.
+"""The type families of information objects, and conversion between their elements and values with flags.
 
-A family is one kind of value in all its types: `float` is M_ME_NC_1 and, with a time, M_ME_TC_1 and
-M_ME_TF_1. A station answers an interrogation without time and reports changes with one: a tag takes them all.
+A family groups all types that carry one kind of value: `float` is M_ME_NC_1 and, with a timestamp, M_ME_TC_1
+and M_ME_TF_1. A station responds to an interrogation without timestamps and reports changes with them, so a
+tag accepts every type of its family.
 
-What comes with a value besides its quality is one number, the batch's native flags: the descriptor as it came
-in bits 0 to 7 (of a counter CY, CA and IV without the sequence number), and from bit 8 on what only this
-family has: whether a step position is transient (1 bit), the sequence number of a counter (5), the elapsed
-milliseconds of a protection event (16), the change bits of a packed single point (16).
+Everything that accompanies a value, apart from its quality, is packed into one integer, the batch's native
+flags. Bits 0 to 7 hold the descriptor as received (for a counter: CY, CA and IV, without the sequence
+number). The bits from 8 upwards are specific to the family: whether a step position is transient (1 bit), the
+sequence number of a counter (5), the elapsed milliseconds of a protection event (16), or the change bits of a
+packed single point (16).
 """
 
 from __future__ import annotations
@@ -35,15 +37,18 @@ from gateway.core.point import Value, ValueType
 from gateway.core.quality import Quality
 from gateway.core.single import SINGLE_MAX, SINGLE_OVER, shortest_singles
 
-OWN_SHIFT: Final = 8  # of the native flags: below it the descriptor, from it what only the family has
+# in the native flags, the descriptor is below this bit and family-specific data starts at it
+OWN_SHIFT: Final = 8
 Columns: TypeAlias = tuple[tuple[Any, ...], ...]
 _NO_NUMBER: Final = q.BAD | q.INVALID
 
 
 class Read(NamedTuple):
-    """Values of one ASDU's objects, in order. `quality` and `native`: one for all, or one each.
+    """The decoded values of one ASDU's objects, in order.
 
-    With IV the standard leaves open what the value is (§7.2.6.3): it is None.
+    `quality` and `native` are either shared or per value.
+
+    A value with the IV flag is None, because the standard leaves it undefined (§7.2.6.3).
     """
 
     values: tuple[Value, ...]
@@ -52,12 +57,13 @@ class Read(NamedTuple):
 
 
 class Family(msgspec.Struct, frozen=True, kw_only=True):
-    """One kind of value. `plain`, `short` and `long`: its types without time, with CP24 and with CP56Time2a.
+    """One kind of value.
 
-    `command` and `command_timed`: what writes such a value, without and with CP56Time2a; None for none.
+    `plain`, `short` and `long` are its types without a timestamp, with CP24Time2a and with CP56Time2a.
 
-    `write` has the elements of one value, `write_good` the columns of many that are good, or None where they
-    need a look one by one.
+    `command` and `command_timed` are the command types that write such a value, without and with CP56Time2a,
+    or None. `write` returns the elements of one value. `write_good` returns the columns of many good values,
+    or None if they must be encoded individually.
     """
 
     name: str
@@ -65,7 +71,7 @@ class Family(msgspec.Struct, frozen=True, kw_only=True):
     plain: int | None
     short: int | None
     long: int | None
-    others: tuple[int, ...] = ()  # further types without time that mean the same
+    others: tuple[int, ...] = ()  # further equivalent types without a timestamp
     command: int | None = None
     command_timed: int | None = None
     read: Callable[[Columns], Read]
@@ -74,12 +80,15 @@ class Family(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def types(self) -> tuple[int, ...]:
-        """Every type identification of the family."""
-        return (*(one for one in (self.plain, self.short, self.long) if one is not None), *self.others)
+        """All type identifications of the family."""
+        return (
+            *(type_id for type_id in (self.plain, self.short, self.long) if type_id is not None),
+            *self.others,
+        )
 
 
 def _read(values: Sequence[Value], octets: Sequence[int], mask: int) -> Read:
-    """With the flags of descriptors, whose other bits are masked off."""
+    """Combine values with the flags of their descriptors, keeping only the bits in `mask`."""
     if not any(octets):
         return Read(tuple(values))
     native = tuple([octet & mask for octet in octets])
@@ -87,8 +96,10 @@ def _read(values: Sequence[Value], octets: Sequence[int], mask: int) -> Read:
 
 
 def _judged(values: Sequence[Value], quality: tuple[Quality, ...], native: tuple[int, ...]) -> Read:
-    shown = [None if one & q.BAD else value for value, one in zip(values, quality, strict=True)]
-    return Read(tuple(shown), quality, native)
+    masked = [
+        None if value_quality & q.BAD else value for value, value_quality in zip(values, quality, strict=True)
+    ]
+    return Read(tuple(masked), quality, native)
 
 
 # --- elements to values ------------------------------------------------------------------------------------
@@ -109,8 +120,8 @@ def _read_step(columns: Columns) -> Read:
     read = _read([position for position, _ in positions], columns[1], VALUE_FLAGS)
     if not any(is_transient for _, is_transient in positions):
         return read
-    own = read.native if isinstance(read.native, tuple) else (read.native,) * len(positions)
-    pairs = zip(own, positions, strict=True)
+    native = read.native if isinstance(read.native, tuple) else (read.native,) * len(positions)
+    pairs = zip(native, positions, strict=True)
     return read._replace(native=tuple([flags | moves << OWN_SHIFT for flags, (_, moves) in pairs]))
 
 
@@ -127,7 +138,7 @@ def _read_float(columns: Columns) -> Read:
     values, qds = columns[:2]
     if math.isfinite(sum(values)):
         return _read(shortest_singles(values), qds, VALUE_FLAGS)
-    usable = [math.isfinite(value) for value in values]  # NaN and infinity are no values
+    usable = [math.isfinite(value) for value in values]  # NaN and infinity are not valid values
     short = iter(shortest_singles([value for value, ok in zip(values, usable, strict=True) if ok]))
     native = tuple([octet & VALUE_FLAGS for octet in qds])
     quality = [
@@ -169,15 +180,18 @@ def _read_packed(columns: Columns) -> Read:
 
 
 def _whole(value: Value, low: int, high: int) -> int:
-    """A number that fits; None is sent as 0, for its quality says that it is nothing."""
+    """Return `value` as an integer within the range, or raise ValueError.
+
+    None is sent as 0, since its quality marks it as invalid.
+    """
     if value is None:
         return min(max(0, low), high)
     if isinstance(value, str | bytes | list | dict) or value != value:
         raise ValueError(f"found {value!r}, expected a number from {low} to {high}")
-    found = round(value) if isinstance(value, float) and math.isfinite(value) else value
-    if not low <= found <= high:
+    rounded = round(value) if isinstance(value, float) and math.isfinite(value) else value
+    if not low <= rounded <= high:
         raise ValueError(f"found {value!r}, expected {low} to {high}")
-    return int(found)
+    return int(rounded)
 
 
 def _write_single(value: Value, quality: Quality, native: int) -> tuple[Any, ...]:
@@ -206,12 +220,14 @@ def _write_normalized(value: Value, quality: Quality, native: int) -> tuple[Any,
 
 def _write_float(value: Value, quality: Quality, native: int) -> tuple[Any, ...]:
     if isinstance(value, str | bytes | list | dict) or (value is not None and not abs(value) < SINGLE_OVER):
-        raise ValueError(f"found {value!r}, expected a number that 32 bits hold, up to {SINGLE_MAX:.6g}")
+        raise ValueError(
+            f"found {value!r}, expected a number that fits a 32-bit float, up to {SINGLE_MAX:.6g}"
+        )
     return 0.0 if value is None else float(value), descriptor(quality, own=native)
 
 
 def _write_counter(value: Value, quality: Quality, native: int) -> tuple[Any, ...]:
-    """Counters go round: what is too large for 32 bits is sent as what is left of it."""
+    """Return the elements of a counter. A value that exceeds 32 bits wraps around."""
     if value is not None and not isinstance(value, int | float):
         raise ValueError(f"found {value!r}, expected a number")
     wrapped = (int(value or 0) + 0x8000_0000) % 0x1_0000_0000 - 0x8000_0000
@@ -235,7 +251,7 @@ def _write_packed(value: Value, quality: Quality, native: int) -> tuple[Any, ...
 def _good_floats(values: Sequence[Any]) -> Columns | None:
     try:
         fits = math.isfinite(sum(values)) and max(map(abs, values)) < SINGLE_OVER
-    except TypeError:  # None or text
+    except TypeError:  # a value is None or a string
         return None
     return (tuple(values), (0,) * len(values)) if fits else None
 
@@ -311,7 +327,7 @@ FAMILIES: Final[Mapping[str, Family]] = MappingProxyType({family.name: family fo
 FAMILY_OF: Final[Mapping[int, Family]] = MappingProxyType(
     {type_id: family for family in _ALL for type_id in family.types}
 )
-"""By the type identification of monitor types."""
+"""The family of each type identification in monitor direction."""
 COMMAND_OF: Final[Mapping[int, Family]] = MappingProxyType(
     {
         type_id: family
@@ -320,24 +336,27 @@ COMMAND_OF: Final[Mapping[int, Family]] = MappingProxyType(
         if type_id is not None
     }
 )
-"""By the type identification of commands."""
+"""The family of each command type identification."""
 SWITCHES: Final = frozenset({"single", "double", "step", "bitstring"})
-"""Families whose commands switch something, and set no number."""
+"""The families whose commands are switching commands rather than set-points."""
 TIMED: Final = frozenset(
     type_id for family in _ALL for type_id in (family.long, family.command_timed) if type_id is not None
 )
-"""Types whose objects end in a CP56Time2a."""
+"""The types whose objects end with a CP56Time2a."""
 
 
 class ObjectType(msgspec.Struct, frozen=True):
-    """What users write as `type`. `type_id`: None where they named the family, and any type of it will do."""
+    """The parsed `type` setting.
+
+    `type_id` is None if the user named a family, in which case any of its types is accepted.
+    """
 
     family: Family
     type_id: int | None = None
 
     @property
     def is_command(self) -> bool:
-        """Whether it is a type of the control direction, which has no value to read."""
+        """Whether this is a type in control direction, which has no value to read."""
         return self.type_id in COMMAND_OF
 
     def __str__(self) -> str:
@@ -345,7 +364,7 @@ class ObjectType(msgspec.Struct, frozen=True):
 
 
 def parse_type(value: object) -> ObjectType | None:
-    """`float`, `M_ME_NC_1` or 13; None for what is no type of a value or command."""
+    """Parse a type such as `float`, `M_ME_NC_1` or 13. Return None if it is not a value or command type."""
     if isinstance(value, str) and value in FAMILIES:
         return ObjectType(FAMILIES[value])
     if isinstance(value, str) and value.upper() in T.__members__:

@@ -1,4 +1,5 @@
-"""What a station is asked besides commands: interrogations, counters, its clock. One thing at a time.
+"""Requests to a station other than commands: interrogations, counter interrogations and clock
+synchronisation. They run one at a time.
 
 Each is an activation that the station confirms, and interrogations end with a termination (IEC 60870-5-101
 §7.4.5, §7.4.6 and §7.4.8).
@@ -19,17 +20,18 @@ from drivers.iec104.wire.elements import QCC_GENERAL, QOI_STATION, Freeze, count
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.bounded import Bound
 
-ANSWER_NS: Final = 30_000_000_000  # for a confirmation without a termination behind it
-# Limit (IEC 104): Time for a whole interrogation. Its values are not collected in memory.
+ANSWER_NS: Final = 30_000_000_000  # timeout for a confirmation that is not followed by a termination
+# Limit (IEC 104): Total duration of an interrogation. Its values are not accumulated in memory.
 # Beyond: The interrogation fails and is repeated later. Values that have arrived are kept.
 # Value: {} times its timeout
 INTERROGATION_TIMEOUTS_MAX: Final = 20
-QUEUE_MAX: Final = 64  # steps that wait: 16 groups, 4 counter groups with their freezes, and the clock, twice
+# queued steps: twice the total of 16 groups, 4 counter groups with their freezes, and the clock
+QUEUE_MAX: Final = 64
 INQUIRIES: Final = Bound(
     noun="iec104_inquiries",
     unit="questions",
-    what="interrogations and clock synchronisations that wait for their turn",
-    beyond="nothing is requested twice",
+    what="queued interrogations and clock synchronisations",
+    beyond="duplicate requests are not queued",
     lost="",
     labels=("link",),
     holds=("inquiry.Inquiries._waiting",),
@@ -37,7 +39,10 @@ INQUIRIES: Final = Bound(
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):
-    """One activation. `octet`: QOI or QCC; the clock's time is put in when it is sent."""
+    """One activation.
+
+    `octet` is the QOI or QCC. For a clock synchronisation, the time is filled in when it is sent.
+    """
 
     type_id: int
     octet: int = 0
@@ -45,7 +50,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def words(self) -> str:
-        """For people."""
+        """A human-readable name for the step."""
         return _WORDS[self.type_id]
 
 
@@ -58,14 +63,16 @@ CLOCK: Final = Step(type_id=TypeId.C_CS_NA_1, has_end=False)
 
 
 def interrogation(groups: tuple[int, ...] = ()) -> list[Step]:
-    """Of the station, or of some of its 16 groups one after the other."""
+    """Return the steps to interrogate the whole station, or the given groups (1 to 16) in sequence."""
     if not groups:
         return [Step(type_id=TypeId.C_IC_NA_1, octet=QOI_STATION)]
     return [Step(type_id=TypeId.C_IC_NA_1, octet=QOI_STATION + group) for group in groups]
 
 
 def counters(groups: tuple[int, ...] = (), freeze: Freeze = Freeze.READ) -> list[Step]:
-    """Of all counters or some of their 4 groups; frozen before they are read, where that is asked for."""
+    """Return the steps to interrogate all counters or the given groups (1 to 4), freezing them first if
+    requested.
+    """
     steps = []
     for group in groups or (QCC_GENERAL,):
         if freeze is not Freeze.READ:
@@ -76,7 +83,7 @@ def counters(groups: tuple[int, ...] = (), freeze: Freeze = Freeze.READ) -> list
 
 
 class Phase(enum.Enum):
-    """What is awaited."""
+    """The response that the current step is waiting for."""
 
     NOTHING = "nothing"
     CONFIRMATION = "confirmation"
@@ -84,7 +91,10 @@ class Phase(enum.Enum):
 
 
 class Inquiries:
-    """The steps of one station. `send(step)` sends one, or says why it cannot; None: it is to be left out."""
+    """The request queue of one station.
+
+    `send(step)` returns "" once the step is sent, the reason if it cannot be sent, or None to skip it.
+    """
 
     def __init__(
         self,
@@ -94,7 +104,10 @@ class Inquiries:
         ended: Callable[[Step, str], None],
         timeout_ns: int,
     ) -> None:
-        """`ended(step, fault)`: the fault is empty where it went well. `timeout_ns`: for an interrogation."""
+        """`ended(step, fault)` receives an empty error on success.
+
+        `timeout_ns` is the interrogation timeout.
+        """
         self.phase = Phase.NOTHING
         self.deadline_ns: int | None = None
         self._send: Final = send
@@ -106,25 +119,25 @@ class Inquiries:
         self._limit_ns = 0  # responses extend the deadline up to this time
 
     def __len__(self) -> int:
-        """How many steps wait or run."""
+        """Return the number of steps that are queued or in progress."""
         return len(self._waiting) + (self._current is not None)
 
     def ask(self, steps: list[Step], now_ns: int) -> None:
-        """Queue them; what waits already is not asked for twice."""
-        wanted = [step for step in steps if step not in self._waiting]
-        if len(self._waiting) + len(wanted) <= QUEUE_MAX:
-            self._waiting += wanted
+        """Queue the steps, except those that are already queued."""
+        new_steps = [step for step in steps if step not in self._waiting]
+        if len(self._waiting) + len(new_steps) <= QUEUE_MAX:
+            self._waiting += new_steps
         self._next(now_ns)
 
     def take(self, asdu: Asdu, now_ns: int) -> bool:
-        """An answer of one of the types that are asked; False where nothing like it is awaited."""
+        """Handle a confirmation or termination. Return False if no step of that type is in progress."""
         step = self._current
         if step is None or asdu.type_id != step.type_id:
             return False
         if asdu.cause == Cause.ACTIVATION_TERMINATION:
             if self.phase is not Phase.TERMINATION:
-                return True  # of the step before, which did not wait for it
-            self._end("refused at its end" if asdu.negative else "", now_ns)
+                return True  # belongs to the previous step, which did not wait for it
+            self._end("negative activation termination" if asdu.negative else "", now_ns)
         elif asdu.negative or asdu.cause >= Cause.UNKNOWN_TYPE:
             self._end(inquiry_refused(asdu.cause, type_id=step.type_id), now_ns)
         elif asdu.cause == Cause.ACTIVATION_CONFIRMATION and self.phase is Phase.CONFIRMATION:
@@ -135,18 +148,21 @@ class Inquiries:
         return True
 
     def heard(self, now_ns: int) -> None:
-        """Answers come in: the time for the end begins anew. Some stations answer and never confirm."""
+        """Extend the deadline because interrogated values are arriving.
+
+        Some stations send values without ever confirming.
+        """
         if self._current is not None and self._current.has_end:
             self.phase = Phase.TERMINATION
             self.deadline_ns = min(now_ns + self._timeout_ns, self._limit_ns)
 
     def on_deadline(self, now_ns: int) -> None:
-        """Whether the station took too long."""
+        """Fail the current step if it has timed out."""
         if self.deadline_ns is not None and now_ns >= self.deadline_ns:
-            self._end(f"no {self.phase.value} in time", now_ns)
+            self._end(f"timed out waiting for {self.phase.value}", now_ns)
 
     def forget(self) -> None:
-        """The link is gone."""
+        """Discard all steps after the link has gone down."""
         self._waiting.clear()
         self._current = None
         self.phase, self.deadline_ns = Phase.NOTHING, None
@@ -154,21 +170,21 @@ class Inquiries:
     def _next(self, now_ns: int) -> None:
         while self._current is None and self._waiting:
             step = self._waiting.popleft()
-            why = self._send(step)
-            if why is None:
+            reason = self._send(step)
+            if reason is None:
                 continue
-            if why:
-                self._ended(step, why)
+            if reason:
+                self._ended(step, reason)
                 continue
             self._current, self.phase = step, Phase.CONFIRMATION
             self.deadline_ns = now_ns + (self._timeout_ns if step.has_end else ANSWER_NS)
             self._limit_ns = now_ns + INTERROGATION_TIMEOUTS_MAX * self._timeout_ns
             self._began(step)
 
-    def _end(self, fault: str, now_ns: int) -> None:
+    def _end(self, error: str, now_ns: int) -> None:
         step = self._current
         assert step is not None
         self._current = None
         self.phase, self.deadline_ns = Phase.NOTHING, None
-        self._ended(step, fault)
+        self._ended(step, error)
         self._next(now_ns)

@@ -1,4 +1,7 @@
-"""What one station reports, as batches: a burst of ASDUs becomes one while their cause is of one kind."""
+"""Convert a station's reports to batches.
+
+Consecutive ASDUs with the same kind of cause are merged into one batch.
+"""
 
 from __future__ import annotations
 
@@ -33,15 +36,21 @@ _CAUSES: Final[Mapping[int, Cause]] = {
         range(Why.INTERROGATED_BY_STATION, Why.REQUESTED_BY_COUNTER_GROUP_4 + 1), Cause.INTERROGATION
     ),
 }
-"""Everything else is an event: spontaneous, or the return of a command."""
+"""Cause of transmission → batch cause.
+
+Any other cause is an event: spontaneous, or the return information of a command.
+"""
 MISSING: Final[Quality] = q.BAD | q.NO_SUCH_ADDRESS
-UNREAD: Final[Quality] = q.UNCERTAIN | q.STALE  # there is a newer value, which could not be understood
+UNREAD: Final[Quality] = q.UNCERTAIN | q.STALE  # a newer value exists but could not be decoded
 _NOT_YET_READ: Final[Quality] = q.BAD | q.NOT_YET_READ
 _OF_ANOTHER_TYPE: Final[Quality] = q.BAD | q.CONFIG_FAULT
 
 
 class Intake:
-    """One station's points. `take` ASDUs, then `gathered` has what they said, in order."""
+    """Decodes the values of one station's points.
+
+    Pass ASDUs to `take`; `gathered` then holds their values in order.
+    """
 
     def __init__(
         self,
@@ -52,41 +61,47 @@ class Intake:
         limits: Mapping[int, Limit] | None = None,
         deadbands: Sequence[float] = (),
     ) -> None:
-        """`objects`: for each family its addresses and their columns in the layout.
+        """`objects` maps each family to its addresses and their columns in the layout.
 
-        `deadbands`, by column: a periodic value that differs by no more from the last one is not repeated.
+        `deadbands` is indexed by column: a periodic value within the deadband of the previous one is dropped.
         """
         self.gathered: Final = EventBatcher(layout, limits=limits, deadbands=deadbands)
         self.unmapped: Final = UnmappedPoints(layout.device)
         self.periodic: Final = PeriodicPoints()
-        self.oldest_time_ns: int | None = None  # of the events taken last
+        self.oldest_time_ns: int | None = None  # oldest timestamp in the most recent event ASDU
         self._zone: Final = zone
         self._columns: Final = {
             type_id: objects.get(family.name, {}) for family in FAMILIES.values() for type_id in family.types
         }
         self._family_at: Final = {at: name for name, columns in objects.items() for at in columns}
-        self._column_at: Final = {at: one for columns in objects.values() for at, one in columns.items()}
+        self._column_at: Final = {
+            at: column for columns in objects.values() for at, column in columns.items()
+        }
         self._address_of: Final = {column: at for at, column in self._column_at.items()}
-        self._moved: set[int] | None = None  # columns with events while an interrogation runs
-        self._answered: set[int | None] = set()  # columns that came in an answer or in a period
-        self._mistaken: set[int] = set()  # addresses of another type than their tags'; were logged
+        self._moved: set[int] | None = None  # columns that had an event during the current interrogation
+        # columns received in an interrogation response or periodically
+        self._answered: set[int | None] = set()
+        self._mistaken: set[int] = set()  # addresses whose type mismatch has been logged
         self._interrogated: Final = InterrogatedPoints()
-        self._was_lost = False  # and all was shown as such
+        self._was_lost = False  # all points were marked as lost
 
-    # What the station is asked
+    # Interrogations
 
     def begin_interrogation(self, *, has_counters: bool = False) -> None:
-        """From now on an event counts as newer than what the interrogation says of its point.
+        """Start an interrogation.
 
-        Not of a counter: what was frozen for this question and what it reports by itself are both wanted.
+        Until it ends, an event takes precedence over the interrogated value of its point.
+
+        Counters are exempt: both the value frozen for this request and spontaneous reports are kept.
         """
         self._interrogated.begin()
         self._moved = None if has_counters else set()
 
     def missing(self) -> list[str]:
-        """Tags, each with its address, that the station did not tell of up to the end of an interrogation.
+        """Return the tags, with their addresses, that the station has not reported by the end of an
+        interrogation.
 
-        Counters and events of protection equipment are in none.
+        Counters and protection events are excluded, because a general interrogation never contains them.
         """
         points, seen = self.gathered.layout.points, self._answered | (self._moved or set())
         return [
@@ -99,67 +114,75 @@ class Intake:
         ]
 
     def give_up_interrogation(self) -> None:
-        """No answer will come any more: nothing is known of what did not come."""
+        """Abort the interrogation without marking any point as missing."""
         self._moved = None
         self._interrogated.end(None, is_whole=False)
 
     def end_interrogation(
-        self, question: Hashable, *, is_whole: bool, is_last: bool, received_ns: int, monotonic_ns: int
+        self, request: Hashable, *, is_whole: bool, is_last: bool, received_ns: int, monotonic_ns: int
     ) -> list[str]:
-        """Its last answer came: names of the tags that were in the last ones, and are missing now.
+        """End an interrogation and return the tags that earlier interrogations contained but that are now
+        missing.
 
-        `is_whole`: all of it could be understood. `is_last`: no other question is waiting.
+        `is_whole` means that the entire response could be decoded, and `is_last` that no other request is
+        queued.
         """
         self._moved = None
-        missing = self._interrogated.end(question, is_whole=is_whole)
+        missing = self._interrogated.end(request, is_whole=is_whole)
         self.gathered.begin(Cause.INTERROGATION, received_ns=received_ns, monotonic_ns=monotonic_ns)
         self.gathered.mark(missing | self._interrogated.missing, MISSING)
         if self._was_lost and is_last:
             self._was_lost = False
             count = len(self.gathered.layout)
             self.gathered.mark(
-                [one for one in range(count) if not self.gathered.is_known(one)], _NOT_YET_READ
+                [column for column in range(count) if not self.gathered.is_known(column)], _NOT_YET_READ
             )
         points = self.gathered.layout.points
         return [f"{points[column].tag} ({self._address_of[column]})" for column in sorted(missing)]
 
-    # What is known without a value
+    # Quality changes without a value
 
     def lost(self, *, received_ns: int, monotonic_ns: int) -> Batch:
-        """The way to the station is gone, and with it every value."""
+        """Return a batch that marks every value as lost because the link is down."""
         self._was_lost = True
         return self.gathered.lost(received_ns=received_ns, monotonic_ns=monotonic_ns)
 
     def end(self, quality: Quality, *, received_ns: int, monotonic_ns: int) -> None:
-        """The station is not there any more, on a link that does its work."""
+        """Set `quality` on all points because the station is unavailable although the link is up."""
         self._was_lost = True
         self.gathered.begin(Cause.INTERROGATION, received_ns=received_ns, monotonic_ns=monotonic_ns)
         self.gathered.mark(range(len(self.gathered.layout)), quality)
 
     def mark_overdue(self, *, received_ns: int, monotonic_ns: int) -> None:
-        """Mark the points as stale whose periodic transmission has stopped."""
+        """Mark points as stale if their periodic transmission has stopped."""
         if columns := self.periodic.take_overdue(monotonic_ns):
             self.gathered.begin(Cause.INTEGRITY, received_ns=received_ns, monotonic_ns=monotonic_ns)
             self.gathered.mark(columns, UNREAD)
 
     def doubt(self, addresses: Iterable[int], *, received_ns: int, monotonic_ns: int) -> bool:
-        """Something came of these objects that cannot be understood. False where no tag has any of them."""
+        """Mark these objects as stale because an update for them could not be decoded.
+
+        Return False if none of them has a tag.
+        """
         columns = {column for address in addresses if (column := self._column_at.get(address)) is not None}
         if columns:
             self.gathered.begin(Cause.EVENT, received_ns=received_ns, monotonic_ns=monotonic_ns)
             self.gathered.mark(columns, UNREAD)
-            if self._moved is not None:  # what an interrogation under way says may be older
+            if self._moved is not None:  # the response to an interrogation in progress may be older
                 self._moved |= {column for column in columns if self.gathered.is_known(column)}
         return bool(columns)
 
-    # What comes in
+    # Incoming values
 
     def take(self, asdu: Asdu, *, received_ns: int, monotonic_ns: int) -> None:
-        """Objects of a monitor type. Those that no tag has are counted; those of another type make it bad."""
+        """Handle an ASDU of a monitor type.
+
+        Objects without a tag are counted, and a type mismatch makes the tag bad.
+        """
         cause = _CAUSES.get(asdu.cause, Cause.EVENT)
         self.gathered.begin(cause, received_ns=received_ns, monotonic_ns=monotonic_ns)
-        known = self._columns[asdu.type_id]
-        columns = list(map(known.get, asdu.addresses))
+        column_by_address = self._columns[asdu.type_id]
+        columns = list(map(column_by_address.get, asdu.addresses))
         if asdu.cause == Why.PERIODIC:
             self.periodic.take_periodic(columns, monotonic_ns)
         elif self.periodic.periods_ns:
@@ -167,39 +190,43 @@ class Intake:
         read = FAMILY_OF[asdu.type_id].read(asdu.columns)
         count = len(columns)
         times: Sequence[int | None]
-        doubts: Sequence[Quality]
+        time_quality: Sequence[Quality]
         if LAYOUTS[asdu.type_id].fields[-1] != "time":
-            times, doubts = (None,) * count, (q.GOOD,) * count
+            times, time_quality = (None,) * count, (q.GOOD,) * count
         else:
-            times, doubts = self._read_times(asdu.columns[-1], received_ns)
+            times, time_quality = self._read_times(asdu.columns[-1], received_ns)
             if cause is Cause.EVENT:
                 self.oldest_time_ns = min([time for time in times if time is not None], default=None)
         values: Sequence[Value] = read.values
         quality, native = each(read.quality, count), each(read.native, count)
-        keep = self._kept(asdu, cause, columns, read, quality)
-        if keep is not None:
-            columns, values, quality = chosen(columns, keep), chosen(values, keep), chosen(quality, keep)
-            native, times, doubts = chosen(native, keep), chosen(times, keep), chosen(doubts, keep)
+        rows = self._kept(asdu, cause, columns, read, quality)
+        if rows is not None:
+            columns, values, quality = chosen(columns, rows), chosen(values, rows), chosen(quality, rows)
+            native, times, time_quality = (
+                chosen(native, rows),
+                chosen(times, rows),
+                chosen(time_quality, rows),
+            )
         self.gathered.add(
-            columns,  # type: ignore[arg-type]  # all of them are known by now
+            columns,  # type: ignore[arg-type]  # no column is None at this point
             values=values,
             quality=quality,
             native=native,
             times=times,
-            doubts=doubts,
+            doubts=time_quality,
         )
 
-    # Parts
+    # Helpers
 
     def _read_times(
         self, octets: Sequence[bytes], received_ns: int
     ) -> tuple[list[int | None], list[Quality]]:
         zone = self._zone
         if octets and len(octets[0]) == CP24_SIZE:
-            pairs = [zone.read_short(one, received_ns) for one in octets]
+            pairs = [zone.read_short(raw, received_ns) for raw in octets]
         else:
-            pairs = [zone.read(one) for one in octets]
-        return [time for time, _ in pairs], [doubt for _, doubt in pairs]
+            pairs = [zone.read(raw) for raw in octets]
+        return [time for time, _ in pairs], [time_quality for _, time_quality in pairs]
 
     def _kept(
         self,
@@ -209,20 +236,21 @@ class Intake:
         read: Read,
         quality: Sequence[Quality],
     ) -> list[int] | None:
-        """Rows that are passed on; None for all of them."""
-        is_whole = None not in columns
-        if not is_whole:
+        """Return the indices of the rows to pass on, or None for all rows."""
+        all_mapped = None not in columns
+        if not all_mapped:
             self._note_unmapped(asdu, columns)
-        is_answer = cause is Cause.INTERROGATION and asdu.cause != Why.REQUEST
-        self._interrogated.take(columns, is_answer=is_answer)
+        is_response = cause is Cause.INTERROGATION and asdu.cause != Why.REQUEST
+        self._interrogated.take(columns, is_answer=is_response)
         if cause is Cause.EVENT:
             if self._moved is not None:
                 self._moved.update([column for column in columns if column is not None])
-            return None if is_whole else [row for row, column in enumerate(columns) if column is not None]
+            return None if all_mapped else [row for row, column in enumerate(columns) if column is not None]
         if cause is Cause.INTERROGATION:
             self._answered.update(columns)
-            moved = None if asdu.cause == Why.REQUEST else self._moved  # what was read is newer than both
-            if is_whole and not moved:
+            # the response to a read command is newer than both the event and the interrogation
+            moved = None if asdu.cause == Why.REQUEST else self._moved
+            if all_mapped and not moved:
                 return None
             return [
                 row
@@ -244,13 +272,14 @@ class Intake:
             if family is None:
                 continue
             if address in self._mistaken:
-                if not self.gathered.is_known(self._column_at[address]):  # it was lost, and is back
+                # the point was marked as lost and is reported again
+                if not self.gathered.is_known(self._column_at[address]):
                     self.gathered.mark([self._column_at[address]], _OF_ANOTHER_TYPE)
             else:
                 self._mistaken.add(address)  # at most one for each tag
                 self.gathered.mark([self._column_at[address]], _OF_ANOTHER_TYPE)
                 _log.warning(
-                    "station reports another type than the tag has: the tag is bad",
+                    "type reported by the station does not match the tag; the tag is set to bad quality",
                     extra={
                         "device": self.gathered.layout.device,
                         "address": address,

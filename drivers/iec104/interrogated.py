@@ -1,4 +1,7 @@
-"""Which points the interrogations of a station have: what was in one before and is no more is missing."""
+"""Track which points a station's interrogations contain.
+
+A point that appeared in one before and no longer does is missing.
+"""
 
 from __future__ import annotations
 
@@ -7,40 +10,47 @@ from typing import Final
 
 
 class InterrogatedPoints:
-    """By column of the station's layout. It may leave some out that it reports in other ways."""
+    """The points seen in interrogations, by layout column.
+
+    A station may omit points that it reports in other ways.
+    """
 
     def __init__(self) -> None:
-        self._in: Final[dict[Hashable, set[int]]] = {}  # by question: what its answers have had
-        self._heard: set[int] | None = None  # since the question was asked, for whatever cause
+        # by request: the columns that its responses have contained
+        self._in: Final[dict[Hashable, set[int]]] = {}
+        self._heard: set[int] | None = None  # columns received since the request was sent, with any cause
         self._answered: set[int] = set()
         self.missing: set[int] = set()
 
     def begin(self) -> None:
-        """A question goes out."""
+        """Start tracking a new interrogation."""
         self._heard, self._answered = set(), set()
 
     def take(self, columns: Iterable[int | None], *, is_answer: bool) -> None:
-        """Values of these points came."""
+        """Record that values arrived for these columns."""
         if self._heard is None and not self.missing:
             return
-        found = {column for column in columns if column is not None}
-        if self.missing & found:
-            self.missing -= found
-            if not is_answer:  # it is there, and in no interrogation any more
-                for known in self._in.values():
-                    known -= found
+        columns_seen = {column for column in columns if column is not None}
+        if self.missing & columns_seen:
+            self.missing -= columns_seen
+            if not is_answer:  # the point exists but is no longer part of any interrogation
+                for expected in self._in.values():
+                    expected -= columns_seen
         if self._heard is not None:
-            self._heard |= found
+            self._heard |= columns_seen
             if is_answer:
-                self._answered |= found
+                self._answered |= columns_seen
 
-    def end(self, question: Hashable, *, is_whole: bool) -> set[int]:
-        """Columns that are missing from now on. `is_whole`: it came to its end, and all could be read."""
-        heard, self._heard = self._heard, None
-        if heard is None or not is_whole:
+    def end(self, request: Hashable, *, is_whole: bool) -> set[int]:
+        """End an interrogation and return the columns that are newly missing.
+
+        `is_whole` means that it completed and was fully decoded.
+        """
+        received, self._heard = self._heard, None
+        if received is None or not is_whole:
             return set()
-        known = self._in.setdefault(question, set())
-        missing = known - heard - self.missing
-        known |= self._answered
+        expected = self._in.setdefault(request, set())
+        missing = expected - received - self.missing
+        expected |= self._answered
         self.missing |= missing
         return missing

@@ -1,6 +1,7 @@
-"""What users write for an IEC 60870-5-104 link: where the station is, and what both ends agreed on.
+"""Configuration model of an IEC 60870-5-104 link: the station's address and the parameters that both ends
+must agree on.
 
-What both roles share is in `Agreement`.
+`Agreement` holds the settings that client and server share.
 """
 
 from __future__ import annotations
@@ -22,8 +23,8 @@ from gateway.config.values import Duration, FileRef, HostPort, Text, duration_te
 from gateway.core.errors import Problem
 
 PORT: Final = 2404  # IANA iec-104
-PORT_TLS: Final = 19998  # as lib60870 and the manuals of several devices have it
-HOSTS_MAX: Final = 8  # connections of one redundancy group
+PORT_TLS: Final = 19998  # as used by lib60870 and in the manuals of several devices
+HOSTS_MAX: Final = 8  # maximum connections in one redundancy group
 
 
 def _zone(value: object) -> str:
@@ -40,7 +41,7 @@ def _host(value: object, info: ValidationInfo) -> HostPort:
     default = PORT_TLS if info.data.get("transport") == "tls" else PORT
     address = value if isinstance(value, HostPort) else host_port(value, default)
     if not address.port:
-        raise fault("the port 0", "a port from 1 to 65535")
+        raise fault("port 0", "a port from 1 to 65535")
     return address
 
 
@@ -49,53 +50,63 @@ ZoneField = Annotated[str, PlainValidator(_zone), WithJsonSchema({"type": "strin
 
 
 class AsduSizes(Model):
-    """Octets of addresses in an ASDU. IEC 60870-5-104 has 2, 2 and 3."""
+    """Field sizes of an ASDU, in octets. IEC 60870-5-104 specifies 2, 2 and 3."""
 
-    cause: Literal[1, 2] = Field(2, description="Octets of the cause of transmission; 1: no originator.")
-    common_address: Literal[1, 2] = Field(2, description="Octets of the common address.")
-    object_address: Literal[1, 2, 3] = Field(3, description="Octets of an information object's address.")
-    asdu: int = Field(249, ge=32, le=249, description="Most octets of one ASDU.")
+    cause: Literal[1, 2] = Field(
+        2, description="Size of the cause of transmission in octets; 1 omits the originator address."
+    )
+    common_address: Literal[1, 2] = Field(2, description="Size of the common address in octets.")
+    object_address: Literal[1, 2, 3] = Field(
+        3, description="Size of the information object address in octets."
+    )
+    asdu: int = Field(249, ge=32, le=249, description="Maximum size of an ASDU in octets.")
 
 
 class Agreement(Model):
-    """What controlling and controlled station have to agree on (clause 9 of the standard)."""
+    """Parameters that the controlling and the controlled station must agree on (clause 9 of the standard)."""
 
     k: int = Field(
-        12, ge=1, le=WINDOW_MAX, description="How many I frames may be sent without acknowledgement."
+        12, ge=1, le=WINDOW_MAX, description="Maximum number of I frames sent without acknowledgement."
     )
     w: int = Field(
-        8, ge=1, le=WINDOW_MAX, description="After how many I frames they are acknowledged at the latest."
+        8,
+        ge=1,
+        le=WINDOW_MAX,
+        description="Maximum number of I frames received before an acknowledgement is sent.",
     )
     t0_ns: Annotated[int, Duration("1s", "255s")] = Field(
-        "30s", validate_default=True, alias="t0", description="Longest time for a connection to open."
+        "30s", validate_default=True, alias="t0", description="Timeout for establishing a connection."
     )
     t1_ns: Annotated[int, Duration("1s", "255s")] = Field(
-        "15s", validate_default=True, alias="t1", description="Longest wait for an acknowledgement."
+        "15s", validate_default=True, alias="t1", description="Timeout for an acknowledgement."
     )
     t2_ns: Annotated[int, Duration("1s", "255s")] = Field(
-        "10s", validate_default=True, alias="t2", description="Acknowledge within this time; below t1."
+        "10s",
+        validate_default=True,
+        alias="t2",
+        description="Maximum delay before received frames are acknowledged; must be less than t1.",
     )
     t3_ns: Annotated[int, Duration("1s", "48h")] = Field(
-        "20s", validate_default=True, alias="t3", description="Silence after which a test frame is sent."
+        "20s", validate_default=True, alias="t3", description="Idle time after which a test frame is sent."
     )
     time_zone: ZoneField = Field(
         "UTC",
-        description="Zone of the time tags: UTC, local (this machine's), a name such as Europe/Berlin, or "
-        "an offset such as +01:00 for stations that stay in winter time.",
+        description="Time zone of the time tags: UTC, local (this machine's), a name such as Europe/Berlin, "
+        "or an offset such as +01:00 for stations that do not observe daylight saving time.",
     )
     sizes: AsduSizes = Field(
         default_factory=defaults(AsduSizes),
-        description="Octets of addresses, if they differ from the standard.",
+        description="Sizes of the address fields, if they differ from the standard.",
     )
 
     def agreement_problems(self) -> Iterable[Problem]:
-        """What single fields cannot show."""
+        """Yield the problems that involve more than one field."""
         if self.t2_ns >= self.t1_ns:
-            found = f"t2 {duration_text(self.t2_ns)} with t1 {duration_text(self.t1_ns)}"
-            yield Problem(("t2",), found, "t2 below t1, or the other end gives up first")
+            actual = f"t2 {duration_text(self.t2_ns)} with t1 {duration_text(self.t1_ns)}"
+            yield Problem(("t2",), actual, "t2 less than t1, otherwise the peer times out first")
 
     def settings(self, acknowledgement: Acknowledgement, *, queue_max: int = 1024) -> Settings:
-        """For a session."""
+        """Return the settings for a session."""
         return Settings(
             k=self.k,
             w=self.w,
@@ -108,7 +119,7 @@ class Agreement(Model):
         )
 
     def codec(self) -> Codec:
-        """For a session."""
+        """Return the ASDU codec for a session."""
         sizes = self.sizes
         return Codec(
             Sizes(
@@ -126,31 +137,31 @@ class Iec104Link(Agreement, Link):
     driver: Literal["iec104"] = Field(description="The protocol of the link.")
     role: Literal["client"] = Field(
         "client",
-        description="client: the gateway is the controlling station. `role: server` has other keys.",
+        description="client: the gateway is the controlling station. `role: server` takes different keys.",
     )
     transport: Literal["tcp", "tls"] = Field("tcp", description="tcp, or tls (IEC 62351-3).")
     host: HostField = Field(
-        description=f"Address and port of the station; without a port {PORT}, with tls {PORT_TLS}. IPv6 in "
-        "brackets."
+        description=f"Address and port of the station. The default port is {PORT}, or {PORT_TLS} with tls. "
+        "Put an IPv6 address in brackets."
     )
     standby: list[HostField] = Field(
         default_factory=list,
         max_length=HOSTS_MAX - 1,
-        description="Further addresses of the same station. A connection to each stays open. One carries "
-        "the data, and another takes over if it fails (a redundancy group).",
+        description="Further addresses of the same station (a redundancy group). A connection to each stays "
+        "open. One carries the data, and the link fails over to another if it is lost.",
     )
     acknowledge: Literal["committed", "received"] = Field(
         "committed",
-        description="When data are acknowledged. committed: after they are on disk; received: at once, so "
-        "that a power cut can lose some.",
+        description="When received data is acknowledged. committed: after it is on disk; received: "
+        "immediately, so a power failure can lose data.",
     )
     originator: int = Field(
         0, ge=0, le=255, description="Originator address in commands and requests; 0: not used."
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="File with the CA certificates that verify the station (PEM). Default: the system's. "
-        "Only with tls, like the next three.",
+        description="File with the CA certificates that verify the station (PEM). Default: the system's CA "
+        "certificates. Requires tls, as do the next three keys.",
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None, description="File with the gateway's certificate (PEM)."
@@ -159,10 +170,10 @@ class Iec104Link(Agreement, Link):
         None, description="File with the private key of this certificate (PEM)."
     )
     server_name: Text | None = Field(
-        None, min_length=1, description="Name in the station's certificate. Default: the host."
+        None, min_length=1, description="Name expected in the station's certificate. Default: the host."
     )
     reconnect: Reconnect = Field(
-        default_factory=defaults(Reconnect), description="Waits between attempts to connect."
+        default_factory=defaults(Reconnect), description="Delays between connection attempts."
     )
 
     def wire(self) -> str | None:

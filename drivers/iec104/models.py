@@ -1,4 +1,4 @@
-"""What users write for IEC 60870-5-104, as `gateway.config` wants it."""
+"""The IEC 60870-5-104 configuration models, bundled for `gateway.config`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""A connection of its own to one station, for tools: ask, and hear what comes until it is enough."""
+"""A dedicated, short-lived connection to one station, which tools use to send requests and read the
+responses.
+"""
 
 from __future__ import annotations
 
@@ -20,17 +22,19 @@ from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from gateway.core.transfer_time import SLOWEST_BYTES_PER_S
 
-HEARD_MAX: Final = 100_000  # ASDUs that nobody took yet; more end the connection
-# Limit (IEC 104): Time for one request of `gateway probe`, plus a second for each 50 bytes of a file.
+HEARD_MAX: Final = 100_000  # limit on unread ASDUs; exceeding it closes the connection
+# Limit (IEC 104): Duration of one `gateway probe` request, plus one second for every 50 bytes of a file.
 # Beyond: The command fails.
 # Value: {} times its timeout
 REQUEST_TIMEOUTS_MAX: Final = 120
 
 
 class OneShotClient:
-    """The pump's owner. Use as a context: entering opens the link and starts data transfer.
+    """A client for tools, and the owner of its pump.
 
-    Raises `LinkError` in words wherever the station is not there, or gives up.
+    Entering it as a context manager connects and starts data transfer.
+
+    Raises `LinkError` with a human-readable message if the station is unreachable or disconnects.
     """
 
     def __init__(
@@ -39,9 +43,9 @@ class OneShotClient:
         *,
         clock: Clock,
         tls: ssl.SSLContext | None = None,
-        tell: Callable[[str], None] = lambda _words: None,
+        tell: Callable[[str], None] = lambda _message: None,
     ) -> None:
-        """`tell(words)`: what came and cannot be understood."""
+        """`tell` is called with a message for each frame that cannot be decoded."""
         host = link.host
         self.session: Final = Session(
             Role.CONTROLLING, link.settings(Acknowledgement.ON_RECEIPT), link.codec()
@@ -52,11 +56,11 @@ class OneShotClient:
         self._tell: Final = tell
         self._pump: Pump | None = None
         self._heard: Final[asyncio.Queue[Asdu | str]] = asyncio.Queue(HEARD_MAX)
-        self._started: asyncio.Future[str] | None = None  # with why not; empty where it did
+        self._started: asyncio.Future[str] | None = None  # resolves to the failure reason, or "" on success
 
     @property
     def address(self) -> str:
-        """Where it leads, for people."""
+        """The station's address, for display."""
         return self._opener.address
 
     async def __aenter__(self) -> Self:
@@ -65,7 +69,7 @@ class OneShotClient:
         try:
             reason = await self._started
             if reason:
-                raise LinkError(f"{self.address}: {reason}, before data transfer began")
+                raise LinkError(f"{self.address}: {reason}, before data transfer started")
         except BaseException:
             await self.close()
             raise
@@ -75,19 +79,19 @@ class OneShotClient:
         await self.close()
 
     async def close(self) -> None:
-        """Close it."""
+        """Close the connection."""
         pump, self._pump = self._pump, None
         await close_once(self._opener, pump)
 
     def send(self, asdu: Asdu) -> None:
-        """Send it now. Raises `LinkError` where the connection is gone."""
+        """Send an ASDU immediately. Raises `LinkError` if the connection is closed."""
         if self._pump is None or self._pump.lost.done():
-            raise LinkError(f"{self.address}: the connection is gone")
+            raise LinkError(f"{self.address}: connection closed")
         self.session.send(asdu, token=None)
         self._pump.flush()
 
     async def heard(self, within_s: float) -> AsyncIterator[Asdu]:
-        """What comes, one after the other, until nothing came for so long. Raises `LinkError`."""
+        """Yield received ASDUs until none arrives for `within_s` seconds. Raises `LinkError`."""
         while (asdu := await self._next(within_s)) is not None:
             yield asdu
 
@@ -99,10 +103,10 @@ class OneShotClient:
         `file_bytes()` extends the deadline of the whole request. Raises `LinkError`, also at that deadline.
         """
         now_s = asyncio.get_running_loop().time
-        begun_s = responded_s = now_s()
+        started_s = responded_s = now_s()
         while (left_s := responded_s + within_s - now_s()) > 0:
             limit_s = REQUEST_TIMEOUTS_MAX * within_s + file_bytes() / SLOWEST_BYTES_PER_S
-            if now_s() - begun_s > limit_s:
+            if now_s() - started_s > limit_s:
                 raise LinkError(f"{self.address}: the response is still incomplete after {limit_s:.0f} s")
             if (asdu := await self._next(left_s)) is None:
                 return
@@ -113,28 +117,28 @@ class OneShotClient:
     async def _next(self, within_s: float) -> Asdu | None:
         try:
             async with asyncio.timeout(within_s):
-                found = await self._heard.get()
+                item = await self._heard.get()
         except TimeoutError:
             return None
-        if isinstance(found, str):
-            raise LinkError(f"{self.address}: {found}")
-        return found
+        if isinstance(item, str):
+            raise LinkError(f"{self.address}: {item}")
+        return item
 
     # gateway.aio.pump.Owner
 
     def link_up(self) -> None:
-        """Begin with data transfer."""
+        """Start the session and request data transfer."""
         self.session.connected(self._clock.monotonic_ns())
         self.session.start()
 
     def link_events(self, events: list[Event]) -> None:
-        """Keep the ASDUs for whoever asks."""
+        """Queue the received ASDUs for the caller."""
         for event in events:
             if isinstance(event, Ignored) or (isinstance(event, Received) and event.fault):
-                self._tell(f"not understood: {event.fault}: {event.octets.hex(' ')}")
+                self._tell(f"cannot decode frame: {event.fault}: {event.octets.hex(' ')}")
             elif isinstance(event, Received):
                 if self._heard.full():
-                    self._drop(f"{HEARD_MAX} ASDUs wait to be looked at")
+                    self._drop(f"receive queue is full ({HEARD_MAX} ASDUs)")
                     return
                 self._heard.put_nowait(event.asdu)
             elif isinstance(event, Started) and self._started is not None and not self._started.done():
@@ -143,10 +147,10 @@ class OneShotClient:
                 self._drop(f"no {event.expected} within {event.waited_ns / 1e9:.0f} s")
 
     def link_closing(self) -> None:
-        """Nothing is said last."""
+        """Send nothing before closing."""
 
     def link_down(self, reason: str) -> None:
-        """Whoever waits is told."""
+        """Pass the reason for the disconnect to any waiting caller."""
         if self._started is not None and not self._started.done():
             self._started.set_result(reason)
         if not self._heard.full():

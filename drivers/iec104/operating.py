@@ -1,4 +1,4 @@
-"""Commands of a client: directly, or selected and then executed. The gatekeeper judges each of them."""
+"""Handle a client's commands, direct or select-before-operate. The command service authorises each one."""
 
 from __future__ import annotations
 
@@ -21,15 +21,19 @@ from gateway.core.single import shortest_singles
 from gateway.core.tasks import Launch
 
 CROWDED: Final = "too many commands"
-UNDER_WAY_MAX: Final = 32  # commands of one client, and as many selections; one more is refused
+# limit on one client's commands in progress, and on its selections; further ones are rejected
+UNDER_WAY_MAX: Final = 32
 _DONE: Final = frozenset({Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED})
 
 Reply: TypeAlias = Callable[..., None]
-"""(the client's ASDU, cause, negative=…, reason=…): mirror it"""
+"""Mirrors a request back to the client: (the client's ASDU, cause, negative=…, reason=…)"""
 
 
 class Selection(msgspec.Struct, eq=False):
-    """An object that a client selected. `id`: the gatekeeper's, empty until it answered."""
+    """An object that a client has selected.
+
+    `id` comes from the command service and is empty until it responds.
+    """
 
     type_id: int
     value: Value
@@ -38,7 +42,7 @@ class Selection(msgspec.Struct, eq=False):
 
 
 class Operator:
-    """The commands of one connection."""
+    """Handles the commands of one connection."""
 
     def __init__(
         self,
@@ -51,9 +55,9 @@ class Operator:
         select_ns: int,
         returns: dict[tuple[int, int], int],
     ) -> None:
-        """`select_ns`: how long a selection holds. `now_ns`: the monotonic clock.
+        """`select_ns` is how long a selection stays valid, and `now_ns` is the monotonic clock.
 
-        `returns`: where it is noted which objects were commanded, and when.
+        `returns` records which objects were commanded, and when.
         """
         self._returns: Final = returns
         self._command_service: Final = command_service
@@ -66,13 +70,13 @@ class Operator:
         self.under_way = 0
 
     def take(self, asdu: Asdu, served: ServedObject) -> None:
-        """A command for an object that takes such a one; its cause is activation or deactivation."""
+        """Handle an activation or deactivation for an object that accepts this command type."""
         value = commanded(asdu, served)
         if asdu.cause == Cause.DEACTIVATION:
             self._deactivate(asdu, served)
         elif value is None:
             self._refuse(asdu, _REASONS[RefusalCause.VALUE])
-        elif asdu.test:  # answered, and nothing is done
+        elif asdu.test:  # a test command is confirmed but not executed
             self._reply(asdu, Cause.ACTIVATION_CONFIRMATION)
         elif self.under_way >= UNDER_WAY_MAX or len(self._selections) >= UNDER_WAY_MAX:
             self._refuse(asdu, CROWDED)
@@ -85,13 +89,16 @@ class Operator:
         self._reply(asdu, Cause.ACTIVATION_CONFIRMATION, negative=True, reason=reason)
 
     def close(self) -> None:
-        """The client is gone: its selections are cancelled. Commands under way go on: they were taken."""
+        """Cancel the client's selections after it has disconnected.
+
+        Commands in progress were already accepted and continue.
+        """
         for selection in self._selections.values():
             self._cancel(selection)
         self._selections.clear()
 
     def expire(self) -> None:
-        """Cancel selections whose time is over. Call it each second."""
+        """Cancel expired selections. Call this once per second."""
         now_ns = self._now_ns()
         for served, selection in list(self._selections.items()):
             if selection.until_ns <= now_ns:
@@ -100,7 +107,7 @@ class Operator:
     # Select before operate
 
     def _select(self, asdu: Asdu, served: ServedObject, value: Value) -> None:
-        self._forget(served)  # a new selection takes the place of the one before
+        self._forget(served)  # a new selection replaces the previous one
         selection = Selection(asdu.type_id, value, self._now_ns() + self._select_ns)
         self._selections[served] = selection
         self.under_way += 1
@@ -117,7 +124,7 @@ class Operator:
             is_selected = result.outcome is Outcome.ACCEPTED
             if is_selected:
                 selection.id = result.id
-                if self._selections.get(served) is not selection:  # given up meanwhile
+                if self._selections.get(served) is not selection:  # cancelled in the meantime
                     is_selected = False
                     await self._command_service.cancel(result.id)
         finally:
@@ -160,10 +167,14 @@ class Operator:
     async def _send_to_device(
         self, asdu: Asdu, served: ServedObject, value: Value, selection: Selection | None
     ) -> None:
-        """Confirmed with its outcome: what the device refused, or did not answer, is refused here too."""
-        point, place = served.point, (served.common_address, served.address)
-        self._returns.pop(place, None)  # the newest stands last
-        self._returns[place] = self._now_ns()  # at once: the change may come before the confirmation
+        """Execute a command and confirm it according to its outcome.
+
+        The confirmation is negative if the device rejected it or did not respond.
+        """
+        point, key = served.point, (served.common_address, served.address)
+        self._returns.pop(key, None)  # keep the newest entry last
+        # record it now, because the change may arrive before the confirmation
+        self._returns[key] = self._now_ns()
         result: CommandResult | None = None
         try:
             result = await self._command_service.command(
@@ -181,7 +192,7 @@ class Operator:
             if is_done:
                 self._reply(asdu, Cause.ACTIVATION_TERMINATION)
             else:
-                self._returns.pop(place, None)
+                self._returns.pop(key, None)
 
 
 _REASONS: Final[Mapping[RefusalCause, str]] = MappingProxyType(
@@ -194,7 +205,10 @@ _REASONS: Final[Mapping[RefusalCause, str]] = MappingProxyType(
         RefusalCause.OFFLINE: "device offline",
     }
 )
-"""What negative confirmations are counted under: the protocol has one answer for all of them."""
+"""The labels under which negative confirmations are counted.
+
+The protocol itself does not distinguish the reasons.
+"""
 
 
 def _reason(result: CommandResult | None) -> str:
@@ -203,7 +217,10 @@ def _reason(result: CommandResult | None) -> str:
 
 
 def is_select(asdu: Asdu) -> bool:
-    """Whether a command selects (S/E). Bitstrings have no such bit: they are executed."""
+    """Return whether a command has the select bit (S/E) set.
+
+    Bitstring commands have no such bit and are always executed.
+    """
     if COMMAND_OF[asdu.type_id].name == "bitstring":
         return False
     has_qos = "qos" in LAYOUTS[asdu.type_id].fields
@@ -211,7 +228,9 @@ def is_select(asdu: Asdu) -> bool:
 
 
 def commanded(asdu: Asdu, served: ServedObject) -> Value:
-    """The value that a command writes, as the point has it; None for one that is not permitted."""
+    """Return the value that a command writes, converted to the point's type, or None if it is
+    not permitted.
+    """
     family, raw = COMMAND_OF[asdu.type_id].name, asdu.columns[0][0]
     kind = served.point.type
     if family in {"single", "double", "step"}:
@@ -230,8 +249,8 @@ def commanded(asdu: Asdu, served: ServedObject) -> Value:
         number *= served.scale
     if kind is ValueType.FLOAT:
         return float(number)
-    whole = round(number)
-    return whole if abs(whole - number) < _WHOLE else None
+    rounded = round(number)
+    return rounded if abs(rounded - number) < _WHOLE else None
 
 
-_WHOLE: Final = 1e-6  # what a whole number may be off for having been multiplied
+_WHOLE: Final = 1e-6  # rounding error that is tolerated in an integer after scaling

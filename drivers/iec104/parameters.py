@@ -1,7 +1,7 @@
-"""Parameters that control centres load for measured values: thresholds of what is reported to them.
+"""Parameters that control centres load for measured values, in particular reporting thresholds.
 
-Each group of clients has its own, so that none decides what another one is told. They last as long as the
-server: after a restart every change is reported until a threshold is loaded again.
+Each client group has its own parameters, so that one group cannot affect what another receives. They are not
+persisted: after a restart, every change is reported until a threshold is loaded again.
 """
 
 from __future__ import annotations
@@ -23,21 +23,25 @@ MEASURED: Final[Mapping[int, Family]] = MappingProxyType(
         TypeId.P_ME_NC_1: FAMILY_OF[TypeId.M_ME_NC_1],
     }
 )
-"""Whose objects a type of parameter is for."""
+"""The family of measured values to which each parameter type applies."""
 _Key: TypeAlias = tuple[int, int]
 """(common address, address)"""
 
 
 class Parameters:
-    """Those of one group. At most one of each kind for an exposed object; numbers are those on the wire."""
+    """The parameters of one client group: at most one of each kind per exposed object, in wire units."""
 
     def __init__(self) -> None:
         self._loaded: Final[dict[tuple[_Key, Parameter], float]] = {}
-        self._last: Final[dict[_Key, tuple[Any, ...]]] = {}  # reported under a threshold
-        self.thresholds: Final[dict[_Key, float]] = {}  # in operation
+        # last reported fields of each object that has a threshold
+        self._last: Final[dict[_Key, tuple[Any, ...]]] = {}
+        self.thresholds: Final[dict[_Key, float]] = {}  # the active thresholds
 
     def load(self, served: ServedObject, value: float, qualifier: int) -> int | None:
-        """Keep one: the qualifier that now holds, or None where it cannot be. Only thresholds operate."""
+        """Store a parameter and return the resulting qualifier, or None if it is rejected.
+
+        Only thresholds take effect.
+        """
         kind, key = qualifier & KPA_MASK, (served.common_address, served.address)
         if kind not in _KINDS or not math.isfinite(value):
             return None
@@ -51,7 +55,10 @@ class Parameters:
         return kind | qualifier & NOT_IN_OPERATION
 
     def activate(self, common_address: int, address: int, *, is_on: bool) -> bool:
-        """Thresholds that were loaded, of one object or with 0 of the station; False where there are none."""
+        """Activate or deactivate the loaded threshold of one object, or of the whole station for address 0.
+
+        Return False if there is none.
+        """
         keys = [
             key
             for key, kind in self._loaded
@@ -62,21 +69,22 @@ class Parameters:
         return bool(keys)
 
     def is_news(self, served: ServedObject, fields: tuple[Any, ...], *, is_awaited: bool) -> bool:
-        """Whether to report a value (`fields` without a time): further from the last one than the threshold,
-        of another quality, or awaited."""
+        """Return whether to report a value: it differs from the last one by more than the threshold, its
+        quality changed, or `is_awaited` is set. `fields` excludes the timestamp.
+        """
         key = (served.common_address, served.address)
         threshold = self.thresholds.get(key)
         if threshold is None:
             return True
         last = self._last.get(key)
         is_same = last is not None and last[1:] == fields[1:] and abs(fields[0] - last[0]) <= threshold
-        if is_same and not is_awaited:  # never the same: NaN
+        if is_same and not is_awaited:  # NaN never counts as unchanged
             return False
         self._last[key] = fields
         return True
 
     def _operate(self, key: _Key, *, is_on: bool) -> None:
-        self._last.pop(key, None)  # the next value is reported, whatever came before
+        self._last.pop(key, None)  # the next value is always reported
         if is_on:
             self.thresholds[key] = self._loaded[key, Parameter.THRESHOLD]
         else:

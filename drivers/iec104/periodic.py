@@ -8,19 +8,24 @@ from typing import Final
 from gateway.pipeline.flow.image import stale_after_ns
 
 CHECK_EVERY_NS: Final = 1_000_000_000
-_PERIOD_MIN_NS: Final = 100_000_000  # values closer together are one burst, and show no period
+# values closer together than this belong to one burst and do not indicate a period
+_PERIOD_MIN_NS: Final = 100_000_000
 
 
 class PeriodicPoints:
-    """The periods of one station's points, by column. The protocol does not state them: they are measured.
+    """The transmission periods of one station's points, by column.
 
-    Cause 1 says that a point is periodic, so two transmissions are enough and no `CycleEstimate` is needed.
+    They are measured, because the protocol does not state them.
+
+    Cause 1 marks a point as periodic, so two transmissions are enough and no `CycleEstimate` is needed.
     """
 
     def __init__(self) -> None:
-        self.periods_ns: Final[dict[int | None, int]] = {}  # at most one for each tag, as the next two
-        self._periodic_ns: Final[dict[int | None, int]] = {}  # when each last came periodically
-        self._received_ns: Final[dict[int | None, int]] = {}  # when each last came for another cause
+        self.periods_ns: Final[dict[int | None, int]] = {}  # at most one entry per tag, as in the next two
+        # time of each point's last periodic transmission
+        self._periodic_ns: Final[dict[int | None, int]] = {}
+        # time of each point's last transmission with another cause
+        self._received_ns: Final[dict[int | None, int]] = {}
 
     def take_periodic(self, columns: Sequence[int | None], now_ns: int) -> None:
         """Record the points of one periodic ASDU. None stands for an object without a tag."""
@@ -31,11 +36,11 @@ class PeriodicPoints:
         self._periodic_ns.update(dict.fromkeys(columns, now_ns))
 
     def take_other(self, columns: Sequence[int | None], now_ns: int) -> None:
-        """Record points that came for another cause, which makes them as fresh."""
+        """Record points that arrived with another cause, which also refreshes them."""
         self._received_ns.update(dict.fromkeys(columns, now_ns))
 
     def restart(self, now_ns: int) -> None:
-        """Start the wait anew, because data transfer has started. The pause is not a period."""
+        """Restart the timers when data transfer starts, so that the pause is not measured as a period."""
         self._periodic_ns.clear()
         self._received_ns.update(dict.fromkeys(self.periods_ns, now_ns))
 

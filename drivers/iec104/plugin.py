@@ -1,4 +1,4 @@
-"""The parts of the IEC 60870-5-104 driver, each imported when it is needed."""
+"""The plug-in entry point of the IEC 60870-5-104 driver. Each part is imported on demand."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class Iec104Plugin(DriverPlugin):
-    """See `gateway.core.plugin`."""
+    """The IEC 60870-5-104 driver plug-in; see `gateway.core.plugin`."""
 
     contract = 1
 

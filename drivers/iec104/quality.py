@@ -1,7 +1,7 @@
-"""Quality descriptors and our quality, both ways: QDS, SIQ, DIQ, QDP and the flags of a counter.
+"""Conversion between gateway quality and the quality descriptors QDS, SIQ, DIQ, QDP and counter flags.
 
-What our quality has no word for (EI of protection events, CA and CY of counters) is kept beside the value, as
-the protocol's own bits, and goes back from there: a value that passes through loses none of them.
+Flags that have no equivalent in gateway quality (EI of protection events, CA and CY of counters) are stored
+with the value as native bits and restored from there, so a value that passes through the gateway keeps them.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ COUNTER_FLAGS: Final = int(CounterFlag.IV | CounterFlag.CA | CounterFlag.CY)  # 
 
 _MEANINGS: Final = (
     (Flag.IV, q.BAD | q.INVALID),
-    (Flag.NT, q.UNCERTAIN | q.STALE),  # not topical: not refreshed in time, or not there
+    (Flag.NT, q.UNCERTAIN | q.STALE),  # not topical: not updated in time, or unavailable
     (Flag.SB, q.UNCERTAIN | q.SUBSTITUTED),
     (Flag.BL, q.UNCERTAIN | q.BLOCKED),
     (Flag.OV, q.UNCERTAIN | q.OVERFLOW),
@@ -37,22 +37,22 @@ def _quality(octet: int) -> Quality:
 
 
 QUALITIES: Final = tuple([_quality(octet & VALUE_FLAGS) for octet in range(256)])
-"""By the octet of any descriptor whose other bits are masked off."""
+"""Gateway quality, indexed by a descriptor octet with its non-quality bits masked off."""
 COUNTER_QUALITIES: Final = tuple(
     [q.BAD | q.INVALID if octet & CounterFlag.IV else q.GOOD for octet in range(256)]
 )
-"""By the last octet of a binary counter reading."""
+"""Gateway quality, indexed by the last octet of a binary counter reading."""
 
 
 def descriptor(quality: Quality, *, allowed: int = VALUE_FLAGS, own: int = 0) -> int:
-    """The flags of a value that has this quality. `allowed`: those that the type has.
+    """Return the descriptor flags for `quality`, limited to the `allowed` flags of the type.
 
-    `own`: the descriptor that came with the value from IEC 60870-5, for what only it says (EI).
-    Whatever is not good has a flag: where the type has none for its reason it is NT, or IV if it is bad.
+    `own` is the native IEC 60870-5 descriptor of the value, which supplies EI. Any quality other than good
+    sets a flag: IV if it is bad, or NT if the type has no flag for the reason.
     """
     if not quality and not own:
         return 0
-    quality = q.of_value(quality)  # its time has a flag of its own
+    quality = q.of_value(quality)  # the timestamp has its own flag
     flags = own & Flag.EI
     if q.is_bad(quality):
         flags |= Flag.IV
@@ -71,9 +71,11 @@ def descriptor(quality: Quality, *, allowed: int = VALUE_FLAGS, own: int = 0) ->
 
 
 def counter_flags(quality: Quality, *, own: int = 0) -> int:
-    """IV, CA and CY of a counter reading. It has one word for doubt: whatever is not good is IV.
+    """Return the IV, CA and CY flags of a counter reading.
 
-    `own`: the flags that came with the value from IEC 60870-5.
+    Any quality other than good sets IV, the only quality flag of a counter.
+
+    `own` holds the native IEC 60870-5 flags of the value.
     """
     adjusted = own & (CounterFlag.CA | CounterFlag.CY)
     return int(adjusted if q.is_good(q.of_value(quality)) else adjusted | CounterFlag.IV)

@@ -1,4 +1,4 @@
-"""What the stations of a link report, told apart and passed on."""
+"""Dispatch the ASDUs received on a link to their stations, and pass the resulting batches to the sink."""
 
 from __future__ import annotations
 
@@ -18,14 +18,15 @@ _log = logging.getLogger("drivers.iec104")
 
 
 class Reports:
-    """Of all stations of one link."""
+    """Dispatches the reports of all stations on one link."""
 
     def __init__(
         self, link: str, stations: Mapping[int, Device], *, codec: Codec, sink: Sink, log: NotUnderstood
     ) -> None:
-        """`stations`: by common address."""
-        self.is_look_due = False  # a station may have something else to do, or sooner
-        self.strangers: Counter[int] = Counter()  # reports by common address, of those that no device has
+        """`stations` is keyed by common address."""
+        self.is_look_due = False  # the stations' deadlines may have changed and must be recomputed
+        # number of reports from each common address that is not configured
+        self.strangers: Counter[int] = Counter()
         self._link: Final = link
         self._stations: Final = stations
         self._codec: Final = codec
@@ -52,7 +53,7 @@ class Reports:
         return self.put(touched, received_ns, now_ns)
 
     def put(self, stations: Iterable[Device], received_ns: int, now_ns: int) -> list[Receipt]:
-        """What they said, and what is known of them without it."""
+        """Write the pending values and quality changes of `stations` to the sink, and return the receipts."""
         receipts: list[Receipt] = []
         for station in stations:
             self.is_look_due |= station.note_unmapped(now_ns) | station.watch_periodic(now_ns)
@@ -63,7 +64,10 @@ class Reports:
     def _take_not_understood(
         self, event: Received, station: Device | None, received_ns: int, now_ns: int
     ) -> Sequence[Device]:
-        """It is acknowledged as any other: else the station would send it for ever, and nothing behind it."""
+        """Handle an undecodable ASDU and return the affected stations.
+
+        It is still acknowledged; otherwise the station would resend it for ever and send nothing newer.
+        """
         asdu, codec = event.asdu, self._codec
         octets = event.octets if event.fault else codec.encode(asdu)
         stations = list(self._stations.values()) if len(octets) < codec.head_size else []
@@ -73,21 +77,24 @@ class Reports:
             facts = {} if station is None else {"device": station.name}
             self._not_understood.tell(event.fault, octets, facts)
         elif station is not None:
-            fault = f"type {asdu.type_id} is not known"
-            self._not_understood.tell(fault, octets, {"device": station.name}, once=asdu.type_id)
+            error = f"unknown type {asdu.type_id}"
+            self._not_understood.tell(error, octets, {"device": station.name}, once=asdu.type_id)
         else:
             self._note_stranger(asdu)
         named, is_broken = codec.named(asdu), bool(event.fault)
-        for one in stations:
-            one.take_not_understood(named, is_broken=is_broken, received_ns=received_ns, now_ns=now_ns)
+        for affected in stations:
+            affected.take_not_understood(named, is_broken=is_broken, received_ns=received_ns, now_ns=now_ns)
         self.is_look_due = True
         return stations
 
     def _note_stranger(self, asdu: Asdu) -> None:
-        """At most as many as there are common addresses."""
+        """Count a report from an unconfigured common address and log the first one.
+
+        The counter is bounded by the address range.
+        """
         if asdu.common_address not in self.strangers:
             _log.warning(
-                "a station reports that no device is for: nothing of it is taken",
+                "ignoring reports from a station that is not configured as a device",
                 extra={"link": self._link, "common_address": asdu.common_address},
             )
         self.strangers[asdu.common_address] += 1

@@ -1,4 +1,4 @@
-"""What clients ask for besides values: judged, answered, refused with the cause that says why."""
+"""Handle client requests: validate each one, then respond to it or reject it with the appropriate cause."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ _CAUSES: Final[Mapping[int, frozenset[Cause]]] = {
     TypeId.C_TS_NA_1: _ACTIVATION,
     TypeId.C_TS_TA_1: _ACTIVATION,
     TypeId.C_RP_NA_1: _ACTIVATION,
-    TypeId.F_SC_NA_1: _FILES | {Cause.REQUEST},  # of the directory
+    TypeId.F_SC_NA_1: _FILES | {Cause.REQUEST},  # REQUEST asks for the directory
     TypeId.F_AF_NA_1: _FILES,
     TypeId.F_SC_NB_1: _FILES | {Cause.REQUEST},
     TypeId.P_AC_NA_1: _BOTH,
@@ -61,67 +61,68 @@ _CAUSES: Final[Mapping[int, frozenset[Cause]]] = {
     **dict.fromkeys(MEASURED, _ACTIVATION),
     **dict.fromkeys(COMMAND_OF, _BOTH),
 }
-"""Types that are understood, and the causes that each may come with."""
+"""The supported types, and the causes of transmission that are allowed for each."""
 _OF_FILES: Final = frozenset({TypeId.F_SC_NA_1, TypeId.F_AF_NA_1, TypeId.F_SC_NB_1})
 _TO_ALL: Final = frozenset({TypeId.C_IC_NA_1, TypeId.C_CI_NA_1, TypeId.C_CS_NA_1, TypeId.C_RP_NA_1})
 
 
 class Policy(msgspec.Struct, frozen=True, kw_only=True):
-    """What is allowed."""
+    """The settings that determine which client requests are accepted."""
 
     takes_clock: bool = False
     takes_reset: bool = False
-    command_age_ns: int = 0  # 0: the time of a command is not looked at
+    command_age_ns: int = 0  # 0: the timestamp of a command is not checked
 
 
 class ServerState(msgspec.Struct, kw_only=True):
-    """What all clients of a server see."""
+    """The state that all clients of a server share."""
 
     stations: Mapping[int, ServedStation]
-    broadcast: int  # the common address of all stations
+    broadcast: int  # the common address that addresses all stations
     stale_ns: Mapping[Layout, int]
     zone: Zone
     policy: Policy
     files: Files = msgspec.field(default_factory=dict)
-    inbox: Path | None = None  # where files of clients go
-    inbox_max: int = 0  # octets of all of them
+    inbox: Path | None = None  # directory for files uploaded by clients
+    inbox_max: int = 0  # maximum total size of the uploaded files, in octets
     look: Look | None = None
-    returns: dict[tuple[int, int], int] = msgspec.field(default_factory=dict)  # objects commanded, and when
-    refused: Counter[str] = msgspec.field(default_factory=Counter)  # by reason
-    clock_apart_ns: int | None = None  # a client's from ours, as it last said
+    # commanded objects and the time of each command
+    returns: dict[tuple[int, int], int] = msgspec.field(default_factory=dict)
+    refused: Counter[str] = msgspec.field(default_factory=Counter)  # number of rejected requests, by reason
+    clock_apart_ns: int | None = None  # last logged offset of a client's clock from the gateway's
 
     def moment(self, layouts: Iterable[Layout], now_ns: int) -> PointInTimeView:
-        """The values of now."""
-        assert self.look is not None  # bound before anything runs
+        """Return a snapshot of the current values."""
+        assert self.look is not None  # set by `bind` before the server runs
         return PointInTimeView(self.look, layouts, now_ns=now_ns, stale_ns=self.stale_ns)
 
 
 class Host(Protocol):
-    """What a request needs of its connection."""
+    """The interface that request handlers need from their connection."""
 
     def send(self, asdu: Asdu) -> None:
-        """Send at once."""
+        """Send an ASDU immediately."""
         ...
 
     def begin(self, asdus: Iterator[Asdu], name: tuple[int, ...]) -> bool:
-        """Queue behind the events that are there already; False where too many answers wait."""
+        """Queue a response behind the waiting events. Return False if too many responses are pending."""
         ...
 
     def end(self, name: tuple[int, ...]) -> bool:
-        """Stop such an answer; False where there is none."""
+        """Cancel the named response. Return False if it is not pending."""
         ...
 
     def restart(self) -> None:
-        """Forget selections and answers under way."""
+        """Discard the selections and the responses in progress."""
         ...
 
 
 class Requests:
-    """Those of one connection."""
+    """Handles the requests of one connection."""
 
     def __init__(
         self,
-        plant: ServerState,
+        state: ServerState,
         host: Host,
         operator: Operator,
         file_server: FileServer,
@@ -130,15 +131,16 @@ class Requests:
         *,
         clock: Clock,
     ) -> None:
-        self._plant: Final = plant
+        self._plant: Final = state
         self._host: Final = host
         self._operator: Final = operator
         self._file_server: Final = file_server
         self._inbox: Final = inbox
         self._parameters: Final = parameters
         self._clock: Final = clock
-        self._warned_ns: int | None = None  # of the age of a command
-        self._frozen: Final[dict[int, PointInTimeView]] = {}  # by common address, as the client froze them
+        self._warned_ns: int | None = None  # time of the last warning about a command's age
+        # counter snapshots frozen by the client, by common address
+        self._frozen: Final[dict[int, PointInTimeView]] = {}
         self._special: Final[Mapping[int, Callable[[Asdu, ServedStation], None]]] = {
             TypeId.C_IC_NA_1: self._interrogate,
             TypeId.C_CI_NA_1: self._interrogate_counters,
@@ -150,7 +152,7 @@ class Requests:
         }
 
     def take(self, asdu: Asdu) -> None:
-        """One ASDU of the client."""
+        """Handle one ASDU from the client."""
         causes = _CAUSES.get(asdu.type_id)
         is_missing = (asdu.type_id in _OF_FILES and not self._plant.files) or (
             asdu.type_id in SENT and self._plant.inbox is None
@@ -168,7 +170,7 @@ class Requests:
             self._take_for(asdu, self._plant.stations[asdu.common_address])
 
     def take_not_understood(self, command: Asdu | None) -> None:
-        """Something that does not hold what it says. `command`: what it seems to be, and is not done."""
+        """Count a malformed ASDU. If it appears to be `command`, send a negative confirmation."""
         self._plant.refused["not understood"] += 1
         if command is not None and command.cause in _BOTH:
             self._decline(command)
@@ -176,18 +178,18 @@ class Requests:
     def reply(
         self, asdu: Asdu, cause: int, *, negative: bool = False, reason: str = "not carried out"
     ) -> None:
-        """Mirror a request with another cause. `reason`: under which a negative answer is counted."""
+        """Mirror a request with a different cause. A negative response is counted under `reason`."""
         if negative:
             self._plant.refused[reason] += 1
         self._host.send(confirmation(asdu, cause=cause, negative=negative))
 
     def refuse(self, asdu: Asdu, reason: str, cause: int) -> None:
-        """Mirror a request that is not for us, with the cause that says why."""
+        """Reject an unsupported or misaddressed request by mirroring it with the negative `cause`."""
         self._plant.refused[reason] += 1
         self._host.send(confirmation(asdu, cause=cause, negative=True))
 
     def _take_for(self, asdu: Asdu, station: ServedStation) -> None:
-        if len(asdu.addresses) != 1:  # of every type here
+        if len(asdu.addresses) != 1:  # every supported type has exactly one object
             self._decline(asdu)
         elif asdu.type_id in COMMAND_OF:
             self._command(asdu, station)
@@ -204,12 +206,12 @@ class Requests:
             self._special[asdu.type_id](asdu, station)
 
     def _decline(self, asdu: Asdu) -> None:
-        """Understood, and not done."""
-        answers = {
+        """Send a negative confirmation for a recognised request that is not executed."""
+        response_causes = {
             Cause.DEACTIVATION: Cause.DEACTIVATION_CONFIRMATION,
             Cause.FILE_TRANSFER: Cause.FILE_TRANSFER,
         }
-        self.reply(asdu, answers.get(Cause(asdu.cause), Cause.ACTIVATION_CONFIRMATION), negative=True)
+        self.reply(asdu, response_causes.get(Cause(asdu.cause), Cause.ACTIVATION_CONFIRMATION), negative=True)
 
     # Commands
 
@@ -217,37 +219,41 @@ class Requests:
         served = station.commands.get(asdu.addresses[0])
         if served is None or COMMAND_OF[asdu.type_id] is not served.family:
             self.refuse(asdu, "unknown object address", Cause.UNKNOWN_OBJECT_ADDRESS)
-        elif has_time(asdu.type_id) and (objection := self._objection_to_age(asdu.column("time")[0])):
+        elif has_time(asdu.type_id) and (reason := self._objection_to_age(asdu.column("time")[0])):
             self._plant.refused["too old"] += 1
-            self._warn_of_age(asdu, objection)
+            self._warn_of_age(asdu, reason)
             self._decline(asdu)
         else:
             self._operator.take(asdu, served)
 
     def _objection_to_age(self, time: bytes) -> str:
-        """Why a command with this time is refused; empty where it is recent enough."""
+        """Return the reason for rejecting a command with this timestamp, or "" if it is recent enough."""
         limit_ns = self._plant.policy.command_age_ns
         if not limit_ns:
             return ""
         time_ns, quality = self._plant.zone.read(time)
         if time_ns is None or not q.is_good(quality):
-            return "the control centre itself calls its time invalid"
+            return "the control centre marked the timestamp as invalid"
         if not self._clock.is_synchronised():
-            return f"nobody can tell how old it is: {UNSYNCHRONISED}"
+            return f"cannot determine the command's age: {UNSYNCHRONISED}"
         age_ns = self._clock.wall_ns() - time_ns
         if abs(age_ns) <= limit_ns:
             return ""
         direction = "old" if age_ns > 0 else "in the future"
-        return f"it is {seconds(abs(age_ns))} {direction}, `command_age` allows {seconds(limit_ns)}"
+        return (
+            f"the timestamp is {seconds(abs(age_ns))} {direction}, `command_age` allows {seconds(limit_ns)}"
+        )
 
-    def _warn_of_age(self, asdu: Asdu, objection: str) -> None:
-        """At most once a minute for each connection: a client may repeat itself."""
+    def _warn_of_age(self, asdu: Asdu, reason: str) -> None:
+        """Log a rejected timestamp at most once a minute per connection, because the client may keep
+        retrying.
+        """
         now_ns = self._clock.monotonic_ns()
         if self._warned_ns is not None and now_ns - self._warned_ns < WARN_EVERY_NS:
             return
         self._warned_ns = now_ns
-        facts = {"common_address": asdu.common_address, "address": asdu.addresses[0], "reason": objection}
-        _log.warning("a command with a time is refused", extra=facts)
+        facts = {"common_address": asdu.common_address, "address": asdu.addresses[0], "reason": reason}
+        _log.warning("time-tagged command rejected", extra=facts)
 
     # Parameters of measured values
 
@@ -257,11 +263,11 @@ class Requests:
             self.refuse(asdu, "unknown object address", Cause.UNKNOWN_OBJECT_ADDRESS)
             return
         value, qualifier = asdu.columns
-        held = self._parameters.load(served, value[0], qualifier[0])
-        if held is None:
+        stored_qualifier = self._parameters.load(served, value[0], qualifier[0])
+        if stored_qualifier is None:
             self._decline(asdu)
         else:
-            as_held = msgspec.structs.replace(asdu, columns=(value, (held,)))
+            as_held = msgspec.structs.replace(asdu, columns=(value, (stored_qualifier,)))
             self.reply(as_held, Cause.ACTIVATION_CONFIRMATION)
 
     def _activate(self, asdu: Asdu, station: ServedStation) -> None:
@@ -289,7 +295,8 @@ class Requests:
         else:
             self._decline(asdu)
             return
-        self._answer(asdu, station, chunks, cause=qualifier)  # the causes have the numbers of the qualifiers
+        # each cause has the same number as its qualifier
+        self._answer(asdu, station, chunks, cause=qualifier)
 
     def _interrogate_counters(self, asdu: Asdu, station: ServedStation) -> None:
         request, freeze = asdu.columns[0][0] & RQT_MASK, asdu.columns[0][0] >> FREEZE_SHIFT
@@ -309,7 +316,7 @@ class Requests:
             self._frozen[station.common_address] = self._plant.moment(station.layouts, now_ns)
             self.reply(asdu, Cause.ACTIVATION_CONFIRMATION)
             self.reply(asdu, Cause.ACTIVATION_TERMINATION)
-        else:  # the counters are the devices': nobody here can reset them
+        else:  # the counters belong to the devices, so the gateway cannot reset them
             self._decline(asdu)
 
     def _answer(
@@ -321,13 +328,15 @@ class Requests:
         cause: int,
         moment: PointInTimeView | None = None,
     ) -> None:
-        """Confirmation, the objects as they are now, termination."""
+        """Respond to an interrogation with a confirmation, the current values and a termination, or cancel
+        the response on deactivation.
+        """
         name = (station.common_address, asdu.type_id, asdu.columns[0][0])
         if asdu.cause == Cause.DEACTIVATION:
             was_there = self._host.end(name)
             self.reply(asdu, Cause.DEACTIVATION_CONFIRMATION, negative=not was_there)
             return
-        shown = answers(
+        asdus = answers(
             chunks,
             moment or self._plant.moment(station.layouts, self._clock.monotonic_ns()),
             common_address=station.common_address,
@@ -335,7 +344,7 @@ class Requests:
             originator=asdu.originator,
         )
         end = confirmation(asdu, cause=Cause.ACTIVATION_TERMINATION)
-        is_taken = self._host.begin(chain(shown, (end,)), name)
+        is_taken = self._host.begin(chain(asdus, (end,)), name)
         self.reply(asdu, Cause.ACTIVATION_CONFIRMATION, negative=not is_taken)
 
     def _read(self, asdu: Asdu, station: ServedStation) -> None:
@@ -344,40 +353,40 @@ class Requests:
             self.refuse(asdu, "unknown object address", Cause.UNKNOWN_OBJECT_ADDRESS)
             return
         moment = self._plant.moment((served.layout,), self._clock.monotonic_ns())
-        found = answers(
+        asdus = answers(
             (_alone(served, served.plain_type),),
             moment,
             common_address=station.common_address,
             cause=Cause.REQUEST,
             originator=asdu.originator,
         )
-        answer = next(found, None)
-        if answer is None:  # its type cannot say that it is bad
+        response = next(asdus, None)
+        if response is None:  # its type has no descriptor to flag a bad value
             self.reply(asdu, Cause.REQUEST, negative=True)
         else:
-            self._host.send(answer)
+            self._host.send(response)
 
-    # The station itself
+    # Station-level commands
 
-    def _set_clock(self, asdu: Asdu, station: ServedStation) -> None:  # noqa: ARG002 - one clock for all
-        plant = self._plant
-        time_ns, _quality = plant.zone.read(asdu.columns[0][0])
-        if time_ns is None or not plant.policy.takes_clock:
+    def _set_clock(self, asdu: Asdu, station: ServedStation) -> None:  # noqa: ARG002 - shared clock
+        state = self._plant
+        time_ns, _quality = state.zone.read(asdu.columns[0][0])
+        if time_ns is None or not state.policy.takes_clock:
             self._decline(asdu)
             return
-        apart_ns = time_ns - self._clock.wall_ns()
-        if plant.clock_apart_ns is None or abs(apart_ns - plant.clock_apart_ns) > _APART_NS:
-            plant.clock_apart_ns = apart_ns
-            facts = {"apart_s": round(apart_ns / 1e9, 3), "ours_synchronised": self._clock.is_synchronised()}
-            _log.info("a client tells the time; the gateway's clock is not set by it", extra=facts)
+        offset_ns = time_ns - self._clock.wall_ns()
+        if state.clock_apart_ns is None or abs(offset_ns - state.clock_apart_ns) > _APART_NS:
+            state.clock_apart_ns = offset_ns
+            facts = {"apart_s": round(offset_ns / 1e9, 3), "ours_synchronised": self._clock.is_synchronised()}
+            _log.info("client sent a clock synchronisation; the gateway's clock is not changed", extra=facts)
         self.reply(asdu, Cause.ACTIVATION_CONFIRMATION)
 
-    def _test(self, asdu: Asdu, station: ServedStation) -> None:  # noqa: ARG002 - nothing of it is touched
+    def _test(self, asdu: Asdu, station: ServedStation) -> None:  # noqa: ARG002 - not needed
         self.reply(asdu, Cause.ACTIVATION_CONFIRMATION)
 
     def _reset(self, asdu: Asdu, station: ServedStation) -> None:
         if asdu.columns[0][0] != GENERAL_RESET or not self._plant.policy.takes_reset:
-            self._decline(asdu)  # also to give up events that wait: none is lost
+            self._decline(asdu)  # includes requests to discard pending events, which must not be lost
             return
         self.reply(asdu, Cause.ACTIVATION_CONFIRMATION)
         self._host.restart()
@@ -385,7 +394,7 @@ class Requests:
 
 
 _ACTIVATIONS: Final = frozenset(ParameterActivation)
-_APART_NS: Final = 1_000_000_000  # by how much more the clocks are apart before it is said again
+_APART_NS: Final = 1_000_000_000  # change in the clock offset after which it is logged again
 
 
 def _alone(served: ServedObject, type_id: int) -> Chunk:
@@ -393,5 +402,5 @@ def _alone(served: ServedObject, type_id: int) -> Chunk:
 
 
 def initialised(common_address: int, cause: int) -> Asdu:
-    """M_EI_NA_1: end of initialisation, and by what (COI)."""
+    """Return an end of initialisation (M_EI_NA_1) with the given cause of initialisation (COI)."""
     return Asdu(TypeId.M_EI_NA_1, Cause.INITIALIZED, common_address, (0,), ((cause,),))

@@ -1,4 +1,4 @@
-"""The gateway's points as information objects of stations: which there are, and what they look like."""
+"""The gateway's points exposed as information objects of stations, and their grouping into ASDUs."""
 
 from __future__ import annotations
 
@@ -26,16 +26,16 @@ _DOES_NOT_FIT: Final = q.BAD | q.OVERFLOW
 
 
 class Send(enum.Enum):
-    """When a value is sent without being asked for."""
+    """When a value is sent unsolicited."""
 
     SPONTANEOUS = "spontaneous"
-    BACKGROUND = "background"  # as events, and again in a period
+    BACKGROUND = "background"  # sent as events and also repeated periodically
     CYCLIC = "cyclic"
     REQUEST = "request"
 
 
 class ServedObject(msgspec.Struct, frozen=True, kw_only=True):
-    """One point as one information object."""
+    """A point exposed as an information object."""
 
     point: Point
     layout: Layout
@@ -43,103 +43,104 @@ class ServedObject(msgspec.Struct, frozen=True, kw_only=True):
     common_address: int
     address: int
     family: Family
-    event_type: int  # of events: with a time where the family has such a type
-    plain_type: int | None  # of answers, which have no time; None: it shows in events only
+    event_type: int  # type for events: time-tagged if the family has such a type
+    plain_type: int | None  # type for responses, without a timestamp; None: sent only in events
     send: Send = Send.SPONTANEOUS
-    group: int = 0  # of interrogations; of a counter, of counter interrogations
-    scale: float = 1.0  # what one on the wire is worth in the point's unit
-    has_native: bool = False  # its native flags are those of IEC 60870-5
-    command_address: int = 0  # 0: it cannot be written
+    group: int = 0  # interrogation group, or counter interrogation group for a counter
+    scale: float = 1.0  # value of one wire unit in the point's unit
+    has_native: bool = False  # whether its native flags come from IEC 60870-5
+    command_address: int = 0  # 0: read-only
     needs_select: bool = False
 
     @property
     def is_counter(self) -> bool:
-        """Whether counter interrogations ask for it, and general ones do not."""
+        """Whether it is a counter, which is returned by counter interrogations and not by general ones."""
         return self.family.name == "counter"
 
     def on_wire(self, value: Value) -> Value:
-        """In the wire's unit."""
+        """Convert a value to wire units."""
         return value / self.scale if self.scale != 1.0 and isinstance(value, int | float) else value
 
     def elements(self, type_id: int, value: Value, quality: Quality, native: int | None) -> tuple[Any, ...]:
-        """The fields of one object, without a time.
+        """Return the fields of one object, without a timestamp.
 
-        What the type cannot hold is no value: IV and OV where it has them, never another number.
+        A value that does not fit the type is never sent as a different valid number: it is flagged IV and OV,
+        where the type has them.
         """
-        own = native if native and self.has_native else 0
+        native_flags = native if native and self.has_native else 0
         try:
-            fields = self.family.write(self.on_wire(value), quality, own)
+            fields = self.family.write(self.on_wire(value), quality, native_flags)
         except ValueError:
-            fields = self.family.write(None, q.worst(quality, _DOES_NOT_FIT), own)
+            fields = self.family.write(None, q.worst(quality, _DOES_NOT_FIT), native_flags)
         return fields[: field_count(type_id)]
 
 
 def field_count(type_id: int) -> int:
-    """Fields of an object besides its time."""
+    """Return the number of fields in an object of this type, excluding its timestamp."""
     return _FIELD_COUNTS[type_id]
 
 
 class Chunk(msgspec.Struct, frozen=True):
-    """Objects that go into one ASDU of an answer."""
+    """The objects that go into one ASDU of a response."""
 
     type_id: int
     served: tuple[ServedObject, ...]
-    is_sequence: bool  # SQ: their addresses count up by one
+    is_sequence: bool  # SQ: the addresses are consecutive
 
 
-SEQUENCE_MIN: Final = 4  # fewer in a row do not make up for an ASDU of their own
+SEQUENCE_MIN: Final = 4  # a shorter run of consecutive addresses does not justify a separate ASDU
 
 
 class ServedStation:
-    """All objects under one common address, no two of them at one address."""
+    """All objects under one common address. Their addresses are unique."""
 
     def __init__(self, common_address: int, served: Iterable[ServedObject], codec: Codec):
         self.common_address: Final = common_address
-        everything = sorted(served, key=lambda one: one.address)
-        self.objects: Final = {one.address: one for one in everything}
-        self.commands: Final = {one.command_address: one for one in everything if one.command_address}
+        everything = sorted(served, key=lambda obj: obj.address)
+        self.objects: Final = {obj.address: obj for obj in everything}
+        self.commands: Final = {obj.command_address: obj for obj in everything if obj.command_address}
         everything = list(self.objects.values())
-        shown = [one for one in everything if one.plain_type is not None and not one.is_counter]
-        counters = [one for one in everything if one.is_counter]
-        self.layouts: Final = tuple(dict.fromkeys(one.layout for one in everything))
-        self.general: Final = chunks(shown, codec)
+        interrogated = [obj for obj in everything if obj.plain_type is not None and not obj.is_counter]
+        counters = [obj for obj in everything if obj.is_counter]
+        self.layouts: Final = tuple(dict.fromkeys(obj.layout for obj in everything))
+        self.general: Final = chunks(interrogated, codec)
         self.counters: Final = chunks(counters, codec)
-        self.groups: Final = _by_group(shown, codec)
+        self.groups: Final = _by_group(interrogated, codec)
         self.counter_groups: Final = _by_group(counters, codec)
-        self.cyclic: Final = chunks([one for one in shown if one.send is Send.CYCLIC], codec)
-        self.background: Final = chunks([one for one in shown if one.send is Send.BACKGROUND], codec)
+        self.cyclic: Final = chunks([obj for obj in interrogated if obj.send is Send.CYCLIC], codec)
+        self.background: Final = chunks([obj for obj in interrogated if obj.send is Send.BACKGROUND], codec)
 
 
 def _by_group(served: Sequence[ServedObject], codec: Codec) -> dict[int, tuple[Chunk, ...]]:
-    groups = sorted({one.group for one in served if one.group})
-    return {group: chunks([one for one in served if one.group == group], codec) for group in groups}
+    groups = sorted({obj.group for obj in served if obj.group})
+    return {group: chunks([obj for obj in served if obj.group == group], codec) for group in groups}
 
 
 def chunks(served: Sequence[ServedObject], codec: Codec) -> tuple[Chunk, ...]:
-    """ASDUs for objects in the order of their addresses: one type each, rows of neighbours with SQ."""
-    found: list[Chunk] = []
+    """Split objects, sorted by address, into ASDUs of one type each. Runs of consecutive addresses use SQ."""
+    result: list[Chunk] = []
     by_type: dict[int, list[ServedObject]] = {}
-    for one in served:
-        if one.plain_type is not None:
-            by_type.setdefault(one.plain_type, []).append(one)
-    for type_id, own in by_type.items():
+    for obj in served:
+        if obj.plain_type is not None:
+            by_type.setdefault(obj.plain_type, []).append(obj)
+    for type_id, same_type in by_type.items():
         single: list[ServedObject] = []
-        for row in _rows(own):
+        for row in _rows(same_type):
             if len(row) < SEQUENCE_MIN:
                 single += row
                 continue
-            found += [Chunk(type_id, part, True) for part in _parts(row, codec.room(type_id, sequence=True))]
-        found += [Chunk(type_id, part, False) for part in _parts(single, codec.room(type_id))]
-    return tuple(found)
+            result += [Chunk(type_id, part, True) for part in _parts(row, codec.room(type_id, sequence=True))]
+        result += [Chunk(type_id, part, False) for part in _parts(single, codec.room(type_id))]
+    return tuple(result)
 
 
 def _rows(served: Sequence[ServedObject]) -> list[list[ServedObject]]:
     rows: list[list[ServedObject]] = []
-    for one in served:
-        if rows and rows[-1][-1].address + 1 == one.address:
-            rows[-1].append(one)
+    for obj in served:
+        if rows and rows[-1][-1].address + 1 == obj.address:
+            rows[-1].append(obj)
         else:
-            rows.append([one])
+            rows.append([obj])
     return rows
 
 
@@ -148,25 +149,32 @@ def _parts(served: Sequence[ServedObject], size: int) -> list[tuple[ServedObject
 
 
 def event_type_of(family: Family, type_id: int | None) -> int:
-    """What events of a point are sent as: the type that was asked for, else the one with CP56Time2a."""
+    """Return the type for a point's events: the configured type, or else the family's type
+    with CP56Time2a.
+    """
     if type_id is not None:
         return type_id
-    found = family.long if family.long is not None else family.plain
-    if found is None:
-        raise ValueError(f"{family.name} has no type")  # every family has one of them
-    return found
+    default = family.long if family.long is not None else family.plain
+    if default is None:
+        raise ValueError(f"{family.name} has no type")  # every family has one of the two
+    return default
 
 
 def plain_type_of(family: Family, type_id: int | None) -> int | None:
-    """What a point is in answers: the type that was asked for, where it has no time, else the family's."""
+    """Return the type for a point in responses: the configured type if it has no timestamp, or else the
+    family's plain type.
+    """
     return type_id if type_id is not None and type_id in family.others else family.plain
 
 
 def has_time(type_id: int) -> bool:
-    """Whether its objects end in a time, short or long."""
+    """Return whether objects of this type end with a short or long timestamp."""
     return type_id in _WITH_TIME
 
 
 def tells(type_id: int, quality: Quality) -> bool:
-    """Whether the type can say how good the value is: M_ME_ND_1 has no descriptor, so its values are good."""
+    """Return whether a value of this quality can be sent in the type.
+
+    M_ME_ND_1 has no descriptor, so it carries only good values.
+    """
     return type_id != TypeId.M_ME_ND_1 or q.is_good(q.of_value(quality))

@@ -1,4 +1,7 @@
-"""The controlled station: clients connect, are told of every event once for each group, ask and command."""
+"""The controlled station.
+
+Clients connect, send requests and commands, and receive every event once per group.
+"""
 
 from __future__ import annotations
 
@@ -38,13 +41,13 @@ from gateway.disk.exchange import read_or_log, write_whole
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.point_in_time import Look
 
-LOOK_NS: Final = 1_000_000_000  # how often selections are looked at
+LOOK_NS: Final = 1_000_000_000  # interval between checks for expired selections
 
 COMMANDS: Final = Bound(
     noun="iec104_server_commands",
     unit="commands",
-    what="commands by clients that are in progress",
-    beyond="further ones are refused",
+    what="client commands in progress",
+    beyond="further commands are rejected",
     lost="refused",
     labels=("server",),
 )
@@ -52,7 +55,10 @@ _log = logging.getLogger("gateway.iec104")
 
 
 class Iec104Server:
-    """One server link. `run` until cancelled; `bind` gives it the last values, `feeds` the events."""
+    """The server of one link.
+
+    `run` serves until cancelled; `bind` supplies the current values and `feeds` the events.
+    """
 
     def __init__(
         self,
@@ -71,7 +77,10 @@ class Iec104Server:
         background_ns: int,
         listener: Callable[[Callable[[Connection], Client | str]], Listener],
     ) -> None:
-        """`groups`: where the clients of each come from; an empty one takes anybody."""
+        """`groups` maps each group to the networks of its clients.
+
+        A group without networks accepts any client.
+        """
         self.name: Final = name
         self.plant: Final = plant
         self.settings: Final = settings
@@ -79,7 +88,7 @@ class Iec104Server:
         self.command_service: Final = command_service
         self.launch: Final = launch
         self.clock: Final = clock
-        self.frames: Final = FrameLog(frame_words)  # of all connections
+        self.frames: Final = FrameLog(frame_words)  # shared by all connections
         self.not_understood: Final = NotUnderstood(_log, clock=clock, link=name)
         self.select_ns: Final = select_ns
         self._periods: Final = {Cause.PERIODIC: cyclic_ns, Cause.BACKGROUND_SCAN: background_ns}
@@ -100,16 +109,16 @@ class Iec104Server:
         self.requests = 0
         self.listener: Final = listener(self._accept)
 
-    # For the status
+    # Status
 
     @property
     def exceptions(self) -> Counter[str]:
-        """Requests that were refused, by reason."""
+        """The number of rejected requests, by reason."""
         return self.plant.refused
 
     @property
     def address(self) -> str:
-        """Where it listens."""
+        """The address on which the server listens."""
         return self.listener.address
 
     @property
@@ -119,11 +128,11 @@ class Iec104Server:
 
     @property
     def last_error(self) -> str:
-        """Why it is not up."""
+        """The reason why the server is not listening."""
         return self.listener.last_error
 
-    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - as every server has it
-        """As `PointServer.report`."""
+    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - common server signature
+        """Return the status of the server; see `PointServer.report`."""
         return server_report(
             is_up=self.is_up,
             address=self.address,
@@ -134,21 +143,23 @@ class Iec104Server:
         )
 
     def levels(self) -> tuple[Level, ...]:
-        """What is bounded here."""
+        """Return the depth and limit of each bounded queue of the server."""
         clients, most = self.clients, self.listener.limits.connections_max
-        refused = self.plant.refused
+        rejected = self.plant.refused
         return (
             *self.listener.levels(),
             COMMANDS.at(
-                sum(one.operator.under_way for one in clients), UNDER_WAY_MAX * most, refused[CROWDED]
+                sum(client.operator.under_way for client in clients), UNDER_WAY_MAX * most, rejected[CROWDED]
             ),
-            ANSWERS.at(sum(one.answers for one in clients), ANSWERS_MAX * most, refused[CROWDED_ANSWERS]),
+            ANSWERS.at(
+                sum(client.answers for client in clients), ANSWERS_MAX * most, rejected[CROWDED_ANSWERS]
+            ),
         )
 
-    # Life
+    # Lifecycle
 
     def bind(self, look: Look) -> None:
-        """Where the last values are, from now on."""
+        """Set the function that returns the current values."""
         self.plant.look = look
 
     async def run(self) -> None:
@@ -161,7 +172,7 @@ class Iec104Server:
         }
         self._alarm = DeadlineTimer(loop=asyncio.get_running_loop(), clock=self.clock, fire=self._on_alarm)
         self._alarm.set(self._next_look_ns(now_ns))
-        self._reading = Worker("iec104-files")  # its thread begins with the first file
+        self._reading = Worker("iec104-files")  # the thread starts when the first file is accessed
         try:
             await self.listener.serve()
         finally:
@@ -169,39 +180,40 @@ class Iec104Server:
             self._reading.close()
 
     async def read(self, path: Path, span: Span | None = None) -> bytes | None:
-        """A file for a client, or what an archive has of a time, off the loop."""
-        assert self._reading is not None  # clients come only while it runs
+        """Read a file for a client, or the part of an archive within `span`, in a worker thread."""
+        assert self._reading is not None  # clients connect only while the server is running
         if span is None:
             return await self._reading.run(lambda: read_or_log(path, FILE_SIZE_MAX))
-        begin_ns, end_ns = (self.plant.zone.read(one)[0] for one in span)
+        begin_ns, end_ns = (self.plant.zone.read(tag)[0] for tag in span)
         if begin_ns is None or end_ns is None:
             return None
         return await self._reading.run(lambda: archived(path, begin_ns, end_ns))
 
     async def look_for_files(self, common_address: int) -> Listed:
-        """Those of a station, off the loop."""
-        assert self._reading is not None  # as above
-        found = await self._reading.run(lambda: listed(self.plant.files, common_address))
+        """List the files of a station in a worker thread."""
+        assert self._reading is not None  # clients connect only while the server is running
+        entries = await self._reading.run(lambda: listed(self.plant.files, common_address))
         zone = self.plant.zone
-        return [(name, size, time_tag(zone, changed_ns, q.GOOD)) for name, size, changed_ns in found]
+        return [(name, size, time_tag(zone, changed_ns, q.GOOD)) for name, size, changed_ns in entries]
 
     async def keep(self, name: str, data: bytes) -> bool:
-        """A file of a client, off the loop."""
+        """Store a file uploaded by a client, in a worker thread. Return False on failure."""
         folder, folder_max = self.plant.inbox, self.plant.inbox_max
-        assert folder is not None  # else none is taken
-        assert self._reading is not None  # as above
+        assert folder is not None  # uploads are rejected if there is no inbox
+        assert self._reading is not None  # clients connect only while the server is running
         return await self._reading.run(lambda: write_whole(folder, name, data, folder_max))
 
     def _next_look_ns(self, now_ns: int) -> int:
         return min([now_ns + LOOK_NS, *self._due.values()])
 
     def _on_alarm(self, now_ns: int) -> None:
-        """Selections that ran out, and what is sent in a period."""
+        """Cancel expired selections and start the periodic transmissions that are due."""
         if self._alarm is None:
             return
         due = [cause for cause, due_ns in self._due.items() if due_ns <= now_ns]
         self._due |= {cause: now_ns + self._periods[cause] for cause in due}
-        self._alarm.set(self._next_look_ns(now_ns))  # first, so that a fault below does not end it
+        # rearm first, so that an error below does not stop the timer
+        self._alarm.set(self._next_look_ns(now_ns))
         for client in list(self.clients):
             client.operator.expire()
         for cause in due:
@@ -214,7 +226,9 @@ class Iec104Server:
                     self._send_again(group.started, station, cause)
 
     def _send_again(self, client: Client, station: ServedStation, cause: Cause) -> None:
-        """As it is now; left out while the last time is not over yet."""
+        """Send the current values of the periodic points, unless the previous transmission is still in
+        progress.
+        """
         chunks, name = _periodic(station, cause), (station.common_address, int(cause))
         if not chunks or client.has(name):
             return
@@ -226,7 +240,7 @@ class Iec104Server:
         host = connection.peer.host
         group = next((group for group in self.groups if group.holds(host)), None)
         if group is None:
-            return "found in none of `clients`"
+            return "address is not in any group of `clients`"
         client = Client(self, group, connection)
         self.clients.add(client)
         return client

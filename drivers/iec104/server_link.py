@@ -1,4 +1,6 @@
-"""What users write for the server role: who may connect, and which points show as information objects."""
+"""Configuration models for the server role: which clients may connect, and which points are exposed as
+information objects.
+"""
 
 from __future__ import annotations
 
@@ -20,8 +22,8 @@ from gateway.config.values import Duration, FileRef, HostPort, Size, host_port
 from gateway.core.errors import Problem
 
 CONNECTIONS_MAX: Final = 256
-CLIENTS_MAX: Final = 16  # groups of them; each has its own place in the journal
-ANYBODY: Final = "all"  # the name of the one group where none is configured
+CLIENTS_MAX: Final = 16  # client groups; each has its own position in the journal
+ANYBODY: Final = "all"  # name of the default group, used if none is configured
 
 
 def _listen(value: object, info: ValidationInfo) -> HostPort:
@@ -52,73 +54,80 @@ class Iec104ServerLink(Agreement, EventServerLink):
     driver: Literal["iec104"] = Field(description="The protocol of the link.")
     transport: Literal["tcp", "tls"] = Field("tcp", description="tcp, or tls (IEC 62351-3).")
     listen: Annotated[HostPort, PlainValidator(_listen), WithJsonSchema({"type": "string"})] = Field(
-        description=f"Address and port to listen on: `0.0.0.0` for all; without a port {PORT}, with tls "
-        f"{PORT_TLS}."
+        description="Address and port to listen on; `0.0.0.0` for all interfaces. The default port "
+        f"is {PORT}, or {PORT_TLS} with tls."
     )
     clients: dict[Name, Networks] = Field(
         default_factory=dict,
         max_length=CLIENTS_MAX,
         description="The control centres by name: `{main: [10.1.0.5, 10.1.0.6], backup: [10.2.0.0/24]}`. "
-        "Each name is a redundancy group. It receives every event once, over its started "
-        "connection. Default: one group, `all`, for one control centre at a time, from "
-        "anywhere.",
+        "Each name is a redundancy group, which receives every event once over its started connection. "
+        "Default: one group, `all`, for one control centre at a time from any address.",
     )
-    connections: int = Field(16, ge=1, le=CONNECTIONS_MAX, description="Most connections at once.")
+    connections: int = Field(
+        16, ge=1, le=CONNECTIONS_MAX, description="Maximum number of simultaneous connections."
+    )
     connections_per_peer: int | None = Field(
-        None, ge=1, description="Most connections from one address. Default: all, until others need room."
+        None,
+        ge=1,
+        description="Maximum number of connections from one address. Default: no limit until other clients "
+        "need a connection.",
     )
     full: Literal["refuse", "drop_idle"] = Field(
         "drop_idle",
-        description="What happens when all connections have sent valid frames: refuse a new one, or close "
-        "an idle one for it.",
+        description="What happens at the connection limit if all connections have sent valid frames: refuse "
+        "the new connection, or close an idle one to admit it.",
     )
     cyclic_ns: Annotated[int, Duration("100ms", "1d")] = Field(
-        "10s", validate_default=True, alias="cyclic", description="Period of points with `send: cyclic`."
+        "10s",
+        validate_default=True,
+        alias="cyclic",
+        description="Transmission interval of points with `send: cyclic`.",
     )
     background_ns: Annotated[int, Duration("1s", "7d")] = Field(
         "10m",
         validate_default=True,
         alias="background",
-        description="Period in which points with `send: background` are sent again.",
+        description="Interval at which points with `send: background` are resent.",
     )
     select_timeout_ns: Annotated[int, Duration("1s", "30s")] = Field(
         "20s",
         validate_default=True,
         alias="select_timeout",
-        description="Longest time between a selection and its execution. Then the selection is cancelled.",
+        description="Timeout between a selection and its execution, after which the selection is cancelled.",
     )
     command_age_ns: Annotated[int, Duration("0s", "1h")] = Field(
         "30s",
         validate_default=True,
         alias="command_age",
-        description="Highest age of commands with a time tag (types 58 to 64), also if the time is in the "
-        "future. Older ones are refused, and all of them while the gateway's clock is not "
-        "synchronised. 0s: the time tag is ignored.",
+        description="Maximum age of time-tagged commands (types 58 to 64); it also applies to times in the "
+        "future. Commands beyond it are rejected, as are all time-tagged commands while the gateway's clock "
+        "is not synchronised. 0s: the time tag is ignored.",
     )
     clock: Literal["refuse", "accept"] = Field(
         "refuse",
-        description="Clock synchronisation by a client. refuse; accept: it is confirmed, and the "
-        "difference of the clocks is logged. The gateway's clock is never set.",
+        description="How a client's clock synchronisation is handled. refuse: it is rejected; accept: it is "
+        "confirmed and the clock offset is logged. The gateway's clock is never set.",
     )
     reset: Literal["refuse", "accept"] = Field(
         "refuse",
-        description="Reset process command. refuse; accept: pending selections and answers end, and the "
-        "stations report that they have initialised. No event is lost.",
+        description="How a reset process command is handled. refuse: it is rejected; accept: pending "
+        "selections and responses are cancelled, and the stations report end of initialisation. No event "
+        "is lost.",
     )
     inbox: Annotated[str, Field(pattern="^/", max_length=4096)] | None = Field(
         None,
-        description="Folder for files that clients send, named by station and number: `47-7`. A new file "
-        "replaces the last one. Default: files are refused.",
+        description="Directory for files that clients upload, named by station and number: `47-7`. A new "
+        "file replaces the previous one. Default: uploads are rejected.",
     )
-    # Limit (IEC 104): All files that clients have sent to the server.
-    # Beyond: The file is refused.
-    # Key: `inbox_max` of the link
+    # Limit (IEC 104): Total size of the files that clients have uploaded to the server.
+    # Beyond: The file is rejected.
     inbox_max: Annotated[int, Size("1kB", "1GB")] = Field(
-        "1MB", validate_default=True, description="Largest size of all files in `inbox` together."
+        "1MB", validate_default=True, description="Maximum total size of the files in `inbox`."
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="CA certificates that verify the clients (PEM). Only with tls, like the next two.",
+        description="CA certificates that verify the clients (PEM). Requires tls, as do the next two keys.",
     )
     cert: Annotated[str, FileRef()] | None = Field(None, description="The gateway's certificate (PEM).")
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(
@@ -129,7 +138,7 @@ class Iec104ServerLink(Agreement, EventServerLink):
         return tuple(self.clients) or (ANYBODY,)
 
     def networks(self) -> Mapping[str, tuple[Network, ...]]:
-        """Where the clients of each group come from; empty: from anywhere."""
+        """Return the networks of each client group. An empty tuple allows any address."""
         return {name: tuple(self.clients.get(name, ())) for name in self.takers()}
 
     def wire(self) -> str | None:
@@ -141,7 +150,7 @@ class Iec104ServerLink(Agreement, EventServerLink):
     def peer(self) -> str:
         return str(self.listen)
 
-    guard: ClassVar[str] = "transport: tls, or clients: with who may connect"
+    guard: ClassVar[str] = "transport: tls, or clients: with the allowed addresses"
 
     def open_to_anybody(self) -> HostPort | None:
         is_known = bool(self.clients) and all(self.clients.values())
@@ -158,15 +167,17 @@ class Iec104ServerLink(Agreement, EventServerLink):
         for key in CERTIFICATE_KEYS:
             if self.transport != "tls" and key in self.model_fields_set:
                 yield Problem((key,), f"{key} with transport: tcp", f"no {key}, or transport: tls")
-        for (first, ours), (second, theirs) in combinations(self.clients.items(), 2):
-            for place, network in enumerate(theirs):
-                if any(network.version == one.version and network.overlaps(one) for one in ours):
-                    found = f"{network}, which is in {first} too"
-                    yield Problem(("clients", second, place), found, "each client in one group")
+        for (first, first_networks), (second, second_networks) in combinations(self.clients.items(), 2):
+            for index, network in enumerate(second_networks):
+                if any(
+                    network.version == other.version and network.overlaps(other) for other in first_networks
+                ):
+                    actual = f"{network}, which is also in {first}"
+                    yield Problem(("clients", second, index), actual, "each client in only one group")
 
 
 class Iec104Exposure(Exposure):
-    """Points of the gateway as one station of a server."""
+    """Gateway points exposed as one station of a server."""
 
     common_address: int = Field(
         ge=1, le=COMMON_ADDRESS_MAX, description="Common address of ASDUs for these points, 1 to 65534."
@@ -175,26 +186,26 @@ class Iec104Exposure(Exposure):
         Annotated[int, Field(ge=1, le=0xFFFF)], Annotated[str, Field(pattern="^/", max_length=4096)]
     ] = Field(
         default_factory=dict,
-        description="Files that clients may fetch, by number: `{1: /var/lib/records/last.dat}`, up to 16 "
-        "MB. They are read on request. A folder is an archive: a query log (F_SC_NB_1) "
-        "returns what was changed in it in the requested time, as one file.",
+        description="Files that clients may download, by number: `{1: /var/lib/records/last.dat}`, up to 16 "
+        "MB. They are read on request. A directory is an archive: a query log (F_SC_NB_1) returns the files "
+        "modified in the requested time range, concatenated into one.",
     )
 
     def signal(self, exposed: Exposed) -> dict[str, str]:
         assert isinstance(exposed, Iec104Exposed)
-        said = {"common address": str(self.common_address), "address": str(exposed.at)}
-        said |= {"type": str(exposed.type), "group": str(exposed.group or "")}
-        return said | {"command address": str(exposed.command_at or exposed.at) if exposed.write else ""}
+        columns = {"common address": str(self.common_address), "address": str(exposed.at)}
+        columns |= {"type": str(exposed.type), "group": str(exposed.group or "")}
+        return columns | {"command address": str(exposed.command_at or exposed.at) if exposed.write else ""}
 
 
 class Iec104Exposed(Information, Exposed):
-    """One point as an information object."""
+    """A point exposed as an information object."""
 
     send: Literal["spontaneous", "background", "cyclic", "request"] = Field(
         "spontaneous",
-        description="spontaneous: each change, kept until the client has it; background: also again in a "
-        "long period; cyclic: the current value, in a period; request: only on request. An "
-        "interrogation returns all of them.",
+        description="spontaneous: every change, buffered until the client acknowledges it; background: as "
+        "spontaneous, and also repeated at a long interval; cyclic: the current value, periodically; "
+        "request: only on request. An interrogation returns all of them.",
     )
     group: int = Field(
         0,
@@ -205,16 +216,15 @@ class Iec104Exposed(Information, Exposed):
     )
     scale: float = Field(
         1.0,
-        description="Value of one step of the number on the wire, in the point's unit: 0.1 sends 21.5 as "
-        "215.",
+        description="Value of one wire unit in the point's unit: 0.1 sends 21.5 as 215.",
     )
     command_at: ObjectAddress | None = Field(
-        None, description="Address of the command's object, if it differs from the point's. With `write`."
+        None, description="Address of the command object, if it differs from the point's. Requires `write`."
     )
     select: bool = Field(
         False,
-        description="Whether clients must select the object before they execute a command. Without it "
-        "both ways work.",
+        description="Whether clients must select the object before they execute a command. If false, both "
+        "direct execution and select-before-operate are accepted.",
     )
 
     @property
@@ -228,11 +238,11 @@ class Iec104Exposed(Information, Exposed):
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if not self.scale:
-            yield Problem(("scale",), "0", "what a step is worth, such as 0.1")
+            yield Problem(("scale",), "0", "a non-zero scale factor, such as 0.1")
         family = self.type.family
         if self.type.is_command:
-            expected = f"{family.name}, or one of its types for values; write: true for commands"
-            yield Problem(("type",), f"{self.type}, which only commands", expected)
+            expected = f"{family.name}, or one of its monitor types; use write: true for commands"
+            yield Problem(("type",), f"{self.type}, which is a command type", expected)
         if family.name == "counter" and self.group > COUNTER_GROUPS:
             yield Problem(("group",), str(self.group), f"1 to {COUNTER_GROUPS} for a counter")
         if not self.write:
@@ -240,4 +250,4 @@ class Iec104Exposed(Information, Exposed):
                 if key in self.model_fields_set:
                     yield Problem((key,), f"{key} without write", f"write: true, or no {key}")
         elif family.command is None:
-            yield Problem(("write",), f"write for {family.name}", "no write: no command has such a value")
+            yield Problem(("write",), f"write for {family.name}", "no write: this type has no command")

@@ -1,4 +1,4 @@
-"""What users write for an IEC 60870-5-104 tag: one information object, and how it is commanded."""
+"""Configuration model of an IEC 60870-5-104 tag: an information object and its command settings."""
 
 from __future__ import annotations
 
@@ -17,34 +17,37 @@ from gateway.config.values import Duration, fault
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 
-ADDRESS_MAX: Final = 0xFF_FFFF  # of an information object: three octets
+ADDRESS_MAX: Final = 0xFF_FFFF  # an information object address has three octets
 PULSES: Final = {
     "none": Pulse.UNSPECIFIED,
     "short": Pulse.SHORT,
     "long": Pulse.LONG,
     "persistent": Pulse.PERSISTENT,
 }
-_MONITOR_NAMES: Final = tuple(TypeId(one).name for one in FAMILY_OF)
-_COMMAND_NAMES: Final = tuple(TypeId(one).name for one in COMMAND_OF)
+_MONITOR_NAMES: Final = tuple(TypeId(type_id).name for type_id in FAMILY_OF)
+_COMMAND_NAMES: Final = tuple(TypeId(type_id).name for type_id in COMMAND_OF)
 
 
 def object_address(value: object) -> int:
-    """1 to 16777215, as it stands in the station's signal list; raises a fault."""
+    """Validate an information object address, 1 to 16777215, as given in the station's signal list.
+
+    Raises a validation error.
+    """
     if isinstance(value, int) and not isinstance(value, bool) and 1 <= value <= ADDRESS_MAX:
         return value
     raise fault(shown(value), f"the address of an information object, 1 to {ADDRESS_MAX}")
 
 
 def object_type(value: object) -> ObjectType:
-    """A family or a type of the standard; raises a fault."""
+    """Parse a family name or a type of the standard. Raises a validation error."""
     if isinstance(value, ObjectType):
         return value
-    found = parse_type(value)
-    if found is None:
+    parsed = parse_type(value)
+    if parsed is None:
         names = (*FAMILIES, *_MONITOR_NAMES, *_COMMAND_NAMES)
         hint = did_you_mean(value, names) if isinstance(value, str) else ""
         raise fault(shown(value), f"{one_of(FAMILIES)}, or a type such as M_ME_NC_1{hint}")
-    return found
+    return parsed
 
 
 _ADDRESS_SCHEMA: Final = {"type": "integer", "minimum": 1, "maximum": ADDRESS_MAX}
@@ -59,7 +62,7 @@ TypeField = Annotated[ObjectType, PlainValidator(object_type), WithJsonSchema(_T
 
 
 class Information(Model):
-    """Where a value is in a station, and what it is. Tags and exposed points have these keys."""
+    """The address and type of a value in a station. Both tags and exposed points have these keys."""
 
     at: ObjectAddress = Field(description="Address of the information object (IOA), 1 to 16777215.")
     type: TypeField = Field(
@@ -72,40 +75,40 @@ class Iec104Write(Write):
     """How a command is sent."""
 
     at: ObjectAddress | None = Field(
-        None, description="Address of the command's object, if it differs from the tag's."
+        None, description="Address of the command object, if it differs from the tag's."
     )
     type: TypeField | None = Field(
         None,
         description="Type of the command, such as C_SE_NB_1 or, with a time tag, C_SC_TA_1. Default: the "
-        "one that fits the tag's type, without time.",
+        "command type that matches the tag's type, without a time tag.",
     )
     mode: Literal["direct", "select"] = Field(
-        "direct", description="direct: execute at once; select: select, then execute."
+        "direct", description="direct: execute immediately; select: select, then execute."
     )
     pulse: Literal["none", "short", "long", "persistent"] = Field(
-        "none", description="Length of the output's pulse, as configured in the station."
+        "none", description="Duration of the output pulse, as configured in the station."
     )
     qualifier: int | None = Field(
         None, ge=0, le=QL_MASK, description="The qualifier (QU or QL) as a number, instead of pulse."
     )
     termination: Literal["ignore", "wait"] = Field(
         "ignore",
-        description="wait: the command is done after the station's activation termination; ignore: after "
-        "its confirmation.",
+        description="wait: the command completes on the station's activation termination; ignore: it "
+        "completes on the confirmation.",
     )
     timeout_ns: Annotated[int, Duration("100ms", "10m")] | None = Field(
         None,
         alias="timeout",
-        description="Longest wait for each answer. Default: the device's command_timeout.",
+        description="Timeout for each response. Default: the device's command_timeout.",
     )
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.type is not None and not self.type.is_command:
-            expected = f"a type of a command: {one_of(_COMMAND_NAMES)}"
+            expected = f"a command type: {one_of(_COMMAND_NAMES)}"
             yield Problem(("type",), str(self.type), expected)
         if self.qualifier is not None and self.pulse != "none":
-            yield Problem(("qualifier",), "qualifier and pulse", "one of them")
+            yield Problem(("qualifier",), "qualifier and pulse", "only one of them")
 
 
 class Iec104Tag(Information, Tag):
@@ -132,7 +135,7 @@ class Iec104Tag(Information, Tag):
         return int(CounterFlag.CY | CounterFlag.CA) if self.type.family.name == "counter" else 0
 
     def command_type(self) -> int | None:
-        """The type that writes it; None where nothing does."""
+        """Return the command type that writes the tag, or None if there is none."""
         if self.write is not None and self.write.type is not None:
             return self.write.type.type_id
         return self.type.type_id if self.type.is_command else self.type.family.command
@@ -140,23 +143,23 @@ class Iec104Tag(Information, Tag):
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if "scan" in self.model_fields_set:
-            expected = "no scan: a station reports by itself; interrogation: at the device asks it"
+            expected = "no scan: a station reports spontaneously; use interrogation: on the device to poll it"
             yield Problem(("scan",), f"scan {self.scan}", expected)
         if self.write is None:
             if self.type.is_command:
-                expected = "write: for it, or the type of what the station reports"
-                yield Problem(("type",), f"{self.type}, which only commands", expected)
+                expected = "write: with this type, or the type that the station reports"
+                yield Problem(("type",), f"{self.type}, which is a command type", expected)
             return
         if self.write.type is not None and not self.write.type.is_command:
-            return  # said by `write` itself
+            return  # already reported by the validation of `write`
         command = self.command_type()
         if command is None:
-            yield Problem(("write",), f"write for {self.type}", "no write: no command has such a value")
+            yield Problem(("write",), f"write for {self.type}", "no write: this type has no command")
             return
         family = COMMAND_OF[command]
         if family.value_type is not self.value_type():
-            found = f"{TypeId(command).name}, which writes {family.value_type.value}"
-            yield Problem(("write", "type"), found, f"a command for {self.value_type().value}")
+            actual = f"{TypeId(command).name}, which writes {family.value_type.value}"
+            yield Problem(("write", "type"), actual, f"a command for {self.value_type().value}")
         qualifier = self.write.qualifier
         if family.name == "bitstring" and (
             self.write.mode == "select" or qualifier or self.write.pulse != "none"
@@ -164,10 +167,12 @@ class Iec104Tag(Information, Tag):
             yield Problem(
                 ("write",),
                 "select, pulse or qualifier for a bitstring",
-                "none of them: it has no room for one",
+                "none of them: a bitstring command has no such fields",
             )
         elif family.name not in _PULSED and self.write.pulse != "none":
-            yield Problem(("write", "pulse"), f"pulse for {family.name}", "no pulse: only switches have one")
+            yield Problem(
+                ("write", "pulse"), f"pulse for {family.name}", "no pulse: only switching commands have one"
+            )
         elif family.name in _PULSED and qualifier is not None and qualifier > QOC_MASK:
             yield Problem(("write", "qualifier"), str(qualifier), f"0 to {QOC_MASK}")
 

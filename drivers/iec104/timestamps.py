@@ -1,7 +1,7 @@
-"""Time tags and our time, both ways, in the time zone that the station keeps.
+"""Conversion between time tags and gateway time, in the station's time zone.
 
-A tag is civil time: which zone's, only the configuration of the link knows. IV, the mark of a substituted
-time, and ours become one another without loss.
+A time tag holds civil time, and only the link's configuration specifies its zone. The IV and substituted
+flags map to and from gateway time quality without loss.
 """
 
 from __future__ import annotations
@@ -17,21 +17,21 @@ from gateway.core import quality as q
 from gateway.core.clock import NS_PER_S
 from gateway.core.quality import Quality
 
-MINUTES_KEPT_MAX: Final = 1024  # of tags already read: the next value of the same minute costs a look-up
+MINUTES_KEPT_MAX: Final = 1024  # cache size in minutes: another tag of a cached minute costs only a lookup
 EXPECTED: Final = "UTC, local, a name such as Europe/Berlin, or an offset such as +01:00"
-DOUBTED: Final = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED  # IV: the station does not vouch for its clock
-SUBSTITUTED: Final = q.UNCERTAIN | q.SUBSTITUTED  # the time is another station's, or was made up on the way
+DOUBTED: Final = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED  # IV: the station marks its clock as unreliable
+SUBSTITUTED: Final = q.UNCERTAIN | q.SUBSTITUTED  # the time was substituted by another station or in transit
 
 _MS_NS: Final = 1_000_000
 _MINUTE_MS: Final = 60_000
 _HOUR_NS: Final = 3_600_000_000_000
 _OFFSET: Final = re.compile(r"([+-])(\d\d):(\d\d)", re.ASCII)
 _NONE: Final = datetime.timedelta()
-_EPOCH: Final = datetime.datetime(1970, 1, 1)  # noqa: DTZ001 - civil time, of whatever zone
+_EPOCH: Final = datetime.datetime(1970, 1, 1)  # noqa: DTZ001 - civil time without a zone
 
 
 def parse_zone(text: str) -> datetime.tzinfo | None:
-    """UTC, a name of the IANA time zone database, an offset; None for `local`. Raises ValueError."""
+    """Parse UTC, an IANA time zone name or an offset; return None for `local`. Raises ValueError."""
     if text == "local":
         return None
     if text in {"UTC", "utc"}:
@@ -51,34 +51,38 @@ class Zone:
     """Reads and writes the time tags of one link."""
 
     def __init__(self, zone: str = "UTC") -> None:
-        """`zone`: as `parse_zone` takes it, which raises ValueError."""
+        """`zone` is parsed by `parse_zone`, which raises ValueError."""
         self.name: Final = zone
         self._zone: Final = parse_zone(zone)
-        self._read: dict[bytes, tuple[int | None, Quality]] = {}  # at most MINUTES_KEPT_MAX, as the next
+        # cache of at most MINUTES_KEPT_MAX entries, as is the next
+        self._read: dict[bytes, tuple[int | None, Quality]] = {}
         self._written: dict[tuple[int, Quality], bytes] = {}
 
     def read(self, octets: bytes) -> tuple[int | None, Quality]:
-        """CP56Time2a: ns since 1970 UTC and how good that is. None where the fields are no date.
+        """Decode a CP56Time2a to nanoseconds since 1970 UTC and a time quality.
 
-        Where clocks are put back an hour comes twice: SU, the summer time flag, says which one is meant.
-        Everywhere else the zone knows, whatever the flag says.
+        The time is None if the fields are not a valid date.
+
+        When clocks are put back, an hour occurs twice, and the summer time flag (SU) selects which is meant.
+        At all other times the zone decides and the flag is ignored.
         """
         minute = octets[2:]
-        known = self._read.get(minute)
-        if known is None:
+        cached = self._read.get(minute)
+        if cached is None:
             if len(self._read) >= MINUTES_KEPT_MAX:
                 self._read.clear()
-            known = self._read[minute] = self._read_minute(minute)
-        begin_ns, quality = known
+            cached = self._read[minute] = self._read_minute(minute)
+        begin_ns, quality = cached
         millisecond = octets[0] | octets[1] << 8
         if begin_ns is None or millisecond >= _MINUTE_MS:
             return None, q.GOOD
         return begin_ns + millisecond * _MS_NS, quality
 
     def read_short(self, octets: bytes, received_ns: int) -> tuple[int | None, Quality]:
-        """CP24Time2a: minutes and milliseconds of an hour, taken as the last such time before it came in.
+        """Decode a CP24Time2a (minutes and milliseconds of an hour) as the latest matching time before its
+        arrival.
 
-        Half an hour ahead of `received_ns` is allowed for clocks that differ.
+        The time may be up to half an hour ahead of `received_ns`, to allow for clock skew.
         """
         tag = decode_cp24(octets)
         if tag.minute > 59 or tag.millisecond >= _MINUTE_MS:
@@ -90,22 +94,25 @@ class Zone:
         return found_ns, _quality(invalid=tag.invalid, substituted=tag.substituted)
 
     def write(self, time_ns: int, quality: Quality = q.GOOD) -> bytes:
-        """CP56Time2a of a time since 1970 UTC, to the millisecond. Raises ValueError outside 2000 to 2099."""
+        """Encode nanoseconds since 1970 UTC as CP56Time2a, with millisecond resolution.
+
+        Raises ValueError outside 2000 to 2099.
+        """
         minute, ms = divmod(time_ns // _MS_NS, _MINUTE_MS)
         key = minute, quality
-        known = self._written.get(key)
-        if known is None:
+        cached = self._written.get(key)
+        if cached is None:
             if len(self._written) >= MINUTES_KEPT_MAX:
                 self._written.clear()
-            known = self._written[key] = self._write_minute(minute, quality)
-        return ms.to_bytes(2, "little") + known
+            cached = self._written[key] = self._write_minute(minute, quality)
+        return ms.to_bytes(2, "little") + cached
 
     def _read_minute(self, octets: bytes) -> tuple[int | None, Quality]:
         tag = decode_cp56(b"\0\0" + octets)
         civil_ms = tag.civil_ms()
         if civil_ms is None:
             return None, q.GOOD
-        # The second of two equal hours is the one after the clocks were put back.
+        # fold=1 selects the repeated hour after the clocks were put back.
         civil = (_EPOCH + datetime.timedelta(milliseconds=civil_ms)).replace(fold=0 if tag.summer else 1)
         moment = civil if self._zone is None else civil.replace(tzinfo=self._zone)
         return int(moment.timestamp()) * NS_PER_S, _quality(invalid=tag.invalid, substituted=tag.substituted)
@@ -121,7 +128,7 @@ class Zone:
         return encode_cp56(tag)[2:]
 
     def _civil(self, seconds: int) -> tuple[int, bool]:
-        """How far the zone is ahead of UTC then, in seconds, and whether that is summer time."""
+        """Return the zone's UTC offset in seconds at the given time, and whether summer time applies."""
         if self._zone is None:
             local = time.localtime(seconds)
             return local.tm_gmtoff, local.tm_isdst > 0

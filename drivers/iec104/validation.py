@@ -1,4 +1,4 @@
-"""Judges frames of IEC 60870-5-104 that somebody wrote down, with the sizes that the standard fixes."""
+"""Validate IEC 60870-5-104 frames written as hex text, using the field sizes that the standard fixes."""
 
 from __future__ import annotations
 
@@ -18,46 +18,48 @@ _CODEC: Final = Codec()
 
 
 def validate(data: bytes) -> Verdict:
-    """As `gateway.core.validation.Validate`."""
+    """Validate the frames in `data`; see `gateway.core.validation.Validate`."""
     findings: list[Finding] = []
     frames: list[bytes] = []
     for line in hex_lines(data):
         if isinstance(line, Finding):
             findings.append(line)
             continue
-        found: list[bytes] = []
+        line_frames: list[bytes] = []
         try:
-            apci.Framer().feed(line.octets, found)
+            apci.Framer().feed(line.octets, line_frames)
         except RemoteProtocolError as error:
             findings.append(fault(line.number, str(error)))
         else:
-            if rest := len(line.octets) - sum(map(len, found)):
-                expected = "a whole frame, as its second octet says"
-                findings.append(
-                    Finding(line=line.number, found=f"{rest} octets at the end", expected=expected)
-                )
-        findings += [one for frame in found for one in _judged(line.number, frame)]
-        frames += found
-    words = f": {describe_frame(frames[0], _CODEC)}" if len(frames) == 1 and not findings else ""
-    return Verdict(findings=tuple(findings), summary=f"{counted(len(frames), 'frame')}{words}")
+            if rest := len(line.octets) - sum(map(len, line_frames)):
+                expected = "a complete frame of the length given in its second octet"
+                findings.append(Finding(line=line.number, found=f"{rest} trailing octets", expected=expected))
+        findings += [finding for frame in line_frames for finding in _judged(line.number, frame)]
+        frames += line_frames
+    description = f": {describe_frame(frames[0], _CODEC)}" if len(frames) == 1 and not findings else ""
+    return Verdict(findings=tuple(findings), summary=f"{counted(len(frames), 'frame')}{description}")
 
 
 def _judged(line: int, frame: bytes) -> Iterator[Finding]:
     length = frame[1]
     if length > APDU_LENGTH_MAX:
-        yield Finding(line=line, place="length", found=str(length), expected=f"{APDU_LENGTH_MAX} at most")
+        yield Finding(line=line, place="length", found=str(length), expected=f"at most {APDU_LENGTH_MAX}")
     try:
-        found = apci.decode(frame)
-        if found.send < 0:
+        decoded = apci.decode(frame)
+        if decoded.send < 0:
             if length != APDU_LENGTH_MIN:
                 expected = f"{APDU_LENGTH_MIN}: only I frames have an ASDU"
                 yield Finding(line=line, place="length", found=str(length), expected=expected)
             return
-        asdu = _CODEC.decode(found.asdu)
+        asdu = _CODEC.decode(decoded.asdu)
     except RemoteProtocolError as error:
         yield fault(line, str(error))
         return
     if asdu.type_id not in TYPE_NAMES:
-        yield Finding(line=line, place="type", found=str(asdu.type_id), expected="one of the standard")
+        yield Finding(
+            line=line, place="type", found=str(asdu.type_id), expected="a type defined by the standard"
+        )
     if asdu.cause not in CAUSE_NAMES:
-        yield Finding(line=line, place="cause", found=str(asdu.cause), expected="one of the standard")
+        yield Finding(
+            line=line, place="cause", found=str(asdu.cause), expected="a cause defined by the standard"
+        )

@@ -23,7 +23,9 @@ _MODICON: Final = {
 }
 _DIGITS: Final = {table: digit for digit, table in _MODICON.items()}
 _PROTOCOL: Final = re.compile(r"(?P<prefix>[a-z]+):(?P<offset>0x[0-9a-f]+|[0-9]+)", re.ASCII)
-_EXPECTED: Final = 'a protocol address from 0 such as "hr:109", or a Modicon number from 1 such as 40110'
+_EXPECTED: Final = (
+    'a zero-based protocol address such as "hr:109", or a one-based Modicon number such as 40110'
+)
 _MODICON_MAX: Final = 465536
 _MODICON_LENGTHS: Final = (5, 6)  # digits
 _TEXT_MAX: Final = 40  # maximum characters of an invalid address quoted in an error message
@@ -71,7 +73,7 @@ def leaves_table(first: object, last: object) -> bool:
 def _from_protocol(at: object, prefix: str, offset_text: str) -> Address:
     table = PREFIXES.get(prefix)
     if table is None:
-        raise ValueError(f"found {_shown(at)}, expected one of {', '.join(PREFIXES)} in front of the colon")
+        raise ValueError(f"found {_shown(at)}, expected one of {', '.join(PREFIXES)} before the colon")
     base = 16 if offset_text.startswith("0x") else 10
     # A number this long is out of range whatever it is, and Python refuses to convert very long ones.
     offset = int(offset_text, base) if len(offset_text) < _TEXT_MAX else ADDRESS_COUNT
@@ -94,13 +96,16 @@ def _from_modicon(at: object, text: str) -> Address:
     number_max = 9999 if len(text) == 5 else ADDRESS_COUNT
     if not 1 <= number <= number_max:
         first, last = f"{text[0]}{1:0{len(text) - 1}d}", f"{text[0]}{number_max}"
-        raise ValueError(f"found {_shown(at)}, expected {first} to {last}: Modicon numbers count from 1")
+        raise ValueError(f"found {_shown(at)}, expected {first} to {last}: Modicon numbers start at 1")
     return Address(table, number - 1)
 
 
 def _describe_wrong_type(at: object) -> str:
     if isinstance(at, float):
-        return f"found the decimal number {at!r}, expected {_EXPECTED}; a bit of a register is written bit: 3"
+        return (
+            f"found the decimal number {at!r}, expected {_EXPECTED}; to address a bit of a register, "
+            "use bit: 3"
+        )
     return f"found {_shown(at)} ({type(at).__name__}), expected {_EXPECTED}"
 
 

@@ -117,7 +117,9 @@ def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[s
             try:
                 compiled.append(_compile_scan(plans, device, scans[name], tags))
             except ValueError as error:
-                problems.append(Problem(device.path, str(error), "values that can be read as asked for"))
+                problems.append(
+                    Problem(device.path, str(error), "values that can be read within the configured limits")
+                )
     tls, tls_problems = open_tls(link, _link(link))
     return LinkParts(link, tuple(compiled), (*problems, *tls_problems), tls)
 
@@ -281,7 +283,7 @@ def _shifted(tag: TagSpec, shift: int) -> field.Field:
     if not shift:
         return value_field
     if not 0 <= value_field.first + shift <= value_field.first + shift + value_field.extent <= ADDRESS_COUNT:
-        raise ValueError(f"{tag.name} at {_tag(tag).at} shifted by {shift}, which is beyond 0 to 65535")
+        raise ValueError(f"{tag.name} at {_tag(tag).at} shifted by {shift}, which is outside 0 to 65535")
     scale = value_field.scale
     if isinstance(scale, ScalePower):
         scale = ScalePower(scale.register + shift)
@@ -298,19 +300,19 @@ def _broadcast_problems(link: LinkSpec, device: DeviceSpec) -> Iterable[Problem]
     if not _is_broadcast(_link(link), device):
         return
     if _device(device).watch is not None:
-        yield Problem((*device.path, "watch"), "watch of unit 0, which answers nothing", "no watch")
+        yield Problem((*device.path, "watch"), "watch on unit 0, which never responds", "no watch")
     for spec in device.tags.values():
         write = _tag(spec).write
         if write is None:
-            description = "a tag of unit 0, which is all slaves of the line and answers nothing"
-            yield Problem(spec.path, description, "write: for it, or a unit from 1 to 247 at its device")
+            description = "a tag on unit 0, the broadcast address, which never responds"
+            yield Problem(spec.path, description, "write: on the tag, or a unit from 1 to 247 on its device")
         elif write.verify == "readback":
-            description = "readback of unit 0, which answers nothing"
+            description = "readback on unit 0, which never responds"
             yield Problem((*spec.path, "write", "verify"), description, "verify: none")
         elif _tag(spec).bit is not None and _device(device).bit_write == "rmw":
-            description = "a bit of unit 0, whose register cannot be read first"
+            description = "a bit on unit 0, where the register cannot be read before the write"
             yield Problem(
-                (*spec.path, "write"), description, "bit_write: mask at the device, or a whole register"
+                (*spec.path, "write"), description, "bit_write: mask on the device, or a whole register"
             )
 
 
@@ -426,11 +428,11 @@ def _write_problems(device: DeviceSpec) -> Iterable[Problem]:
         path = (*spec.path, "write")
         if tag.is_part and model.bit_write == "refuse":
             description = f"write for {tag.part_text} of {tag.at}"
-            yield Problem(path, description, "bit_write: mask (FC 22) or rmw at the device, or no write")
+            yield Problem(path, description, "bit_write: mask (FC 22) or rmw on the device, or no write")
         function = tag.write.function or model.write_function
         if tag.write.function is None and function == "single" and tag.count > 1:
             description = f"write for {tag.count} registers of a device with write_function: single"
-            yield Problem(path, description, "function: multiple here, or no write")
+            yield Problem(path, description, "function: multiple on this tag, or no write")
 
 
 _FUNCTIONS: Final = {function.value: function for function in WriteFunction}

@@ -88,8 +88,8 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
         clash = overlap(of_unit)
         if clash is not None:
             first, second = clash
-            found_text = f"{second.point.name} where {first.point.name} is already"
-            problems.append(Problem(paths[second].path, found_text, "addresses of its own, or another unit"))
+            found_text = f"{second.point.name}, which overlaps {first.point.name}"
+            problems.append(Problem(paths[second].path, found_text, "unused addresses, or another unit"))
         units[unit] = _unit(site, of_unit, fills_gaps=fills[unit])
     tls, tls_problems = open_tls(link, _link(link), is_server=True)
     used = {layout for of_unit in served.values() for layout in (entry.layout for entry in of_unit)}
@@ -214,14 +214,12 @@ def _type_problems(exposed: ExposedPoint) -> Iterable[Problem]:
         f"{exposed.point.name}, a {exposed.point.type.value}, as {model.type_name}",
     )
     if (kind is ValueType.BOOL) is not (family is Family.BOOL):
-        expected = (
-            "a coil, or a bit of a register" if kind is ValueType.BOOL else "a type for numbers or text"
-        )
+        expected = "a coil, or a bit of a register" if kind is ValueType.BOOL else "a numeric or string type"
         yield Problem(path, description, expected)
     elif (kind is ValueType.STRING) is not (family in {Family.STRING, Family.TIME}):
-        yield Problem(path, description, "string" if kind is ValueType.STRING else "a type for numbers")
+        yield Problem(path, description, "string" if kind is ValueType.STRING else "a numeric type")
     elif kind is ValueType.FLOAT and model.value_type() is ValueType.INT:
-        yield Problem(path, description, "float32 or float64, or a scale that makes it whole")
+        yield Problem(path, description, "float32 or float64, or a scale that converts it to an integer")
 
 
 def _served(exposed: ExposedPoint, layout: Layout, column: int) -> Served:

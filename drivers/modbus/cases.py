@@ -127,7 +127,7 @@ def requests_of(
     target = msgspec.structs.replace(target, verify_within_ns=0, attempts=1)
     sent: list[bytes] = []
 
-    async def ask(step: Step) -> Answer:
+    async def send_request(step: Step) -> Answer:
         sent.append(step.pdu)
         if step.pdu[0] in _WRITES:
             return Answer(None, b"", 0)
@@ -137,11 +137,12 @@ def requests_of(
     command = Command(
         id="", device="", tag=tag, value=value, issuer="", received_ns=0, deadline_monotonic_ns=0
     )
-    steps = target.steps(value).execute(command, ask, lambda: None, SystemClock())
+    steps = target.steps(value).execute(command, send_request, lambda: None, SystemClock())
     try:
-        steps.send(None)  # the coroutine never suspends: `ask` returns immediately and there is no readback
+        # the coroutine never suspends: `send_request` returns immediately and there is no readback
+        steps.send(None)
     except StopIteration as done:
         if done.value.outcome is Outcome.REJECTED:
             raise ValueError(done.value.reason) from None
         return sent
-    raise AssertionError("a write without read-back waited")
+    raise AssertionError("a write without read-back was suspended")

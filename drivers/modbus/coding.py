@@ -78,8 +78,8 @@ def _scale(value: object) -> Scale | ScaleTable | Address:
             return parse(value["power"])
     raise fault(
         shown(value),
-        "a factor that is not 0, {factor: 0.1, offset: -40}, {raw: [low, high], eu: [low, high]}, "
-        "{table: [[raw, eu], …]} or {power: address of a register with the power of ten}",
+        "a non-zero factor, {factor: 0.1, offset: -40}, {raw: [low, high], eu: [low, high]}, {table: [[raw, "
+        "eu], …]} or {power: address of the register that holds the power of ten}",
     )
 
 
@@ -89,7 +89,7 @@ def _bits(value: object) -> tuple[int, int]:
     text = str(value) if isinstance(value, int) and not isinstance(value, bool) else value
     match = re.fullmatch(r"(\d{1,2})(?:-(\d{1,2}))?", text) if isinstance(text, str) else None
     if match is None or int(match[1]) > int(match[2] or match[1]):
-        raise fault(shown(value), "bits such as 4-7, the lowest first; 0 is the least significant")
+        raise fault(shown(value), "a bit range such as 4-7, lowest bit first; 0 is the least significant")
     return int(match[1]), int(match[2] or match[1])
 
 
@@ -181,7 +181,7 @@ BitsField = Annotated[tuple[int, int], PlainValidator(_bits), WithJsonSchema(_BI
 class Coding(Model):
     """The address of a value in a Modbus table, and its encoding."""
 
-    at: At = Field(description="40101 or 400101 (Modicon, from 1), or hr:100, ir:, co:, di: (from 0).")
+    at: At = Field(description="40101 or 400101 (Modicon, one-based), or hr:100, ir:, co:, di: (zero-based).")
     type: TypeName | None = Field(
         None, description="Type of the value. Default: bool for coils, discrete inputs and with `bit`."
     )
@@ -199,28 +199,29 @@ class Coding(Model):
         description="The bits of an unsigned number that contain the value: 4-7; 0 is the least significant.",
     )
     encoding: Literal["utf-8", "ascii", "latin-1", "utf-16"] | None = Field(
-        None, description="Encoding of a string; utf-16 has one character in each register. Default: utf-8."
+        None, description="Encoding of a string; utf-16 has one character per register. Default: utf-8."
     )
     padding: Literal["nul", "space"] | None = Field(
         None,
-        description="What fills the rest of a string that is written. Default: nul. Both are removed when "
+        description="Character that pads a string when it is written. Default: nul. Both are stripped when "
         "reading.",
     )
     bit: int | None = Field(None, ge=0, le=15, description="Bit of a register; 0 is the least significant.")
     order: OrderName = Field(
         "ABCD",
-        description="Order of the bytes of a 32-bit value: ABCD, CDAB, BADC, DCBA; for any size {word: "
+        description="Byte order of a 32-bit value: ABCD, CDAB, BADC or DCBA; or, for any size, {word: "
         "little, byte: big}.",
     )
     scale: ScaleField | None = Field(
         None,
-        description="From the raw to the engineering value: a factor, {factor: 0.1, offset: -40}, two "
-        "points {raw: [low, high], eu: [low, high]}, lines between points {table: [[raw, eu], "
-        "…]}, or {power: address} of a register with the power of ten (SunSpec).",
+        description="Conversion from the raw to the engineering value: a factor, {factor: 0.1, offset: -40}, "
+        "two points {raw: [low, high], eu: [low, high]}, linear interpolation {table: [[raw, eu], …]}, or "
+        "{power: address} of a register that holds the power of ten (SunSpec).",
     )
     invalid: Invalid = Field(
         default_factory=tuple,
-        description='Raw values that mean "no value". sunspec: those of SunSpec for the type.',
+        description='Raw values that mean "no value". sunspec: the SunSpec "not implemented" values for '
+        "the type.",
     )
 
     @classmethod
@@ -271,10 +272,10 @@ class Coding(Model):
             return ValueType.BOOL
         if family in {Family.STRING, Family.TIME}:
             return ValueType.STRING
-        is_whole = family is not Family.FLOAT and (
+        is_integer = family is not Family.FLOAT and (
             self.scale is None or (isinstance(self.scale, Scale) and self.scale.is_whole)
         )
-        return ValueType.INT if is_whole else ValueType.FLOAT
+        return ValueType.INT if is_integer else ValueType.FLOAT
 
     def field(self) -> ValueField:
         """Convert the settings to a codec field. Raises ValueError if they contradict each other."""
@@ -324,7 +325,9 @@ class Coding(Model):
         yield from self._type_problems()
         if self.at.offset + self.count > ADDRESS_COUNT:
             yield Problem(
-                ("at",), f"{self.at} with {self.count} registers", f"an end at or below {ADDRESS_COUNT - 1}"
+                ("at",),
+                f"{self.at} with {self.count} registers",
+                f"a last address of at most {ADDRESS_COUNT - 1}",
             )
         yield from self._text_problems()
         if self.data_type.is_number:
@@ -334,12 +337,14 @@ class Coding(Model):
         for key in ("scale", "invalid"):
             is_text = key == "invalid" and self.invalid == (SUNSPEC,) and self.data_type is DataType.STRING
             if getattr(self, key) and not is_text:
-                yield Problem((key,), f"{key} of a {self.type_name}", f"no {key}, as only numbers have one")
+                yield Problem(
+                    (key,), f"{key} with type {self.type_name}", f"no {key}: it applies only to numbers"
+                )
 
     def _text_problems(self) -> Iterable[Problem]:
         for key in ("encoding", "padding"):
             if getattr(self, key) is not None and self.data_type is not DataType.STRING:
-                yield Problem((key,), f"{key} of a {self.type_name}", f"type string, or no {key}")
+                yield Problem((key,), f"{key} with type {self.type_name}", f"type string, or no {key}")
 
     def _scale_problems(self) -> Iterable[Problem]:
         scale = self.scale
@@ -354,14 +359,14 @@ class Coding(Model):
         if distance > READ_REGISTERS_MAX:
             yield Problem(
                 ("scale", "power"),
-                f"{scale}, {distance} registers with the value at {self.at}",
-                f"at most {READ_REGISTERS_MAX}, as one request reads",
+                f"{scale}, which spans {distance} registers together with the value at {self.at}",
+                f"at most {READ_REGISTERS_MAX}, the limit of one read request",
             )
 
     def _type_problems(self) -> Iterable[Problem]:
         if self.at.table.has_bits:
             if self.bit is not None:
-                yield Problem(("bit",), f"bit of {self.at}", "no bit, as it is one bit already")
+                yield Problem(("bit",), f"bit of {self.at}", "no bit: the address is already a single bit")
             if self.type_name not in {"bool", "bits"}:
                 yield Problem(
                     ("type",), f"type {self.type_name} at {self.at}", "bool or bits, or a register (hr:, ir:)"
@@ -369,31 +374,35 @@ class Coding(Model):
         elif self.type is None and self.bit is None:
             yield Problem(("type",), "no 'type'", f"type: {one_of(TYPES)}")
         elif self.type == "bool" and self.bit is None:
-            yield Problem(("type",), f"bool in the register {self.at}", "bit: 0 to 15 beside it")
+            yield Problem(("type",), f"bool at register {self.at}", "bit: 0 to 15 as well")
         elif self.bit is not None and self.type_name != "bool":
             yield Problem(("bit",), f"bit with type {self.type_name}", "type bool, or no bit")
         if self.type_name == "string" and self.length is None:
             yield Problem(("length",), "no 'length'", "length: the number of characters")
         if self.type_name == "bits" and not 1 <= (self.length or 0) <= BITS_MAX:
             description = "no 'length'" if self.length is None else f"{self.length} bits"
-            yield Problem(("length",), description, f"length: how many bits, 1 to {BITS_MAX}")
+            yield Problem(("length",), description, f"length: the number of bits, 1 to {BITS_MAX}")
         if self.length is not None and self.type_name not in {"string", "bits"}:
-            yield Problem(("length",), f"length of a {self.type_name}", "type string or bits, or no length")
+            yield Problem(
+                ("length",), f"length with type {self.type_name}", "type string or bits, or no length"
+            )
         if self.byte is not None and self.type_name not in {"int8", "uint8"}:
-            yield Problem(("byte",), f"byte of a {self.type_name}", "type int8 or uint8, or no byte")
+            yield Problem(("byte",), f"byte with type {self.type_name}", "type int8 or uint8, or no byte")
         if self.bits is not None:
             yield from self._bits_problems(self.bits)
 
     def _bits_problems(self, bits: tuple[int, int]) -> Iterable[Problem]:
         shape = SHAPES.get(self.data_type)
         if self.data_type.family is not Family.WHOLE or shape is None or shape.low:
-            yield Problem(("bits",), f"bits of a {self.type_name}", "type uint8 to uint64, or no bits")
+            yield Problem(("bits",), f"bits with type {self.type_name}", "type uint8 to uint64, or no bits")
         elif bits[1] >= shape.high.bit_length():
             width = shape.high.bit_length()
             yield Problem(("bits",), f"bit {bits[1]} of a {self.type_name}", f"bits 0 to {width - 1}")
         elif self.is_written and self.count > 1:
             yield Problem(
-                ("write",), f"write for bits of {self.count} registers", "one register, or no write"
+                ("write",),
+                f"write for a bit range in a value of {self.count} registers",
+                "one register, or no write",
             )
 
     def _invalid_problems(self) -> Iterable[Problem]:
@@ -402,8 +411,8 @@ class Coding(Model):
             if isinstance(value, str):
                 if kind not in NOT_IMPLEMENTED and not kind.is_float:
                     listed = one_of([member.value for member in NOT_IMPLEMENTED])
-                    expected = f"{listed}, a float or a string; or the values themselves"
-                    yield Problem(("invalid", position), f"sunspec for a {self.type_name}", expected)
+                    expected = f"{listed}, a float or a string; or an explicit list of values"
+                    yield Problem(("invalid", position), f"sunspec with type {self.type_name}", expected)
                 continue
             try:
                 ValueField(type=kind, start=0, invalid=(value,))

@@ -48,13 +48,13 @@ class Commands:
         """Write one value and read it back if so configured. The result is final."""
         target = self._targets.get((command.device, command.tag))
         if target is None:
-            reason = f"{command.target} cannot be written"
+            reason = f"{command.target} is not writable"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.NOT_WRITABLE)
         if self._queue.link is Link.LOST:
             reason = f"link {self._link} is down: {self._offline_reason(command.device)}"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.OFFLINE)
         if not self._queue.urgent.has_room():
-            reason = f"{URGENT_MAX} requests wait on link {self._link} already"
+            reason = f"the queue of link {self._link} is full ({URGENT_MAX} requests)"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.CROWDED)
         validated, self._judged = self._judged, None
         try:

@@ -45,7 +45,7 @@ def read_span(value: object) -> Span:
     prefix = re.match(r"\s*([a-z]+:)", first_text)
     last = parse(last_text if not prefix or ":" in last_text else prefix[1] + last_text.strip())
     if last.table is not first.table or last.offset < first.offset:
-        raise fault(shown(value), f"{expected}, from low to high in one table")
+        raise fault(shown(value), f"{expected}, in ascending order within one table")
     return Span(first.table, first.offset, last.offset)
 
 
@@ -53,31 +53,35 @@ SpanField = Annotated[Span, PlainValidator(read_span), WithJsonSchema(TEXT_OR_IN
 
 
 class Watch(Model):
-    """A counter of the device that must keep changing."""
+    """A watchdog counter in the device that must keep changing."""
 
-    tag: Name = Field(description="The tag with the counter.")
+    tag: Name = Field(description="The tag that holds the counter.")
     within_ns: Annotated[int, Duration("100ms", "1d")] = Field(
-        alias="within", description="Longest time without a change. After it all tags are uncertain/stale."
+        alias="within",
+        description="Maximum time without a change, after which all tags become uncertain/stale.",
     )
 
 
 class Beat(Model):
-    """A register or coil that the gateway changes regularly."""
+    """A heartbeat: a register or coil that the gateway changes periodically."""
 
     at: At = Field(description="A holding register that counts up, or a coil that toggles.")
     every_ns: Annotated[int, Duration("100ms", "1h")] = Field(
-        alias="every", description="Time between two writes."
+        alias="every", description="Interval between writes."
     )
     first: int = Field(
-        0, ge=0, le=0xFFFF, description="First value of the register, also after the last one."
+        0,
+        ge=0,
+        le=0xFFFF,
+        description="First value of the register. The count wraps around to it after the last value.",
     )
     last: int = Field(0xFFFF, ge=1, le=0xFFFF, description="Last value of the register.")
 
     def problems(self) -> Iterable[Problem]:
         if not self.at.table.is_writable:
-            yield Problem(("at",), f"{self.at}", "a coil or holding register, which can be written")
+            yield Problem(("at",), f"{self.at}", "a writable address: a coil or holding register")
         if self.first >= self.last:
-            yield Problem(("first",), f"first {self.first} and last {self.last}", "first below last")
+            yield Problem(("first",), f"first {self.first} and last {self.last}", "first less than last")
 
 
 class ModbusDevice(Device):
@@ -89,25 +93,28 @@ class ModbusDevice(Device):
             for problem in self.heartbeat.problems():
                 yield Problem(("heartbeat", *problem.path), problem.found, problem.expected)
 
-    unit: int = Field(ge=0, le=255, description="Unit identifier, 0 to 255; many TCP servers take 1 or 255.")
+    unit: int = Field(
+        ge=0, le=255, description="Unit identifier, 0 to 255; many TCP servers expect 1 or 255."
+    )
     shift: int = Field(
         0,
         ge=-(ADDRESS_COUNT - 1),
         le=ADDRESS_COUNT - 1,
-        description="Added to the address of every tag, for devices whose registers begin elsewhere than "
-        "in the template.",
+        description="Offset added to the address of every tag, for devices whose registers start at a "
+        "different address than in the template.",
     )
     max_registers: int | None = Field(
-        None, ge=1, le=125, description="Most registers in one read. Default: the link's."
+        None, ge=1, le=125, description="Maximum registers per read. Default: the link's setting."
     )
     max_bits: int | None = Field(
-        None, ge=1, le=2000, description="Most bits in one read. Default: the link's."
+        None, ge=1, le=2000, description="Maximum bits per read. Default: the link's setting."
     )
     max_hole: int | None = Field(
         None,
         ge=0,
         le=124,
-        description="How many unused registers or bits a request may read. Default: the link's.",
+        description="Maximum gap of unused registers or bits that a request may span. Default: the link's "
+        "setting.",
     )
     forbid: list[SpanField] = Field(
         default_factory=list,
@@ -115,15 +122,17 @@ class ModbusDevice(Device):
     )
     identify: bool = Field(
         False,
-        description="Read the device's identification (FC 43/14, or 17) after each connect. The status "
-        "shows it.",
+        description="Read the device identification (FC 43/14, or 17) after each connect and show it in "
+        "the status.",
     )
     watch: Watch | None = Field(
-        None, description="A counter of the device that shows that it works, and does not only answer."
+        None,
+        description="A counter in the device that shows that its program is running, not merely responding.",
     )
     heartbeat: Beat | None = Field(
         None,
-        description="A register or coil that the gateway changes regularly, so that the device can see it.",
+        description="A register or coil that the gateway changes periodically, so that the device can tell "
+        "that the gateway is alive.",
     )
     write_function: Literal["auto", "single", "multiple"] = Field(
         "auto",
@@ -132,8 +141,8 @@ class ModbusDevice(Device):
     )
     bit_write: Literal["refuse", "mask", "rmw"] = Field(
         "refuse",
-        description="How a bit of a register is written: refuse, mask (FC 22), or rmw (read, change, "
-        "write; changes by others in between are lost).",
+        description="How a bit of a register is written: refuse (not allowed), mask (FC 22), or rmw "
+        "(read-modify-write; concurrent changes by other clients are lost).",
     )
 
     def station(self) -> str:

@@ -92,21 +92,21 @@ class ConnectionWatch:
         else:
             assert isinstance(job, Device)
             unit, sent_ns = job.unit, 0
-        witness = self._other_device(unit)
+        probe_device = self._other_device(unit)
         cause = self._connections.silent(
             sent_ns=sent_ns,
             now_ns=self._clock.monotonic_ns(),
             is_witness=isinstance(job, Device),
-            has_witness=witness is not None,
+            has_witness=probe_device is not None,
             devices=sum(not device.health.is_demoted for device in self._units.values()),
         )
         if cause is Silence.DOUBTFUL:
-            self._queue.witness = witness
+            self._queue.witness = probe_device
         elif cause is Silence.OF_DEVICE and isinstance(job, Request) and not self._queue:
             # The next scan may be hours away. Probe now, so that the next command does not hit a dead
             # connection.
             fallback = next((device for device in self._units.values() if device.is_expected), None)
-            self._queue.witness = witness or fallback
+            self._queue.witness = probe_device or fallback
         elif cause is Silence.OF_CONNECTION:
             self._replace()
 
@@ -125,12 +125,12 @@ class ConnectionWatch:
     def _replace(self) -> None:
         if self._connections.has_heard:
             _log.warning(
-                "nothing is answered on this connection any more, it is replaced",
+                "connection stopped responding; reconnecting",
                 extra={"link": self._link, "address": self._endpoint.address},
             )
         self._connections.is_mute = True
         self._queue.link = Link.BETWEEN  # stop sending on this connection
-        self._endpoint.drop("nothing was answered any more")
+        self._endpoint.drop("connection stopped responding")
 
     def renew(self, reason: str) -> None:
         self._connections.is_renewed = True
@@ -143,7 +143,8 @@ class ConnectionWatch:
         if self._connections.is_patient and not self._is_pause_told:
             self._is_pause_told = True
             _log.info(
-                "answered when asked some time after connecting: pause_after_connect would save time-outs",
+                "device responded only after a delay following connect; set pause_after_connect to avoid "
+                "timeouts",
                 extra={"link": self._link, "address": self._endpoint.address},
             )
         if self._connections.follows_mute or all(device.health.is_left_alone(now_ns) for device in devices):

@@ -117,7 +117,7 @@ class Device:
         if not self.is_away:
             self.is_away = True
             _log.warning(
-                "device is lost, its values are bad until it answers again",
+                "device lost; its values are bad until it responds again",
                 extra={"device": self.name, "reason": self.health.reason},
             )
 
@@ -125,7 +125,7 @@ class Device:
         """Mark the device as reachable again after a completed scan."""
         if self.is_away:
             self.is_away = False
-            _log.info("device answers again", extra={"device": self.name})
+            _log.info("device is responding again", extra={"device": self.name})
 
     def link_back(self) -> None:
         """Allow an immediate retry after a reconnect."""
@@ -224,12 +224,12 @@ class Scan:
             self.aborted = _LOST
             return self.skip(job, _LOST)
         if isinstance(event, TimedOut):
-            reason = f"no answer within {self.device.timeout_ns // 1_000_000} ms"
+            reason = f"no response within {self.device.timeout_ns // 1_000_000} ms"
             if self.device.patience is not None:
                 self.device.patience.silent()
         else:
             assert isinstance(event, Mismatched)
-            reason = f"wrong answer: found {event.found}, expected {event.expected}"
+            reason = f"unexpected response: found {event.found}, expected {event.expected}"
         self.device.health.failed(reason, now_ns, sent_ns=job.sent_ns)
         if isinstance(event, Mismatched) and event.is_misshapen and self._is_last_attempt(job):
             verdict = self._misshapen(job, reason, now_ns)
@@ -240,9 +240,7 @@ class Scan:
 
     def cut(self, job: ReadJob, now_ns: int) -> Verdict:
         """Handle a request for which the peer has repeatedly closed the connection instead of responding."""
-        self.device.health.failed(
-            "the connection is closed instead of an answer", now_ns, sent_ns=job.sent_ns
-        )
+        self.device.health.failed("connection closed without a response", now_ns, sent_ns=job.sent_ns)
         return self._once_more(job, is_now=False)
 
     def _is_last_attempt(self, job: ReadJob) -> bool:
@@ -287,7 +285,7 @@ class Scan:
             self._refused_wait_ns = 0
             self._was_good = False
             _log.info(
-                "device refuses nothing any more", extra={"device": device.name, "scan": self.layout.scan}
+                "device accepts all reads again", extra={"device": device.name, "scan": self.layout.scan}
             )
         if device.health.reason:
             device.health.reason = next((scan.complaint for scan in device.scans if scan.complaint), "")
@@ -311,7 +309,7 @@ class Scan:
         for block, reason in self._faults.items():
             return f"{block.span}: {reason}"
         for column in sorted(self._plan.dead_columns):
-            return f"{self.layout.points[column].name}: the device has no such address"
+            return f"{self.layout.points[column].name}: address does not exist on the device"
         return ""
 
     def settle(self) -> None:
@@ -415,9 +413,9 @@ class Scan:
 
     def _log_hole(self, column: int) -> None:
         point = self.layout.points[column]
-        self.device.health.reason = f"{point.name}: the device has no such address"
+        self.device.health.reason = f"{point.name}: address does not exist on the device"
         _log.warning(
-            "device refuses this address, its tag is bad and the others are read without it",
+            "device rejected an address; its tag is set to bad quality and excluded from reads",
             extra={"device": self.device.name, "tag": point.tag},
         )
 
@@ -429,6 +427,6 @@ class Scan:
         if self._faults.get(block) != reason:
             self._faults[block] = reason
             _log.warning(
-                "device refuses to read",
+                "device rejected a read request",
                 extra={"device": self.device.name, "block": str(block.span), "reason": reason},
             )

@@ -40,7 +40,9 @@ _SAME_DEVICE_NS: Final = 60_000_000_000  # a reconnect within this time is assum
 
 
 class ModbusDriver:
-    """The driver of one link and its devices: the pump's `Owner` and the gatekeeper's `CommandTarget`."""
+    """The driver of one link and its devices: the pump's `Owner` and the command service's
+    `CommandTarget`.
+    """
 
     def __init__(
         self,
@@ -217,7 +219,7 @@ class ModbusDriver:
                 self._parallelism.fault(event)
         self.scanning.go_on()
         if self.session.is_doubtful and self._queue.link is Link.UP:
-            self._renew("an answer that comes late could be taken for another one")
+            self._renew("a late response could be matched to the wrong request")
         if not self._queue.link.is_kept:  # the link is lost: fail any reads that these events have queued
             self._fail_reads()
             return
@@ -246,7 +248,7 @@ class ModbusDriver:
             reopen = self._connections.closed(in_flight=in_flight, is_busy=is_busy)
         if reopen is None:
             if self._connections is not None and self._connections.is_unanswered:
-                reason = f"{reason} instead of an answer; the device may take one client only"
+                reason = f"{reason} without a response; the device may accept only one client"
                 self.endpoint.blame(reason)
             self._lose(reason)
         else:
@@ -260,9 +262,9 @@ class ModbusDriver:
         self._queue.urgent.fail()
         self._fail_reads()
 
-    def _hold_reads(self, whether: bool) -> None:  # noqa: FBT001 - the call is clear without a keyword
-        self._queue.are_reads_held = whether
-        if not whether:
+    def _hold_reads(self, hold: bool) -> None:  # noqa: FBT001 - the call is clear without a keyword
+        self._queue.are_reads_held = hold
+        if not hold:
             self._queue.fill(self._clock.monotonic_ns())
             self.endpoint.flush()
 
@@ -339,7 +341,7 @@ class ModbusDriver:
                 future = self._queue.urgent.add(heartbeat.unit, heartbeat.request(), heartbeat.due_ns)
                 future.add_done_callback(partial(_tell, heartbeat))
             else:
-                heartbeat.ended(f"{URGENT_MAX} requests wait on the link already")
+                heartbeat.ended(f"the link's queue is full ({URGENT_MAX} requests)")
 
     # Status and operator requests
 
@@ -391,7 +393,7 @@ class ModbusDriver:
             return self.endpoint.reason_down
         unit = self.units.get(device)
         if unit is not None and unit.health.is_demoted:
-            return unit.health.reason or "it does not answer"
+            return unit.health.reason or "the device is not responding"
         return ""
 
 

@@ -75,13 +75,15 @@ def _as_number(value: Value) -> int | float:
 
 def _refuse_sentinel(field: Field, value: Value, raw: float) -> None:
     if raw in field.sentinels():
-        raise ValueError(f"found {value!r} (raw {raw!r}), expected another: this one is declared invalid")
+        raise ValueError(f"found {value!r} (raw {raw!r}), expected a value that is not listed as invalid")
 
 
 def _raw(field: Field, number: float) -> Fraction:
     exact = Fraction(repr(number))
     if isinstance(field.scale, ScalePower):
-        raise ValueError("found a value whose scale factor is in the device, expected none to be written")
+        raise ValueError(
+            "found a value whose scale factor is stored in the device, expected a fixed scale for writing"
+        )
     return field.scale.inverse(exact) if field.scale is not None else exact
 
 
@@ -96,7 +98,7 @@ def _float_raw(field: Field, number: float) -> float:
 def _rounded_raw(field: Field, number: float) -> int:
     exact = _raw(field, number)
     if field.scale is None and exact.denominator != 1:
-        raise ValueError(f"found {number!r}, expected a whole number: {field.type.value} has no scale")
+        raise ValueError(f"found {number!r}, expected an integer: {field.type.value} has no scale")
     raw = math.floor(abs(exact) + Fraction(1, 2))
     return raw if exact >= 0 else -raw
 
@@ -160,7 +162,7 @@ def _encode_text(field: Field, text: str) -> bytes:
         case DataType.YMDHMS:
             return timestamps.write_ymdhms(text)
     if "\0" in text:
-        raise ValueError("found a NUL character in the string, expected none: it ends a string")
+        raise ValueError("found a NUL character in the string, expected none: NUL terminates a string")
     try:
         data = text.encode(field.charset.codec)
     except UnicodeEncodeError as error:
@@ -168,7 +170,7 @@ def _encode_text(field: Field, text: str) -> bytes:
         raise ValueError(f"found {character!r}, expected characters of {field.charset.value}") from None
     size = field.length * 2
     if len(data) > size:
-        raise ValueError(f"found {len(data)} bytes of text, expected up to {size}")
+        raise ValueError(f"found {len(data)} bytes of text, expected at most {size}")
     fill = " ".encode(field.charset.codec) if field.padding is Padding.SPACE else b"\0"
     if field.charset is Charset.UTF16 and field.padding is Padding.NUL:
         fill = b"\0\0"

@@ -70,7 +70,7 @@ def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
         steps.append(Step(name="scale", how=_scale_words(value_field.scale, location), value=_shown(scaled)))
     if quality != GOOD and value_field.invalid:
         listed = ", ".join(_number(number) for number in value_field.invalid)
-        steps.append(Step(name="invalid", how=f"{listed} in the device: no value"))
+        steps.append(Step(name="invalid", how=f'the raw values {listed} mean "no value"'))
     return Read(steps, value, quality)
 
 
@@ -98,7 +98,7 @@ def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: 
 
     def data_of(table: Table, start: int, count: int) -> bytes:
         if data is None:
-            raise ValueError(f"nothing is known yet of {Address(table, start)}, on which this write depends")
+            raise ValueError(f"this write depends on {Address(table, start)}, which has not been read yet")
         if table.has_bits:
             return data
         return data[2 * (start - first) : 2 * (start - first + count)]
@@ -116,7 +116,7 @@ def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: 
         description = f"function {request[0]:02d}: {request_words(request)}"
         steps.append(Step(name=name, how=description, value=_hex(request)))
     if target.verify_within_ns:
-        description = f"until it shows the written value, at most {target.verify_within_ns / 1e9:g} s"
+        description = f"until the written value is read back, for at most {target.verify_within_ns / 1e9:g} s"
         steps.append(Step(name="read back", how=description))
     return steps
 
@@ -130,7 +130,7 @@ def _place(parts: CompiledLink, device: str, tag: str) -> _Place:
             assert isinstance(model, ModbusTag)
             assert isinstance(owner, ModbusDevice)
             return _Place(part, column, part.fields[column], model.at.table, owner.unit)
-    raise ValueError(f"found no tag {device}/{tag}, expected one of {parts.link.name}")
+    raise ValueError(f"found no tag {device}/{tag}, expected a tag of link {parts.link.name}")
 
 
 def _plain(value_field: Field) -> Field:
@@ -203,7 +203,7 @@ def _scale_words(scale: AnyScale, location: _Place) -> str:
     if isinstance(scale, ScaleTable):
         return f"a table of {len(scale.raw)} points"
     assert isinstance(scale, ScalePower)
-    return f"{TIMES} 10 to the power in {Address(location.table, scale.register)}"
+    return f"{TIMES} 10 to the power stored in {Address(location.table, scale.register)}"
 
 
 def _number(number: float) -> str:

@@ -262,8 +262,8 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         self.sentinels()
         if self.extent > EXTENT_MAX and not self.of_coils:
             raise ValueError(
-                f"scale: found its register {self.extent - self.count} registers away, expected both in one"
-                f" request of {EXTENT_MAX}"
+                f"scale: found its register {self.extent - self.count} registers away, expected both within "
+                f"one request of {EXTENT_MAX} registers"
             )
 
     def _check_place(self) -> None:
@@ -282,7 +282,7 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
             is_unsigned = self.type.family is Family.WHOLE and shape is not None and not shape.low
             if not is_unsigned or shape is None or not 0 <= self.bits[0] <= self.bits[1] < _width(shape):
                 description = f"{self.bits[0]}-{self.bits[1]} with type {self.type.value}"
-                raise ValueError(f"bits: found {description}, expected bits of an unsigned whole number")
+                raise ValueError(f"bits: found {description}, expected bits of an unsigned integer")
 
     @property
     def count(self) -> int:
@@ -341,7 +341,7 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         if self.type.is_float:
             if isinstance(number, bool) or not is_finite(number):
                 raise ValueError(
-                    f"invalid: found {shown(number)}, expected a finite number (NaN is so anyway)"
+                    f"invalid: found {shown(number)}, expected a finite number (NaN is always invalid)"
                 )
             return through(self.type, float(number))
         shape = SHAPES[self.type]
@@ -353,7 +353,7 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
             limit = (1 << 16 * shape.registers) - 1
         if isinstance(number, bool) or not isinstance(number, int) or not low <= number <= limit:
             top = str(limit) if self.type.family is Family.MOD10K else f"0x{limit:x}"
-            raise ValueError(f"invalid: found {shown(number)}, expected a whole number {low}..{top}")
+            raise ValueError(f"invalid: found {shown(number)}, expected an integer {low}..{top}")
         return number - limit - 1 if is_wrapped and number > shape.high else number
 
 

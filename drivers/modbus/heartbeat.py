@@ -37,15 +37,15 @@ class Counter:
         was_frozen = self.is_frozen
         value = values[column]
         if value is not None and (value != self._value or self._moved_ns < 0):
-            is_other = value != self._value
+            has_changed = value != self._value
             self._value, self._moved_ns = value, now_ns
-            if self.is_frozen and is_other:
+            if self.is_frozen and has_changed:
                 self.is_frozen = False
-                _log.info("device's counter moves again", extra=self._names)
+                _log.info("device counter is changing again", extra=self._names)
         elif not self.is_frozen and self._moved_ns >= 0 and now_ns - self._moved_ns >= self._within_ns:
             self.is_frozen = True
             _log.warning(
-                "device answers, but its counter stands still: its values are stale",
+                "device responds but its counter has stopped; its values are stale",
                 extra={**self._names, "within_s": self._within_ns / 1e9, "value": self._value},
             )
         return self.is_frozen is not was_frozen
@@ -59,7 +59,10 @@ class Counter:
         """A user-facing description of the frozen counter; empty while it is changing."""
         if not self.is_frozen:
             return ""
-        return f"{self._device}/{self._tag} stands at {self._value!r} for {self._within_ns / 1e9:g} s or more"
+        return (
+            f"{self._device}/{self._tag} has been stuck at {self._value!r} for at "
+            f"least {self._within_ns / 1e9:g} s"
+        )
 
     @property
     def _names(self) -> dict[str, object]:
@@ -111,6 +114,6 @@ class Heartbeat:
             return
         self._is_failing = bool(error)
         if error:
-            _log.warning("heartbeat is not taken", extra={"device": self.device, "reason": error})
+            _log.warning("heartbeat write failed", extra={"device": self.device, "reason": error})
         else:
-            _log.info("heartbeat is taken again", extra={"device": self.device})
+            _log.info("heartbeat writes succeed again", extra={"device": self.device})

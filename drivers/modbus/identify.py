@@ -57,7 +57,7 @@ class IdentityInquiry:
         if isinstance(event, Refused) and not self._asks_server_id and not self._reader.objects:
             self._asks_server_id = True
             return True
-        self._give_up(meaning(event.code) if isinstance(event, Refused) else "no answer that could be used")
+        self._give_up(meaning(event.code) if isinstance(event, Refused) else "no valid response")
         return False
 
     def _understood(self, data: bytes) -> bool:
@@ -73,12 +73,12 @@ class IdentityInquiry:
 
     def _tell(self, identity: Mapping[str, str]) -> None:
         if self.device.health.identity != identity:
-            _log.info("device says who it is", extra={"device": self.device.name, **identity})
+            _log.info("device identified", extra={"device": self.device.name, **identity})
         self.device.health.identity = dict(identity)
 
     def _give_up(self, reason: str) -> None:
         self.device.health.identity = {}
-        _log.info("device does not say who it is", extra={"device": self.device.name, "reason": reason})
+        _log.info("cannot read device identification", extra={"device": self.device.name, "reason": reason})
 
 
 def text_of(value: bytes) -> str:

@@ -67,12 +67,12 @@ def _host(value: object, info: ValidationInfo) -> HostPort | None:
     transport = info.data.get("transport")
     default = PORT_TLS if transport == "tls" else PORT
     if value is None and transport in NETWORK:
-        raise fault("no 'host'", f"host: Address and port of the server; without a port {default}")
+        raise fault("no 'host'", f"host: the server's address and port; the default port is {default}")
     if value is None or isinstance(value, HostPort):
         return value
     address = host_port(value, default)
     if not address.port:
-        raise fault("the port 0", "a port from 1 to 65535")
+        raise fault("port 0", "a port from 1 to 65535")
     return address
 
 
@@ -88,7 +88,7 @@ class ModbusLink(Link):
 
     driver: Literal["modbus"] = Field(description="The protocol of the link.")
     role: Literal["client"] = Field(
-        "client", description="client: the gateway reads devices. `role: server` has other keys."
+        "client", description="client: the gateway reads devices. `role: server` takes different keys."
     )
     transport: TransportName = Field(
         "tcp",
@@ -98,8 +98,8 @@ class ModbusLink(Link):
     host: Annotated[HostPort | None, PlainValidator(_host), WithJsonSchema({"type": "string"})] = Field(
         None,
         validate_default=True,
-        description=f"Address and port of the server; without a port {PORT}, with tls {PORT_TLS}. "
-        "IPv6 in brackets. Not with rtu and ascii.",
+        description=f"Address and port of the server. The default port is {PORT}, or {PORT_TLS} with tls. "
+        "Put an IPv6 address in brackets. Not with rtu and ascii.",
     )
     port: Annotated[Port | None, AfterValidator(_needed_on_a_line)] = Field(
         None,
@@ -113,15 +113,15 @@ class ModbusLink(Link):
     )
     rs485: Rs485Mode | None = Field(
         None,
-        description="Direction control by the port's driver, if it supports this; `{}` for its defaults. "
-        "Most USB adapters need none. Only with rtu and ascii.",
+        description="RS-485 direction control by the port's driver, if supported; `{}` for the defaults. "
+        "Most USB adapters do not need it. Only with rtu and ascii.",
     )
     socket: int = Field(
         1,
         ge=1,
         le=16,
-        description="2 and more: a further connection to the host of another link, if the device accepts "
-        "several. Each link has its own devices.",
+        description="Set to 2 or more to open an additional connection to the host of another link, if the "
+        "device accepts several. Each link has its own devices.",
     )
     echo: bool = Field(
         False,
@@ -132,12 +132,12 @@ class ModbusLink(Link):
         "100ms",
         validate_default=True,
         alias="turnaround",
-        description="Pause after a broadcast, in which the devices carry it out. Not with tcp, tls and udp.",
+        description="Delay after a broadcast, to let the devices execute it. Not with tcp, tls and udp.",
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="File with the CA certificates that verify the server (PEM). Default: the system's. "
-        "Only with tls, like the next three.",
+        description="File with the CA certificates that verify the server (PEM). Default: the system's CA "
+        "certificates. Requires tls, as do the next three keys.",
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None, description="File with the gateway's certificate (PEM), which contains its role."
@@ -146,51 +146,55 @@ class ModbusLink(Link):
         None, description="File with the private key of this certificate (PEM)."
     )
     server_name: Text | None = Field(
-        None, min_length=1, description="Name in the server's certificate. Default: the host."
+        None, min_length=1, description="Name expected in the server's certificate. Default: the host."
     )
     timeout_ns: Annotated[int, Duration("10ms", "60s")] = Field(
-        "1s", validate_default=True, alias="timeout", description="Longest wait for an answer."
+        "1s", validate_default=True, alias="timeout", description="Response timeout."
     )
     min_timeout_ns: Annotated[int, Duration("5ms", "60s")] | None = Field(
         None,
         alias="min_timeout",
-        description="Shortest wait for an answer. Between this and timeout, the wait adapts to each "
-        "device. Default: always timeout.",
+        description="Minimum response timeout. If set, the timeout adapts to each device, between this value "
+        "and timeout. Default: timeout is always used.",
     )
-    attempts: int = Field(3, ge=1, le=10, description="How often a read is tried before its values are bad.")
+    attempts: int = Field(
+        3, ge=1, le=10, description="Number of attempts for a read before its values become bad."
+    )
     max_in_flight: RequestsAtOnce = Field(
         1,
-        description="How many requests are sent before the first answer, up to 16. Only with tcp, tls and "
-        "udp. auto: the gateway finds the best number, if only one unit is behind the address.",
+        description="Maximum number of requests in flight, up to 16. Only with tcp, tls and udp. auto: the "
+        "gateway determines the best number, if the link has only one unit.",
     )
     ignore_transaction_id: bool = Field(
         False,
-        description="Accept answers with any transaction identifier, for devices that always send the "
-        "same one. Only with tcp, tls and udp, and with one request at a time.",
+        description="Accept responses with any transaction identifier, for devices that always send the same "
+        "one. Only with tcp, tls and udp, and with one request at a time.",
     )
     gap_ns: Annotated[int, Duration("0s", "10s")] = Field(
         "0s",
         validate_default=True,
         alias="gap",
-        description="Pause between an answer and the next request. On a serial line at least 3.5 characters.",
+        description="Delay between a response and the next request. On a serial line it is at least 3.5 "
+        "characters.",
     )
     pause_after_connect_ns: Annotated[int, Duration("0s", "5m")] = Field(
         "0s",
         validate_default=True,
         alias="pause_after_connect",
-        description="Pause between a new connection and the first request, for devices that do not answer "
-        "earlier.",
+        description="Delay between connecting and the first request, for devices that do not respond "
+        "immediately.",
     )
     max_hole: int = Field(
         8,
         ge=0,
         le=124,
-        description="How many unused registers or bits a request may read between two values; 0: none.",
+        description="Maximum gap of unused registers or bits that a request may span between two values; 0: "
+        "no gaps.",
     )
-    max_registers: int = Field(125, ge=1, le=125, description="Most registers in one read.")
-    max_bits: int = Field(2000, ge=1, le=2000, description="Most coils or discrete inputs in one read.")
+    max_registers: int = Field(125, ge=1, le=125, description="Maximum registers per read.")
+    max_bits: int = Field(2000, ge=1, le=2000, description="Maximum coils or discrete inputs per read.")
     reconnect: Reconnect = Field(
-        default_factory=defaults(Reconnect), description="Waits between attempts to connect."
+        default_factory=defaults(Reconnect), description="Delays between connection attempts."
     )
 
     def wire(self) -> str | None:
@@ -217,10 +221,12 @@ class ModbusLink(Link):
         if self.ignore_transaction_id and self.max_in_flight != 1:
             description = f"max_in_flight {self.max_in_flight or 'auto'} with ignore_transaction_id"
             yield Problem(
-                ("max_in_flight",), description, "1: nothing else says which request an answer belongs to"
+                ("max_in_flight",),
+                description,
+                "1: without transaction identifiers, responses cannot be matched to requests",
             )
         if self.min_timeout_ns is not None and self.min_timeout_ns > self.timeout_ns:
-            description = f"min_timeout {duration_text(self.min_timeout_ns)} above timeout"
+            description = f"min_timeout {duration_text(self.min_timeout_ns)} greater than timeout"
             yield Problem(("min_timeout",), description, f"at most {duration_text(self.timeout_ns)}")
         yield from self.reconnect.problems()
 
@@ -228,13 +234,13 @@ class ModbusLink(Link):
         for key, transports in KEYS.items():
             if self.transport in transports or _ALIASES.get(key, key) not in self.model_fields_set:
                 continue
-            expected = f"no {key}: it belongs to {one_of(_in_order(transports))}"
+            expected = f"no {key}: it applies only to {one_of(_in_order(transports))}"
             if key == "max_in_flight" and self.max_in_flight == 1:
                 continue
             if key == "max_in_flight":
-                expected = "1: these frames have no number that says which request an answer belongs to"
+                expected = "1: these frames have no transaction identifier to match responses to requests"
             if key == "port":
-                expected = "no port: that is a serial port; the one of a server stands behind its host"
+                expected = "no port: this key is for a serial port; give a network port as part of host"
             yield Problem((key,), f"{key} with transport: {self.transport}", expected)
 
     def _line_problems(self) -> Iterable[Problem]:
@@ -251,7 +257,7 @@ class ModbusLink(Link):
             )
             if self.rs485.receive_during_send and not self.echo:
                 description = "receive_during_send without echo"
-                yield Problem(("rs485", "receive_during_send"), description, "echo: true beside rs485")
+                yield Problem(("rs485", "receive_during_send"), description, "echo: true together with rs485")
 
 
 def _in_order(transports: Iterable[str]) -> list[str]:

@@ -101,7 +101,7 @@ class OneShotClient:
             lost = self._pump.lost
             await asyncio.wait([lost], timeout=self._link.pause_after_connect_ns / 1e9)
             if lost.done():
-                raise LinkError(f"{self.address}: {lost.result()}, in the pause after connecting")
+                raise LinkError(f"{self.address}: {lost.result()}, during the pause after connecting")
 
     async def close(self) -> None:
         """Close the connection."""

@@ -29,9 +29,9 @@ AGAIN_S: Final = 3600.0  # delay before probing again after an error; doubles ea
 AGAIN_S_MAX: Final = 24 * 3600.0
 
 FAULTS: Final[Mapping[type[Event], str]] = {
-    TimedOut: "no answer in time",
+    TimedOut: "response timed out",
     Lost: "the connection was closed",
-    Mismatched: "an answer that does not fit its request",
+    Mismatched: "a response did not match its request",
 }
 """Events that suggest that a device cannot handle this many concurrent requests, with descriptions."""
 
@@ -44,11 +44,11 @@ def reads_of(table: Table, start: int, count: int) -> list[bytes]:
     return [p.read(table, start=start, count=size) for size in range(count, max(count - READS, 0), -1)]
 
 
-async def requests_at_once(reads: Sequence[bytes], ask: AskTogether, clock: Clock) -> int:
+async def requests_at_once(reads: Sequence[bytes], send: AskTogether, clock: Clock) -> int:
     """Return the lowest number of concurrent requests that achieves nearly the device's best throughput."""
     began_ns = clock.monotonic_ns()
     ends_ns = began_ns + LONGEST_NS
-    usable = [read for read in reads if isinstance((await ask([read]))[0], Answer)]
+    usable = [read for read in reads if isinstance((await send([read]))[0], Answer)]
     took_ns = {1: (clock.monotonic_ns() - began_ns) * READS // max(len(reads), 1)}
     for number in TRIED:
         if number > len(usable) or clock.monotonic_ns() >= ends_ns:
@@ -56,7 +56,7 @@ async def requests_at_once(reads: Sequence[bytes], ask: AskTogether, clock: Cloc
         began_ns = clock.monotonic_ns()
         for first in range(0, READS, number):
             together = [usable[(first + offset) % len(usable)] for offset in range(number)]
-            if not all(isinstance(reply, Answer) for reply in await ask(together)):
+            if not all(isinstance(reply, Answer) for reply in await send(together)):
                 return _fewest(took_ns)
         took_ns[number] = clock.monotonic_ns() - began_ns
     return _fewest(took_ns)
@@ -128,7 +128,7 @@ class AutomaticParallelism:
         if not was_sent or self._session.in_flight_max == 1 or self._is_trying:
             return
         _log.warning(
-            "one request at a time from now on",
+            "falling back to one request at a time",
             extra={
                 "link": self._link,
                 "max_in_flight": self._session.in_flight_max,
@@ -163,7 +163,10 @@ class AutomaticParallelism:
             self._hold(False)
         if limit == 1:
             self._wait_s = self._backoff.wait_s()
-        _log.info("requests the device takes at once", extra={"link": self._link, "max_in_flight": limit})
+        _log.info(
+            "measured the device's concurrent request limit",
+            extra={"link": self._link, "max_in_flight": limit},
+        )
 
     async def _together(self, reads: Sequence[bytes]) -> Sequence[Reply]:
         self._session.in_flight_max = len(reads)

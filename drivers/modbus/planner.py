@@ -320,14 +320,21 @@ def _atoms(fields: Sequence[WantedValue]) -> list[_Atom]:
 def _check_atom(atom: _Atom, options: Options) -> None:
     span = Span(atom.table, atom.start, atom.end - atom.start)
     if not (0 <= atom.start < atom.end <= ADDRESS_COUNT):
-        raise ValueError(f"{span}: found beyond the table, expected all within 0..{ADDRESS_COUNT - 1}")
+        raise ValueError(
+            f"{span}: found addresses outside the table, expected all within 0..{ADDRESS_COUNT - 1}"
+        )
     if span.count > options.read_max(atom.table):
         unit = "bits" if atom.table.has_bits else "registers"
         limit = options.read_max(atom.table)
-        raise ValueError(f"{span}: found {span.count} {unit} that belong together, expected at most {limit}")
+        raise ValueError(
+            f"{span}: found {span.count} {unit} that must be read together, expected at most {limit}"
+        )
     for forbidden in options.forbidden:
         if _overlaps(forbidden, atom.table, atom.start, atom.end):
-            raise ValueError(f"{span}: found in the forbidden range {forbidden}; expected outside of it")
+            raise ValueError(
+                f"{span}: found an overlap with the forbidden range {forbidden}; expected addresses "
+                "outside it"
+            )
 
 
 def _overlaps(span: Span, table: Table, start: int, end: int) -> bool:

@@ -11,27 +11,28 @@ from drivers.modbus.wire.pdu import ExceptionCode, FunctionCode, Table
 
 _OTHER_TABLES: Final[Mapping[Table, str]] = MappingProxyType(
     {
-        Table.HOLDING_REGISTERS: "ir: in the tag's at reads input registers, with function 4",
-        Table.INPUT_REGISTERS: "hr: in the tag's at reads holding registers, with function 3",
-        Table.COILS: "di: in the tag's at reads discrete inputs, with function 2",
-        Table.DISCRETE_INPUTS: "co: in the tag's at reads coils, with function 1",
+        Table.HOLDING_REGISTERS: "use ir: in the tag's at to read input registers (function 4)",
+        Table.INPUT_REGISTERS: "use hr: in the tag's at to read holding registers (function 3)",
+        Table.COILS: "use di: in the tag's at to read discrete inputs (function 2)",
+        Table.DISCRETE_INPUTS: "use co: in the tag's at to read coils (function 1)",
     }
 )
 _OTHER_WRITES: Final[Mapping[int, str]] = MappingProxyType(
     {
-        FunctionCode.WRITE_SINGLE_COIL: "write_function: multiple at the device uses function 15",
-        FunctionCode.WRITE_SINGLE_REGISTER: "write_function: multiple at the device uses function 16",
-        FunctionCode.WRITE_MULTIPLE_COILS: "write_function: auto at the device uses function 5",
-        FunctionCode.WRITE_MULTIPLE_REGISTERS: "write_function: auto at the device uses function 6",
-        FunctionCode.MASK_WRITE_REGISTER: "bit_write: rmw at the device reads and writes the whole register",
+        FunctionCode.WRITE_SINGLE_COIL: "set write_function: multiple on the device to use function 15",
+        FunctionCode.WRITE_SINGLE_REGISTER: "set write_function: multiple on the device to use function 16",
+        FunctionCode.WRITE_MULTIPLE_COILS: "set write_function: auto on the device to use function 5",
+        FunctionCode.WRITE_MULTIPLE_REGISTERS: "set write_function: auto on the device to use function 6",
+        FunctionCode.MASK_WRITE_REGISTER: "set bit_write: rmw on the device to read and write the whole "
+        "register",
     }
 )
 
 
 def read_refused(code: int, table: Table) -> str:
     """Describe a rejected read. For "illegal function", suggest the alternative table."""
-    way_out = _OTHER_TABLES.get(table, "") if code == ExceptionCode.ILLEGAL_FUNCTION else ""
-    return _said(code, way_out)
+    hint = _OTHER_TABLES.get(table, "") if code == ExceptionCode.ILLEGAL_FUNCTION else ""
+    return _said(code, hint)
 
 
 def write_refused(code: int, request: bytes) -> str:
@@ -42,5 +43,5 @@ def write_refused(code: int, request: bytes) -> str:
     return _said(code, _OTHER_WRITES.get(function, "") if has_other else "")
 
 
-def _said(code: int, way_out: str) -> str:
-    return f"{pdu.meaning(code)}; {way_out}" if way_out else pdu.meaning(code)
+def _said(code: int, hint: str) -> str:
+    return f"{pdu.meaning(code)}; {hint}" if hint else pdu.meaning(code)

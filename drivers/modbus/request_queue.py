@@ -182,5 +182,5 @@ class RequestQueue:
         if self._connections is None or not self._connections.is_near_end:
             return False
         if not self._session.in_flight:
-            self._renew("the device closes it behind so many answers")
+            self._renew("the device is about to close the connection after its usual number of responses")
         return True

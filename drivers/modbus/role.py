@@ -28,9 +28,7 @@ def role_of(certificate: bytes) -> str | None:
     except x509.DuplicateExtension as error:
         raise ValueError(f"found the extension {error.oid.dotted_string} twice, expected it once") from None
     except ValueError as error:
-        raise ValueError(
-            f"found a certificate that cannot be read ({error}), expected X.509 in DER"
-        ) from None
+        raise ValueError(f"found an unreadable certificate ({error}), expected X.509 in DER") from None
     assert isinstance(extension.value, x509.UnrecognizedExtension)
     data = extension.value.value
     if len(data) < 3 or data[0] != _UTF8_STRING or data[1] != len(data) - 2 or data[1] > ROLE_BYTES_MAX:

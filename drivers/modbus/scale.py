@@ -43,7 +43,9 @@ class Scale(msgspec.Struct, frozen=True):
         raw_low, raw_high = (_exact("raw", value) for value in raw)
         eu_low, eu_high = (_exact("eu", value) for value in eu)
         if raw_low == raw_high or eu_low == eu_high:
-            raise ValueError(f"scale: found raw {list(raw)}, eu {list(eu)}, expected two different ends")
+            raise ValueError(
+                f"scale: found raw {list(raw)}, eu {list(eu)}, expected two different end points"
+            )
         factor = (eu_high - eu_low) / (raw_high - raw_low)
         return cls._of(factor, eu_low - raw_low * factor)
 
@@ -89,7 +91,10 @@ class ScaleTable(msgspec.Struct, frozen=True):
                 raise ValueError(f"scale: found raw {description}, expected ascending raw values")
         rises = [after > before for before, after in pairwise(eu)]
         if len(set(eu)) != len(eu) or len(set(rises)) != 1:
-            raise ValueError("scale: found values that rise and fall, or stay, expected one direction")
+            raise ValueError(
+                "scale: found non-monotonic or repeated values, expected strictly rising or strictly "
+                "falling values"
+            )
         return cls(tuple(point[0] for point in points), tuple(float(point[1]) for point in points))
 
     @property
@@ -114,13 +119,13 @@ class ScaleTable(msgspec.Struct, frozen=True):
         """
         low, high = sorted((self.eu[0], self.eu[-1]))
         if not low <= value <= high:
-            raise ValueError(f"found {float(value):g}, expected {low:g} to {high:g}, as the table goes")
+            raise ValueError(f"found {float(value):g}, expected {low:g} to {high:g}, the range of the table")
         for index in range(1, len(self.eu)):
             first, last = Fraction(repr(self.eu[index - 1])), Fraction(repr(self.eu[index]))
             if min(first, last) <= value <= max(first, last):
                 raw_low, raw_high = (Fraction(repr(raw)) for raw in self.raw[index - 1 : index + 1])
                 return raw_low + (value - first) * (raw_high - raw_low) / (last - first)
-        raise ValueError(f"found {float(value)!r}, expected a value of the table")
+        raise ValueError(f"found {float(value)!r}, expected a value within the table")
 
 
 class ScalePower(msgspec.Struct, frozen=True):

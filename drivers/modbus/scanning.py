@@ -174,7 +174,7 @@ class Scanning:
 
     def _complete(self, scan: Scan, now_ns: int, *, defer_ns: int = 0) -> None:
         scan.finish()
-        has_turned = False  # whether the device's counter has just frozen or resumed
+        counter_state_changed = False  # whether the device's counter has just frozen or resumed
         if not self._queue.link.is_kept:  # the link was lost during the scan, which has already been reported
             scan.settle()
         elif scan.aborted:  # the device stopped responding: discard the partial results too
@@ -192,7 +192,7 @@ class Scanning:
             self.points_read += len(batch.values)
             counter = scan.device.counter
             if counter is not None:
-                has_turned = counter.look(scan.layout, batch.values, now_ns)
+                counter_state_changed = counter.look(scan.layout, batch.values, now_ns)
                 scan.device.health.doubt = counter.reason
                 if counter.is_frozen:
                     batch = stale(batch)
@@ -209,7 +209,7 @@ class Scanning:
             self._ended.append(scan)
         else:
             self._done(scan, now_ns, defer_ns=defer_ns, again_ns=again_ns)
-        if has_turned:  # update the device's other scans now, not at their next slots
+        if counter_state_changed:  # update the device's other scans now, not at their next slots
             for other in scan.device.scans:
                 other.is_owed |= other is not scan
             self.make_up(scan.device.scans, now_ns)
@@ -221,10 +221,10 @@ class Scanning:
             device.back()
             self.make_up(device.scans, now_ns)
             # Other devices may have recovered too: try one, and if it responds, the next.
-            away = next((mate for mate in self._units.values() if mate.is_away), None)
-            if away is not None:
-                away.link_back()
-                self.make_up(away.scans, now_ns)
+            lost_device = next((candidate for candidate in self._units.values() if candidate.is_away), None)
+            if lost_device is not None:
+                lost_device.link_back()
+                self.make_up(lost_device.scans, now_ns)
             return None
         if not self._queue.link.is_kept:
             return None

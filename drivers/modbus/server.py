@@ -101,10 +101,10 @@ class PointModel:
     def _read(self, unit: int, table: Table, start: int, count: int) -> bytes | bytearray | ExceptionCode:
         if not self._permission.reads:
             return ExceptionCode.ILLEGAL_FUNCTION
-        sheet = self._units[unit].maps.get(table)
-        if sheet is None:
+        register_map = self._units[unit].maps.get(table)
+        if register_map is None:
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
-        return sheet.read(start, count, self._look, self._now_ns())
+        return register_map.read(start, count, self._look, self._now_ns())
 
     def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | Later | None:
         """Convert a coil write to commands."""
@@ -118,10 +118,10 @@ class PointModel:
         if not self._permission.writes:
             return ExceptionCode.ILLEGAL_FUNCTION
         served = self._units[unit]
-        sheet = served.maps.get(table)
-        if sheet is None:
+        register_map = served.maps.get(table)
+        if register_map is None:
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
-        writes = sheet.writes(start, data, served.decode, self._look, self._now_ns())
+        writes = register_map.writes(start, data, served.decode, self._look, self._now_ns())
         if isinstance(writes, ExceptionCode):
             return writes
         if len(writes) > WRITES_MAX:
@@ -240,7 +240,9 @@ class ModbusServer:
         self.launch: Final = launch
         self.now_ns: Final = now_ns
         self.identity: Final = identity
-        self.points: Final = sum(len(sheet) for unit in units.values() for sheet in unit.maps.values())
+        self.points: Final = sum(
+            len(register_map) for unit in units.values() for register_map in unit.maps.values()
+        )
         self.feeds: Final[Mapping[str, DeliveryQueue]] = {}  # Modbus has no events
         self.frames: Final = None  # client frames are not logged
         self.requests = 0

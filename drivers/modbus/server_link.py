@@ -46,38 +46,50 @@ class ModbusServerLink(ServerLink):
     """A Modbus server. Clients read gateway points as registers and can write those marked as writable."""
 
     driver: Literal["modbus"] = Field(description="The protocol of the link.")
-    transport: TransportName = Field("tcp", description="As for a client.")
+    transport: TransportName = Field(
+        "tcp", description="The transport; the same choices as for a client link."
+    )
     listen: Annotated[HostPort, Host(port_low=0)] | None = Field(
-        None, description="Address and port to listen on: `0.0.0.0:502` for all. Not with rtu and ascii."
+        None,
+        description="Address and port to listen on; `0.0.0.0:502` for all interfaces. Not with rtu "
+        "and ascii.",
     )
     allow: list[NetworkField] = Field(
-        default_factory=list, description="Who may connect: addresses or networks. Default: anybody."
+        default_factory=list, description="Addresses or networks that may connect. Default: any address."
     )
-    connections: int = Field(64, ge=1, le=CONNECTIONS_MAX, description="Most connections at once.")
+    connections: int = Field(
+        64, ge=1, le=CONNECTIONS_MAX, description="Maximum number of simultaneous connections."
+    )
     connections_per_peer: int | None = Field(
-        None, ge=1, description="Most connections from one address. Default: all, until others need room."
+        None,
+        ge=1,
+        description="Maximum number of connections from one address. Default: no limit until other clients "
+        "need a connection.",
     )
     full: Literal["refuse", "drop_idle"] = Field(
         "refuse",
-        description="What happens when all connections have sent valid requests: refuse a new one, or close "
-        "an idle one for it. With udp always the latter.",
+        description="What happens at the connection limit if all connections have sent valid requests: "
+        "refuse the new connection, or close an idle one to admit it. With udp, an idle one is always "
+        "dropped.",
     )
     idle_ns: Annotated[int, Duration("0s", "1d")] = Field(
         "0s",
         validate_default=True,
         alias="idle",
-        description="Close connections that are silent for this time; 0s: never.",
+        description="Idle timeout after which a connection is closed; 0s: never.",
     )
     unknown_unit: Literal["exception", "silence"] = Field(
-        "exception", description="Answer to requests for other units: exception 11, or none."
+        "exception", description="Response to requests for unknown units: exception 11, or no response."
     )
     port: Port | None = Field(None, description="Serial port. Only with rtu and ascii.")
-    serial: Line | None = Field(None, description="`19200-8E1`. Only with rtu and ascii.")
-    rs485: Rs485Mode | None = Field(None, description="Direction control. Only with rtu and ascii.")
+    serial: Line | None = Field(
+        None, description="Serial settings, such as `19200-8E1`. Only with rtu and ascii."
+    )
+    rs485: Rs485Mode | None = Field(None, description="RS-485 direction control. Only with rtu and ascii.")
     echo: bool = Field(False, description="Whether the line echoes the sent bytes. Only with rtu and ascii.")
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="CA certificates that verify the clients (PEM). Only with tls, like the next three.",
+        description="CA certificates that verify the clients (PEM). Requires tls, as do the next three keys.",
     )
     cert: Annotated[str, FileRef()] | None = Field(None, description="The gateway's certificate (PEM).")
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(
@@ -85,8 +97,8 @@ class ModbusServerLink(ServerLink):
     )
     roles: dict[str, Literal["read", "write"]] = Field(
         default_factory=dict,
-        description="Rights of the role in a client's certificate: `{operator: write, viewer: read}`. "
-        "Other roles get exception 1. Default: everybody may read and write.",
+        description="Permissions of each role in client certificates: `{operator: write, viewer: read}`. "
+        "Other roles get exception 1. Default: all clients may read and write.",
     )
 
     def wire(self) -> str | None:
@@ -112,7 +124,7 @@ class ModbusServerLink(ServerLink):
         for key, transports in _KEYS.items():
             name = "idle" if key == "idle_ns" else key
             if key in self.model_fields_set and self.transport not in transports:
-                expected = f"no {name}: it belongs to {one_of(sorted(transports))}"
+                expected = f"no {name}: it applies only to {one_of(sorted(transports))}"
                 yield Problem((name,), f"{name} with transport: {self.transport}", expected)
         if self.transport in SERIAL:
             if self.port is None:
@@ -128,11 +140,11 @@ class ModbusServerLink(ServerLink):
 class ModbusExposure(Exposure):
     """The gateway points that are exposed on one unit of a server."""
 
-    unit: int = Field(ge=0, le=255, description="Unit identifier under which the points are read.")
+    unit: int = Field(ge=0, le=255, description="Unit identifier under which the points are exposed.")
     gaps: Literal["refuse", "zero"] = Field(
         "refuse",
-        description="Answer for addresses between points: refuse (exception 2), or zero, for clients that "
-        "read whole blocks.",
+        description="Response for unused addresses between points: refuse (exception 2), or zero, for "
+        "clients that read whole blocks.",
     )
 
     def signal(self, exposed: Exposed) -> dict[str, str]:
@@ -150,7 +162,7 @@ def _bad(value: object) -> object:
         isinstance(value, dict) and set(value) == {"value"} and isinstance(value["value"], int | float)
     ):
         return value
-    raise fault(shown(value), "exception, hold, or {value: a number that stands for no value}")
+    raise fault(shown(value), 'exception, hold, or {value: a number that means "no value"}')
 
 
 Bad = Annotated[
@@ -184,11 +196,12 @@ class ModbusExposed(Coding, Exposed):
     bad: Bad = Field(
         "exception",
         description="What clients read instead of a bad value: exception (4, or 11 if the device is "
-        "gone), {value: …}, or hold (the last good value; only with quality).",
+        "unreachable), {value: …}, or hold (the last good value; requires quality).",
     )
     quality: Annotated[At, AfterValidator(_register)] | None = Field(
         None,
-        description="Register with the quality: 0 good, 1 uncertain, 2 bad. It must be in the same table.",
+        description="Register that holds the quality: 0 good, 1 uncertain, 2 bad. It must be in the "
+        "same table.",
     )
 
     @property
@@ -215,14 +228,22 @@ class ModbusExposed(Coding, Exposed):
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if isinstance(self.scale, Address):
-            yield Problem(("scale",), "a power from a register", "a factor, two points or a table")
+            yield Problem(
+                ("scale",), "a power of ten read from a register", "a factor, two points or a table"
+            )
         if self.write and not self.at.table.is_writable:
             kind = "an input register" if self.at.table is Table.INPUT_REGISTERS else "a discrete input"
             yield Problem(("write",), f"write for {kind}", "a coil or holding register, or no write")
         if self.bad == "hold" and self.quality is None:
-            yield Problem(("bad",), "hold without quality", "quality: a register beside it, which tells")
+            yield Problem(
+                ("bad",), "hold without quality", "quality: a register that shows when the value is held"
+            )
         if isinstance(self.bad, dict) and not self.data_type.is_number:
-            yield Problem(("bad",), f"a value for a {self.type_name}", "exception, as only numbers have one")
+            yield Problem(
+                ("bad",),
+                f"a value with type {self.type_name}",
+                "exception: only numbers can have a substitute value",
+            )
         elif isinstance(self.bad, dict):
             yield from self._sentinel_problems()
         if self.quality is not None and self.quality.table is not self.at.table:
@@ -233,5 +254,5 @@ class ModbusExposed(Coding, Exposed):
         try:
             self.sentinel()
         except ValueError as error:
-            expected = str(error).partition("expected ")[2] or f"what a {self.type_name} holds"
+            expected = str(error).partition("expected ")[2] or f"a value that fits {self.type_name}"
             yield Problem(("bad", "value"), shown(self.bad["value"]), expected)

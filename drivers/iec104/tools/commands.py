@@ -24,8 +24,10 @@ if TYPE_CHECKING:
     "--ca", type=FILE, metavar="FILE", help="With tls: CA certificates that verify the station (PEM)."
 )
 @click.option("--cert", type=FILE, metavar="FILE", help="With tls: client certificate (PEM).")
-@click.option("--key", "key_file", type=FILE, metavar="FILE", help="With tls: its private key.")
-@click.option("--time-zone", metavar="ZONE", help="Zone of the time tags. Default: UTC.")
+@click.option(
+    "--key", "key_file", type=FILE, metavar="FILE", help="With tls: private key of the client certificate."
+)
+@click.option("--time-zone", metavar="ZONE", help="Time zone of the time tags. Default: UTC.")
 @click.option(
     "--station",
     type=click.IntRange(1, 0xFFFF),
@@ -41,14 +43,14 @@ if TYPE_CHECKING:
     type=click.Choice(("none", "short", "long", "persistent")),
     default="none",
     show_default=True,
-    help="Length of the pulse of a switch.",
+    help="Pulse duration of a switching command.",
 )
 @click.option(
     "--kind",
     type=click.IntRange(1, 63),
     default=1,
     show_default=True,
-    help="Kind of a parameter (KPA), 1 to 4.",
+    help="Kind of parameter (KPA), 1 to 4.",
 )
 @click.option(
     "--freeze",
@@ -61,24 +63,27 @@ if TYPE_CHECKING:
     "--from",
     "begin",
     metavar="TIME",
-    help="With file: only what its archive has since then: -2h, 2026-05-01 …",
+    help="With file: fetch only the archive contents since this time: -2h, 2026-05-01 …",
 )
 @click.option(
-    "--to", "end", metavar="TIME", default="now", show_default=True, help="With --from: only until then."
+    "--to",
+    "end",
+    metavar="TIME",
+    default="now",
+    show_default=True,
+    help="With --from: end of the time range.",
 )
 @click.option("--out", type=FILE, metavar="FILE", help="Local file to write. Default: station-N-file-N.")
-@click.option(
-    "--timeout", metavar="DURATION", default="10s", show_default=True, help="Longest wait for an answer."
-)
-@click.option("--yes", "is_sure", is_flag=True, help="Do not ask before something is changed.")
+@click.option("--timeout", metavar="DURATION", default="10s", show_default=True, help="Response timeout.")
+@click.option("--yes", "is_sure", is_flag=True, help="Do not ask for confirmation before changes.")
 def probe(
     arguments: tuple[str, ...],
     timeout: str,
-    is_sure: bool,  # noqa: FBT001 - click hands flags over as they are
+    is_sure: bool,  # noqa: FBT001 - set by click
     station: int,
     group: int | None,
     type_name: str | None,
-    selects: bool,  # noqa: FBT001 - as above
+    selects: bool,  # noqa: FBT001 - set by click
     pulse: str,
     kind: int,
     freeze: str,
@@ -120,7 +125,7 @@ def probe(
         directory, name, *rest = arguments
     else:
         rest = list(arguments)
-    action, *behind = rest
+    action, *action_args = rest
     if action not in ACTIONS:
         raise click.UsageError(f"ACTION: found {action!r}, expected {', '.join(ACTIONS)}")
     try:
@@ -132,29 +137,38 @@ def probe(
     else:
         link, tls = link_of_config(directory, name, Iec104Link, open_tls, what="IEC 104 link")
     if action == "file":
-        if len(behind) != 1 or not behind[0].isdecimal() or int(behind[0]) > 0xFFFF:
+        if len(action_args) != 1 or not action_args[0].isdecimal() or int(action_args[0]) > 0xFFFF:
             raise click.UsageError(
-                f"file: found {' '.join(behind) or 'nothing'} behind it, expected its number"
+                f"file: found {' '.join(action_args) or 'nothing'} after it, expected a file number"
             )
-        path = out or Path(f"station-{station}-file-{behind[0]}")
+        path = out or Path(f"station-{station}-file-{action_args[0]}")
         span = None if begin is None else _span(begin, end)
         raise SystemExit(
-            fetch(link, tls, station=station, name=int(behind[0]), out=path, within_s=within_s, span=span)
+            fetch(
+                link, tls, station=station, name=int(action_args[0]), out=path, within_s=within_s, span=span
+            )
         )
     if action == "send":
-        if len(behind) != 2 or not behind[0].isdecimal() or int(behind[0]) > 0xFFFF:
+        if len(action_args) != 2 or not action_args[0].isdecimal() or int(action_args[0]) > 0xFFFF:
             raise click.UsageError(
-                f"send: found {' '.join(behind) or 'nothing'} behind it, expected its number and a file"
+                f"send: found {' '.join(action_args) or 'nothing'} after it, expected a file number "
+                "and a file"
             )
-        data = _contents(Path(behind[1]))
+        data = _contents(Path(action_args[1]))
         raise SystemExit(
             deliver(
-                link, tls, station=station, name=int(behind[0]), data=data, within_s=within_s, is_sure=is_sure
+                link,
+                tls,
+                station=station,
+                name=int(action_args[0]),
+                data=data,
+                within_s=within_s,
+                is_sure=is_sure,
             )
         )
-    question = question_of(
+    request = question_of(
         action,
-        tuple(behind),
+        tuple(action_args),
         station=station,
         zone=Zone(link.time_zone),
         group=group,
@@ -164,21 +178,21 @@ def probe(
         kind=kind,
         freeze=freeze,
     )
-    raise SystemExit(ask(link, tls, question, within_s=within_s, is_sure=is_sure))
+    raise SystemExit(ask(link, tls, request, within_s=within_s, is_sure=is_sure))
 
 
-def _span(begin: str, end: str) -> tuple[int, int]:
+def _span(start: str, end: str) -> tuple[int, int]:
     from gateway.config.time_parsing import moment_ns
 
-    found = []
-    for option, text in (("--from", begin), ("--to", end)):
+    times_ns = []
+    for option, text in (("--from", start), ("--to", end)):
         try:
-            found.append(moment_ns(text, time.time_ns()))
+            times_ns.append(moment_ns(text, time.time_ns()))
         except ValueError as error:
             raise click.UsageError(f"{option}: {error}") from None
-    if found[0] >= found[1]:
-        raise click.UsageError(f"--from: found {begin}, expected a time before {end}")
-    return found[0], found[1]
+    if times_ns[0] >= times_ns[1]:
+        raise click.UsageError(f"--from: found {start}, expected a time before {end}")
+    return times_ns[0], times_ns[1]
 
 
 def _contents(path: Path) -> bytes:
@@ -187,7 +201,7 @@ def _contents(path: Path) -> bytes:
     try:
         return read_whole(path, FILE_SIZE_MAX)
     except OSError as error:
-        raise click.UsageError(f"send: {path} cannot be read: {error.strerror}") from None
+        raise click.UsageError(f"send: cannot read {path}: {error.strerror}") from None
 
 
 def _simulator() -> Simulator:

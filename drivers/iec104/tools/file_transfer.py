@@ -1,4 +1,4 @@
-"""`gateway probe iec104 file` and `send`: a file from a station, or to it."""
+"""`gateway probe iec104 file` and `send`: download a file from a station or upload one to it."""
 
 from __future__ import annotations
 
@@ -33,9 +33,12 @@ def fetch(
     span: tuple[int, int] | None = None,
     echo: Callable[[str], None] = click.echo,
 ) -> int:
-    """Fetch a file of the station, or with `span` (ns since 1970) what its archive has of that time.
+    """Download a file from the station or, with `span` (ns since 1970), that time range of its archive.
 
-    Raises `LinkError`, `RemoteProtocolError` where the station errs, `ValueError` for times without a tag.
+    Return the exit code.
+
+    Raises `LinkError`, `RemoteProtocolError` if the station violates the protocol, and `ValueError` for a
+    time that a time tag cannot hold.
     """
     zone = Zone(link.time_zone)
     tags = None if span is None else (zone.write(span[0]), zone.write(span[1]))
@@ -45,19 +48,19 @@ def fetch(
         async with OneShotClient(link, clock=SystemClock(), tls=tls, tell=echo) as client:
             client.send(transfer.begin(tags))
             async for asdu in client.responses(within_s, lambda: len(transfer.data)):
-                for answer in transfer.take(asdu):
-                    client.send(answer)
+                for response in transfer.take(asdu):
+                    client.send(response)
                 if transfer.is_done:
                     return
 
     run_loop(run())
     if not transfer.is_done:
-        echo(f"file {name}: nothing more within {within_s:g} s, {len(transfer.data)} octets so far")
+        echo(f"file {name}: timed out after {within_s:g} s, {len(transfer.data)} octets received")
         return 1
     try:
         out.write_bytes(transfer.data)
     except OSError as error:
-        echo(f"{out}: cannot be written: {error.strerror}")
+        echo(f"cannot write {out}: {error.strerror}")
         return 1
     echo(f"{out}: {len(transfer.data)} octets, file {name} of station {station}")
     return 0
@@ -74,9 +77,12 @@ def deliver(
     is_sure: bool,
     echo: Callable[[str], None] = click.echo,
 ) -> int:
-    """Send a file to the station; 0 once it confirmed it. Raises `LinkError`, `click.UsageError`."""
-    what = f"station at {link.host}: file {name} of station {station}, {len(data)} octets"
-    if not is_meant(what, is_sure=is_sure):
+    """Upload a file to the station and return 0 once it is confirmed.
+
+    Raises `LinkError` or `click.UsageError`.
+    """
+    description = f"station at {link.host}: file {name} of station {station}, {len(data)} octets"
+    if not is_meant(description, is_sure=is_sure):
         return 1
     offer = FileSender(data, segment_size=link.codec().segment_room())
     size = len(data).to_bytes(3, "little")
@@ -89,19 +95,19 @@ def deliver(
                 if asdu.type_id not in _OF_FILES or asdu.common_address != station:
                     continue
                 if asdu.type_id not in _CALLS or asdu.negative:
-                    return f"refused: {describe_asdu(asdu)}"
-                for answer in offer.take(asdu) or ():
-                    client.send(answer)
+                    return f"rejected: {describe_asdu(asdu)}"
+                for response in offer.take(asdu) or ():
+                    client.send(response)
                 if offer.is_done:
                     is_taken = asdu.type_id == TypeId.F_AF_NA_1 and asdu.column("afq")[:1] == (
                         AcknowledgeQualifier.FILE,
                     )
-                    return "" if is_taken else f"refused: {describe_asdu(asdu)}"
-        return f"no answer within {within_s:g} s"
+                    return "" if is_taken else f"rejected: {describe_asdu(asdu)}"
+        return f"no response within {within_s:g} s"
 
-    fault = run_loop(run())
-    echo(f"file {name} of station {station}: {fault or f'{len(data)} octets, confirmed'}")
-    return 1 if fault else 0
+    error = run_loop(run())
+    echo(f"file {name} of station {station}: {error or f'{len(data)} octets, confirmed'}")
+    return 1 if error else 0
 
 
 _CALLS: Final = frozenset({TypeId.F_SC_NA_1, TypeId.F_AF_NA_1})

@@ -1,4 +1,4 @@
-"""`gateway probe iec104`: one question to a station by hand, over a connection of its own."""
+"""`gateway probe iec104`: send one manual request to a station over a dedicated connection."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ _NEEDED: Final = {
     "parameter": 2,
     "file": 1,
     "send": 2,
-}  # arguments behind the action
+}  # number of arguments that each action takes
 FREEZES: Final = {
     "none": e.Freeze.READ,
     "freeze": e.Freeze.FREEZE,
@@ -54,14 +54,17 @@ PARAMETERS: Final = ("P_ME_NA_1", "P_ME_NB_1", "P_ME_NC_1", "P_AC_NA_1")
 
 
 class Question(msgspec.Struct, frozen=True, kw_only=True):
-    """What is sent, in order, and which answer ends it; None for listening only."""
+    """A probe request: the ASDUs to send, in order, and the response that completes it.
+
+    It has no ASDUs when only listening.
+    """
 
     asdus: tuple[Asdu, ...]
-    last_cause: int | None = None  # of the answer that is the last
-    changes: str = ""  # what it does to the station, for people
+    last_cause: int | None = None  # cause of the final response
+    changes: str = ""  # human-readable description of what it changes in the station
 
     def is_end(self, asdu: Asdu) -> bool:
-        """Whether nothing more is to come."""
+        """Return whether `asdu` is the final response."""
         last = self.asdus[-1]
         if asdu.cause >= Cause.UNKNOWN_TYPE:
             return True
@@ -87,12 +90,12 @@ def question_of(
     kind: int = 1,
     freeze: str = "none",
 ) -> Question:
-    """From what was typed. Raises `click.UsageError`."""
+    """Build the request from the command-line arguments. Raises `click.UsageError`."""
     needed = _NEEDED.get(action, 0)
     if len(arguments) != needed:
-        expected = ("no more", "ADDRESS", "ADDRESS and VALUE")[needed]
+        expected = ("no arguments", "ADDRESS", "ADDRESS and VALUE")[needed]
         raise click.UsageError(
-            f"{action}: found {' '.join(arguments) or 'nothing'} behind it, expected {expected}"
+            f"{action}: found {' '.join(arguments) or 'nothing'} after it, expected {expected}"
         )
     if action == "interrogate":
         octet = e.QOI_STATION + (group or 0)
@@ -122,7 +125,7 @@ def question_of(
             asdus=(_asdu(TypeId.C_CS_NA_1, station, now),),
             last_cause=Cause.ACTIVATION_CONFIRMATION,
             changes=f"set its clock to {time_words(now)} ({zone.name})"
-            + ("" if SystemClock().is_synchronised() else ", though ours is not synchronised"),
+            + ("" if SystemClock().is_synchronised() else ", although the local clock is not synchronised"),
         )
     if action == "test":
         asdu = _asdu(TypeId.C_TS_TA_1, station, 1, zone.write(time.time_ns()))
@@ -131,7 +134,7 @@ def question_of(
         return Question(
             asdus=(_asdu(TypeId.C_RP_NA_1, station, 1),),
             last_cause=Cause.ACTIVATION_CONFIRMATION,
-            changes="reset its process: the station starts anew",
+            changes="reset its process: the station restarts",
         )
     if action == "listen":
         return Question(asdus=())
@@ -146,19 +149,22 @@ def question_of(
 def probe(
     link: Iec104Link,
     tls: ssl.SSLContext | None,
-    question: Question,
+    request: Question,
     *,
     within_s: float,
     is_sure: bool,
     echo: Callable[[str], None] = click.echo,
 ) -> int:
-    """Ask and print; 0 for an answer, 1 for a refusal or none. Raises `LinkError`, `click.UsageError`."""
-    if question.changes and not is_meant(f"station at {link.host}: {question.changes}", is_sure=is_sure):
+    """Send the request and print the responses.
+
+    Return 0 on success and 1 on rejection or timeout. Raises `LinkError` or `click.UsageError`.
+    """
+    if request.changes and not is_meant(f"station at {link.host}: {request.changes}", is_sure=is_sure):
         return 1
     return run_loop(
         _ask(
             OneShotClient(link, clock=SystemClock(), tls=tls, tell=echo),
-            question,
+            request,
             within_s,
             link,
             echo,
@@ -169,7 +175,7 @@ def probe(
 
 async def _ask(
     client: OneShotClient,
-    question: Question,
+    request: Question,
     within_s: float,
     link: Iec104Link,
     echo: Callable[[str], None],
@@ -178,19 +184,19 @@ async def _ask(
 ) -> int:
     zone = Zone(link.time_zone)
     async with client:
-        echo(f"{client.address}  a connection of its own, beside that of any gateway")
-        if is_sure and question.changes:
-            echo(f"! {question.changes}")
-        if not question.asdus:
+        echo(f"{client.address}  separate connection, independent of any running gateway")
+        if is_sure and request.changes:
+            echo(f"! {request.changes}")
+        if not request.asdus:
             async for asdu in client.heard(within_s):
                 _print(asdu, zone, echo)
             return 0
-        for number, sent in enumerate(question.asdus, 1):
+        for number, sent in enumerate(request.asdus, 1):
             echo(f"> {describe_asdu(sent)}")
             client.send(sent)
-            end = await _answer(client, question, number < len(question.asdus), within_s, zone, echo)
+            end = await _answer(client, request, number < len(request.asdus), within_s, zone, echo)
             if end is None:
-                echo(f"no answer within {within_s:g} s")
+                echo(f"no response within {within_s:g} s")
                 return 1
             if end.negative or end.cause >= Cause.UNKNOWN_TYPE:
                 return 1
@@ -199,16 +205,16 @@ async def _ask(
 
 async def _answer(
     client: OneShotClient,
-    question: Question,
-    has_more: bool,  # noqa: FBT001 - a selection, behind which the execution goes
+    request: Question,
+    has_more: bool,  # noqa: FBT001 - an execution follows this selection
     within_s: float,
     zone: Zone,
     echo: Callable[[str], None],
 ) -> Asdu | None:
     async for asdu in client.responses(within_s):
         _print(asdu, zone, echo)
-        is_selected = has_more and asdu.type_id == question.asdus[0].type_id
-        if is_selected or question.is_end(asdu):
+        is_selected = has_more and asdu.type_id == request.asdus[0].type_id
+        if is_selected or request.is_end(asdu):
             return asdu
     return None
 
@@ -222,16 +228,18 @@ def _print(asdu: Asdu, zone: Zone, echo: Callable[[str], None]) -> None:
 
 
 def value_lines(asdu: Asdu, zone: Zone) -> Iterator[str]:
-    """`1301  230.5  good  M_ME_NC_1 spontaneous`, with the time that the station gave it."""
+    """Yield one line per value, such as `1301  230.5  good  M_ME_NC_1 spontaneous`, with the station's
+    timestamp if present.
+    """
     read = FAMILY_OF[asdu.type_id].read(asdu.columns)
     has_time = LAYOUTS[asdu.type_id].fields[-1] == "time"
     for row, address in enumerate(asdu.addresses):
         quality = read.quality[row] if isinstance(read.quality, tuple) else read.quality
         octets = asdu.columns[-1][row] if has_time else b""
-        when = f"  {time_words(octets)} {zone.name}" if has_time else ""
+        timestamp = f"  {time_words(octets)} {zone.name}" if has_time else ""
         yield (
             f"  {address:>8}  {shown(read.values[row]):>14}  {describe(quality):<24}"
-            f"{TYPE_NAMES[asdu.type_id]} {cause_words(asdu.cause)}{when}"
+            f"{TYPE_NAMES[asdu.type_id]} {cause_words(asdu.cause)}{timestamp}"
         )
 
 
@@ -242,9 +250,7 @@ def _command(
     type_id = None if kind is None else kind.type_id if kind.is_command else kind.family.command
     if type_id is None:
         names = ", ".join(name for name in TypeId.__members__ if TypeId[name] in COMMAND_OF)
-        raise click.UsageError(
-            f"--type: found {type_name or 'none'}, expected the type of a command: {names}"
-        )
+        raise click.UsageError(f"--type: found {type_name or 'none'}, expected a command type: {names}")
     target = Target(
         common_address=station, address=_address(arguments[0]), type_id=type_id, qualifier=PULSES[pulse]
     )
@@ -258,7 +264,11 @@ def _command(
     time_tag = (zone.write(time.time_ns()),) if type_id in TIMED else ()
     asdus = tuple(
         Asdu(
-            type_id, Cause.ACTIVATION, station, (target.address,), tuple((one,) for one in (*step, *time_tag))
+            type_id,
+            Cause.ACTIVATION,
+            station,
+            (target.address,),
+            tuple((element,) for element in (*step, *time_tag)),
         )
         for step in steps
     )
@@ -270,7 +280,9 @@ def _command(
 
 
 def _parameter(arguments: tuple[str, ...], *, station: int, type_name: str | None, kind: int) -> Question:
-    """A parameter of a measured value, or its activation: then VALUE is the qualifier (QPA)."""
+    """Build a request that loads a parameter of a measured value, or activates it, in which case VALUE is the
+    qualifier (QPA).
+    """
     if type_name not in PARAMETERS:
         raise click.UsageError(f"--type: found {type_name or 'none'}, expected {', '.join(PARAMETERS)}")
     type_id = TypeId[type_name]
@@ -300,7 +312,10 @@ def _parameter(arguments: tuple[str, ...], *, station: int, type_name: str | Non
 
 
 def decode(digits: str, *, echo: Callable[[str], None] = click.echo) -> int:
-    """Frames in words, one a line; 1 where something of it is no frame. Raises `click.UsageError`."""
+    """Print a description of each frame, one per line.
+
+    Return 1 if any of the input is malformed. Raises `click.UsageError`.
+    """
     try:
         data = bytes.fromhex(digits.replace(":", ""))
     except ValueError:
@@ -308,17 +323,17 @@ def decode(digits: str, *, echo: Callable[[str], None] = click.echo) -> int:
     if not data:
         raise click.UsageError("decode: expected octets in hex, such as 680401000200")
     codec, frames = Codec(), list[bytes]()
-    with contextlib.suppress(RemoteProtocolError):  # described below
+    with contextlib.suppress(RemoteProtocolError):  # reported as malformed below
         Framer().feed(data, frames)
     rest = data[sum(map(len, frames)) :]
-    words = [describe_frame(frame, codec) for frame in (*frames, *([rest] if rest else []))]
-    for line in words:
+    descriptions = [describe_frame(frame, codec) for frame in (*frames, *([rest] if rest else []))]
+    for line in descriptions:
         echo(line)
-    return int(any("malformed" in line for line in words))
+    return int(any("malformed" in line for line in descriptions))
 
 
 def _number(text: str) -> Value:
-    """Raises ValueError."""
+    """Parse a number, `on`/`true` or `off`/`false`. Raises ValueError."""
     if text in {"true", "on"}:
         return 1
     if text in {"false", "off"}:

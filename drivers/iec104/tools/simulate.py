@@ -1,4 +1,4 @@
-"""Simulated stations of IEC 60870-5-104: those of a site's links, each link with a server of its own."""
+"""Simulate the IEC 60870-5-104 stations of a site, with one server per link."""
 
 from __future__ import annotations
 
@@ -27,10 +27,11 @@ from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Point
 
-ANYBODY: Final = (ip_network("0.0.0.0/0"), ip_network("::/0"))  # the newest client is told what moves
+# the most recently started client receives the events
+ANYBODY: Final = (ip_network("0.0.0.0/0"), ip_network("::/0"))
 SELECT_NS: Final = 30_000_000_000
 BACKGROUND_NS: Final = 600_000_000_000
-_ROOMS: Final = {  # by family
+_ROOMS: Final = {  # value limits by family
     "single": ValueLimits(shape=ValueShape.SWITCH),
     "double": whole(16),
     "step": whole(16),
@@ -46,28 +47,30 @@ _STATES: Final = ((1, "off"), (2, "on"))
 
 
 class Simulated(msgspec.Struct, frozen=True, kw_only=True):
-    """One station: its points, each with the tag that says where it is."""
+    """A simulated station: its points and the tags that give their addresses."""
 
     common_address: int
     layout: Layout
-    tags: tuple[Iec104Tag, ...]  # as the layout's points
+    tags: tuple[Iec104Tag, ...]  # in the order of the layout's points
     motions: tuple[Motion, ...]
 
 
 def make(
     site: Site, spec: LinkSpec, *, listen: HostPort, seed: int, every_ns: int, clock: Clock
 ) -> tuple[Iec104Server, MovingValues, str]:
-    """The stations of one link, what is behind them, and which they are."""
+    """Return the server for one link, its simulated values, and a list of its common addresses as text."""
     model = spec.model
     assert isinstance(model, Iec104Link)
     stations = [_simulated(device, seed=seed, clock=clock) for device in site.devices_of(spec.name)]
-    values = MovingValues({one.layout: one.motions for one in stations}, clock=clock, every_ns=every_ns)
+    values = MovingValues(
+        {station.layout: station.motions for station in stations}, clock=clock, every_ns=every_ns
+    )
     codec, zone = model.codec(), Zone(model.time_zone)
-    served = {one.layout: _served(one) for one in stations}
-    plant = ServerState(
+    served = {station.layout: _served(station) for station in stations}
+    state = ServerState(
         stations={
-            one.common_address: ServedStation(one.common_address, served[one.layout], codec)
-            for one in stations
+            station.common_address: ServedStation(station.common_address, served[station.layout], codec)
+            for station in stations
         },
         broadcast=(1 << 8 * codec.sizes.common_address) - 1,
         stale_ns={},
@@ -75,11 +78,11 @@ def make(
         policy=Policy(takes_clock=True, takes_reset=True),
     )
     objects: Mapping[Layout, Objects] = {
-        layout: {one.column: (one,) for one in found} for layout, found in served.items()
+        layout: {obj.column: (obj,) for obj in layout_objects} for layout, layout_objects in served.items()
     }
     server = Iec104Server(
         name=spec.name,
-        plant=plant,
+        plant=state,
         groups={"all": ANYBODY},
         objects_of=objects.__getitem__,
         settings=model.settings(Acknowledgement.ON_RECEIPT),
@@ -99,16 +102,19 @@ def make(
             limits=Limits(connections_max=64),
         ),
     )
-    return server, values, ", ".join(map(str, plant.stations))
+    return server, values, ", ".join(map(str, state.stations))
 
 
 async def simulate_site(plant: SimulatedSite) -> None:
-    """A `SiteSimulator`."""
+    """Simulate the IEC 104 stations of a site; implements `SiteSimulator`."""
     await serve_stations(plant, "iec104", make, has_events=True)
 
 
 def _simulated(device: DeviceSpec, *, seed: int, clock: Clock) -> Simulated:
-    """Tags that only command come first: where a value is at the same address, that one shows."""
+    """Build a simulated station.
+
+    Command-only tags are sorted first, so that a value at the same address takes precedence.
+    """
     assert isinstance(device.model, Iec104Device)
     tags = {name: spec.model for name, spec in device.tags.items() if isinstance(spec.model, Iec104Tag)}
     names = sorted(tags, key=lambda name: (not tags[name].type.is_command, tags[name].at))
@@ -124,7 +130,10 @@ def _simulated(device: DeviceSpec, *, seed: int, clock: Clock) -> Simulated:
 
 
 def _motion(point: Point, tag: Iec104Tag, *, seed: int, start_ns: int) -> Motion:
-    """As a value of this kind, unit and name moves; what can be written stands still until it is."""
+    """Return a plausible motion for the point's type, unit and name.
+
+    A writable point stays constant until it is written.
+    """
     family = tag.type.family.name
     if family == "double":
         point = msgspec.structs.replace(point, labels=_STATES)
@@ -135,11 +144,11 @@ def _motion(point: Point, tag: Iec104Tag, *, seed: int, start_ns: int) -> Motion
 
 
 def _served(station: Simulated) -> tuple[ServedObject, ...]:
-    """Each tag where a gateway looks for it, and its command where that sends it."""
-    found = []
+    """Expose each tag, and its command, at the addresses that a gateway with this configuration uses."""
+    objects = []
     for column, (point, tag) in enumerate(zip(station.layout.points, station.tags, strict=True)):
         write, type_id = tag.write, None if tag.type.is_command else tag.type.type_id
-        found.append(
+        objects.append(
             ServedObject(
                 point=point,
                 layout=station.layout,
@@ -152,4 +161,4 @@ def _served(station: Simulated) -> tuple[ServedObject, ...]:
                 command_address=0 if write is None else write.at or tag.at,
             )
         )
-    return tuple(found)
+    return tuple(objects)

@@ -1,4 +1,4 @@
-"""Application protocol control information (IEC 60870-5-104 §5): I, S and U frames to numbers and back."""
+"""Application protocol control information (IEC 60870-5-104 §5): encode and decode I, S and U frames."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from gateway.core.errors import RemoteProtocolError
 
 HEAD_SIZE: Final = 2  # start and length
 APCI_SIZE: Final = HEAD_SIZE + APDU_LENGTH_MIN
-LENGTH_MAX: Final = 0xFF  # of a frame that can be told from the next one: two more than the standard allows
+LENGTH_MAX: Final = 0xFF  # largest length that the framing can express: two more than the standard allows
 FRAME_SIZE_MAX: Final = HEAD_SIZE + LENGTH_MAX
-_SHOWN_MAX: Final = 8  # octets of garbage in an error
+_SHOWN_MAX: Final = 8  # invalid octets quoted in an error message
 
 
 class Frame(NamedTuple):
@@ -26,7 +26,10 @@ class Frame(NamedTuple):
 
 
 def i_frame(send: int, receive: int, asdu: bytes) -> bytes:
-    """Information transfer: numbers 0..32767, an ASDU of 1..249 octets, none of which is checked here."""
+    """Build an I frame (information transfer).
+
+    The caller ensures numbers of 0..32767 and an ASDU of 1..249 octets.
+    """
     return (
         bytes(
             (
@@ -43,20 +46,22 @@ def i_frame(send: int, receive: int, asdu: bytes) -> bytes:
 
 
 def s_frame(receive: int) -> bytes:
-    """Supervision: acknowledges every I frame below `receive`."""
+    """Build an S frame (supervisory), which acknowledges every I frame below `receive`."""
     return bytes((START, APDU_LENGTH_MIN, 1, 0, receive << 1 & 0xFF, receive >> 7))
 
 
 def u_frame(function: Function) -> bytes:
-    """Unnumbered control."""
+    """Build a U frame (unnumbered control)."""
     return bytes((START, APDU_LENGTH_MIN, function, 0, 0, 0))
 
 
 def decode(frame: bytes) -> Frame:
-    """One whole frame. Raises RemoteProtocolError for a U frame that has not exactly one function.
+    """Decode one complete frame.
 
-    Octets and bits that the format does not use are not looked at, and an I frame may have no ASDU: what is
-    numbered has to be acknowledged, whatever is in it.
+    Raises RemoteProtocolError for a U frame that does not have exactly one function.
+
+    Unused octets and bits are ignored. An I frame may lack an ASDU, because every numbered frame must be
+    acknowledged whatever it contains.
     """
     first = frame[2]
     receive = frame[4] >> 1 | frame[5] << 7
@@ -73,9 +78,11 @@ def decode(frame: bytes) -> Frame:
 
 
 def decode_run(frames: Sequence[bytes], head_size: int) -> tuple[int, int, bytes] | None:
-    """I frames whose ASDUs have the same head: the first N(S), N(R), and one ASDU with the objects of all.
+    """Decode a run of I frames whose ASDUs share a header.
 
-    None where they are not numbered one after the other, differ in length or N(R), or are no I frames.
+    Return the first N(S), the N(R), and one ASDU with all their objects.
+
+    Return None if the frames are not consecutively numbered I frames of equal length and N(R).
     """
     first = frames[0]
     rest = len(first) - APCI_SIZE - head_size
@@ -98,15 +105,18 @@ def decode_run(frames: Sequence[bytes], head_size: int) -> tuple[int, int, bytes
 
 
 class Framer:
-    """A byte stream cut into frames. Holds less than one frame, whatever comes."""
+    """Splits a byte stream into frames. It never buffers more than one partial frame."""
 
     def __init__(self) -> None:
         self._rest = b""  # less than FRAME_SIZE_MAX
 
     def feed(self, data: bytes, frames: list[bytes]) -> None:
-        """Append every frame that is whole now. Raises RemoteProtocolError where no frame begins.
+        """Append every complete frame to `frames`.
 
-        What stood in front of the garbage is in `frames` then. The stream cannot be read on: drop the link.
+        Raises RemoteProtocolError at data that does not start a frame.
+
+        The frames before the invalid data are still appended. The stream cannot be resynchronised, so the
+        caller must drop the connection.
         """
         if self._rest:
             data = self._rest + data
@@ -114,14 +124,14 @@ class Framer:
         at, end = 0, len(data)
         while at < end:
             if data[at] != START:
-                shown = data[at : at + _SHOWN_MAX].hex(" ")
-                raise RemoteProtocolError(f"frame: found {shown}, expected it to start with {START:02x}")
+                excerpt = data[at : at + _SHOWN_MAX].hex(" ")
+                raise RemoteProtocolError(f"frame: found {excerpt}, expected it to start with {START:02x}")
             if at + 1 == end:
                 break
             length = data[at + 1]
             if length < APDU_LENGTH_MIN:
                 raise RemoteProtocolError(
-                    f"frame: found length {length}, expected {APDU_LENGTH_MIN} at least"
+                    f"frame: found length {length}, expected at least {APDU_LENGTH_MIN}"
                 )
             stop = at + HEAD_SIZE + length
             if stop > end:

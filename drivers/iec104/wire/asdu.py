@@ -1,6 +1,8 @@
-"""Application service data units (IEC 60870-5-101 §7.1 with the sizes of -104) to columns and back.
+"""Encode and decode application service data units (IEC 60870-5-101 §7.1, with the sizes of -104) in columnar
+form.
 
-One ASDU is one `Asdu`, however many objects share it: addresses, and one column for each field of its type.
+Each ASDU becomes one `Asdu`, however many objects it has: their addresses, and one column for each field of
+its type.
 """
 
 from __future__ import annotations
@@ -23,9 +25,11 @@ REPORTS: Final = frozenset(type_id for type_id in LAYOUTS if type_id <= TypeId.M
 
 
 class Sizes(msgspec.Struct, frozen=True, kw_only=True):
-    """Octets of the variable parts; -104 fixes them at 2, 2 and 3 (clause 9.5). Raises LocalProtocolError.
+    """The sizes of the variable fields in octets; -104 fixes them at 2, 2 and 3 (clause 9.5).
 
-    `asdu`: the most that one ASDU may have, up to 249.
+    Raises LocalProtocolError.
+
+    `asdu` is the maximum size of an ASDU, up to 249.
     """
 
     cause: int = 2
@@ -45,11 +49,14 @@ class Sizes(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Asdu(msgspec.Struct, frozen=True, gc=False):
-    """One ASDU. `addresses`: of its objects, in order; with `sequence` (SQ = 1) a range counting up by one.
+    """One ASDU.
 
-    `columns`: one tuple for each field that `LAYOUTS` names for the type, as long as `addresses`; octets with
-    several bits are whole numbers, times are octets for `timetag`. `raw`: the objects of a type that has no
-    layout here, as octets; then addresses and columns are empty and `count` is what the ASDU says.
+    `addresses` lists its objects in order; with `sequence` (SQ = 1) it is a range of consecutive addresses.
+
+    `columns` has one tuple, as long as `addresses`, for each field that `LAYOUTS` defines for the type.
+    Bit-field octets are integers, and times are bytes for `timetag`. `raw` holds the undecoded objects of a
+    type without a layout; addresses and columns are then empty and `count` is the number that the ASDU
+    declares.
     """
 
     type_id: int
@@ -62,10 +69,10 @@ class Asdu(msgspec.Struct, frozen=True, gc=False):
     originator: int = 0
     sequence: bool = False  # SQ
     raw: bytes | None = None
-    count: int = 0  # of `raw` only
+    count: int = 0  # used only with `raw`
 
     def column(self, field: str) -> tuple[Any, ...]:
-        """The values of one field. Raises KeyError where the type has none of this name."""
+        """Return the values of one field. Raises KeyError if the type has no such field."""
         layout = SEGMENT if self.type_id == TypeId.F_SG_NA_1 else LAYOUTS.get(self.type_id)
         if layout is None or field not in layout.fields:
             raise KeyError(f"{TYPE_NAMES.get(self.type_id, self.type_id)} has no field {field}")
@@ -73,24 +80,27 @@ class Asdu(msgspec.Struct, frozen=True, gc=False):
 
 
 def confirmation(request: Asdu, *, negative: bool = False, cause: int | None = None) -> Asdu:
-    """The mirror of a command: same objects, originator and test bit (IEC 60870-5-101 §7.2.3).
+    """Return the mirror of a command, with the same objects, originator and test bit (IEC 60870-5-101
+    §7.2.3).
 
-    `cause`: by default the confirmation of an activation or deactivation. Raises LocalProtocolError for
-    another cause.
+    `cause` defaults to the confirmation of an activation or deactivation. Raises LocalProtocolError if it is
+    omitted for any other request.
     """
     if cause is None:
-        answers: dict[int, int] = {
+        response_causes: dict[int, int] = {
             Cause.ACTIVATION: Cause.ACTIVATION_CONFIRMATION,
             Cause.DEACTIVATION: Cause.DEACTIVATION_CONFIRMATION,
         }
-        cause = answers.get(request.cause)
+        cause = response_causes.get(request.cause)
         if cause is None:
-            raise LocalProtocolError(f"confirmation: found cause {request.cause}, expected 6 or 8; name one")
+            raise LocalProtocolError(
+                f"confirmation: found cause {request.cause}, expected 6 or 8; pass the cause explicitly"
+            )
     return msgspec.structs.replace(request, cause=cause, negative=negative)
 
 
 class Codec:
-    """Octets to `Asdu` and back for one set of sizes; compiled once, holds no state."""
+    """A stateless, precompiled encoder and decoder of ASDUs for one set of field sizes."""
 
     def __init__(self, sizes: Sizes | None = None) -> None:
         sizes = sizes or Sizes()
@@ -112,16 +122,18 @@ class Codec:
         self._wide: Final = sizes.object_address == 3
 
     def decode(self, data: bytes, *, heads: int = 1) -> Asdu:
-        """One ASDU, whole. Raises RemoteProtocolError where its length does not fit what it says it holds.
+        """Decode a complete ASDU.
 
-        `heads`: so many ASDUs had this head, and the objects of all are behind it. For SQ = 0 and types
-        with a layout.
+        Raises RemoteProtocolError if its length does not match its declared contents.
+
+        `heads` is the number of merged ASDUs that shared this header and whose objects all follow it. Merging
+        requires SQ = 0 and a type with a layout.
         """
         head = self._head
         if len(data) < head.size:
-            raise RemoteProtocolError(f"ASDU: found {len(data)} octets, expected {head.size} at least")
+            raise RemoteProtocolError(f"ASDU: found {len(data)} octets, expected at least {head.size}")
         if len(data) - head.size > (self.sizes.asdu - head.size) * heads:
-            raise RemoteProtocolError(f"ASDU: found {len(data)} octets, expected {self.sizes.asdu} at most")
+            raise RemoteProtocolError(f"ASDU: found {len(data)} octets, expected at most {self.sizes.asdu}")
         if self._has_originator:
             type_id, qualifier, cause, originator, common_address = head.unpack_from(data)
         else:
@@ -158,7 +170,10 @@ class Codec:
         )
 
     def outline(self, data: bytes) -> Asdu:
-        """What `decode` refuses: its head, with 0 for what is missing of it, and the rest as it came."""
+        """Decode only the header of an ASDU that `decode` rejects.
+
+        Missing header octets are read as 0, and the body is kept raw.
+        """
         head, body = data[: self.head_size], data[self.head_size :]
         type_id, qualifier, cause, *more = self._head.unpack(head.ljust(self.head_size, b"\0"))
         return Asdu(
@@ -174,7 +189,10 @@ class Codec:
         )
 
     def first_object(self, data: bytes) -> Asdu | None:
-        """What `decode` refuses, with its first object alone; None where not even that is whole."""
+        """Decode only the first object of an ASDU that `decode` rejects.
+
+        Return None if even that is incomplete.
+        """
         outline = self.outline(data)
         plan = self._plans.get(outline.type_id)
         if plan is None or outline.sequence or not outline.count or len(outline.raw or b"") < plan[0].size:
@@ -183,7 +201,7 @@ class Codec:
         return self.decode(head + data[self.head_size :][: plan[0].size])
 
     def named(self, outline: Asdu) -> Sequence[int]:
-        """Addresses of the objects that `outline` seems to have, as far as its octets go. Never a fault."""
+        """Return the apparent object addresses in `outline`, as far as its octets reach. Never raises."""
         body, size, count = outline.raw or b"", self._address_size, outline.count
         if len(body) < size or not count:
             return ()
@@ -191,14 +209,15 @@ class Codec:
         if outline.sequence:
             return range(first, min(first + count, self._address_max + 1))
         plan = self._plans.get(outline.type_id)
-        length = len(body) // count  # objects of one ASDU have one length, if not that of their type
+        # all objects of an ASDU have the same length, even if it is wrong for their type
+        length = len(body) // count
         if plan is not None and (len(body) % count or length < plan[0].size):
             length = plan[0].size
-        places = range(0, len(body) - size + 1, max(length, size))[:count]
-        return [int.from_bytes(body[at : at + size], "little") for at in places]
+        offsets = range(0, len(body) - size + 1, max(length, size))[:count]
+        return [int.from_bytes(body[at : at + size], "little") for at in offsets]
 
     def encode(self, asdu: Asdu) -> bytes:
-        """Octets of one ASDU. Raises LocalProtocolError for what does not fit its fields or the sizes."""
+        """Encode an ASDU. Raises LocalProtocolError if its contents do not fit the fields or the sizes."""
         if asdu.raw is not None:
             count, body = asdu.count, asdu.raw
         else:
@@ -209,7 +228,7 @@ class Codec:
                 raise LocalProtocolError(f"{_name(asdu.type_id)}: {error}") from error
         if not 0 <= count <= OBJECTS_MAX:
             raise LocalProtocolError(
-                f"{_name(asdu.type_id)}: found {count} objects, expected {OBJECTS_MAX} at most"
+                f"{_name(asdu.type_id)}: found {count} objects, expected at most {OBJECTS_MAX}"
             )
         for name, value, limit in (
             ("type", asdu.type_id, 0xFF),
@@ -225,13 +244,16 @@ class Codec:
         data = self._head.pack(asdu.type_id, qualifier, cause, *middle, asdu.common_address) + body
         if len(data) > self.sizes.asdu:
             raise LocalProtocolError(
-                f"{_name(asdu.type_id)}: found {len(data)} octets for {count} objects, "
-                f"expected {self.sizes.asdu} at most: ask `room`"
+                f"{_name(asdu.type_id)}: found {len(data)} octets for {count} objects, expected at "
+                f"most {self.sizes.asdu}: see `room`"
             )
         return data
 
     def room(self, type_id: int, *, sequence: bool = False) -> int:
-        """How many objects of this type fit one ASDU. Raises LocalProtocolError for a type without layout."""
+        """Return how many objects of this type fit into one ASDU.
+
+        Raises LocalProtocolError for a type without a layout.
+        """
         plan = self._plans.get(type_id)
         if plan is None:
             raise LocalProtocolError(f"{_name(type_id)}: expected a type whose objects have a fixed size")
@@ -240,7 +262,7 @@ class Codec:
         return min(OBJECTS_MAX, space // size) if size else OBJECTS_MAX
 
     def segment_room(self) -> int:
-        """How many octets of a file one segment can have (F_SG_NA_1)."""
+        """Return how many octets of a file fit into one segment (F_SG_NA_1)."""
         return self.sizes.asdu - self.head_size - self._segment.size
 
     # --- objects -------------------------------------------------------------------------------------------
@@ -261,7 +283,7 @@ class Codec:
         if self._wide:
             low, high = columns[0], columns[1]
             if any(high):
-                low = tuple([one | other << 16 for one, other in zip(low, high, strict=True)])
+                low = tuple([low_word | other << 16 for low_word, other in zip(low, high, strict=True)])
             return low, columns[2:]
         return columns[0], columns[1:]
 
@@ -276,8 +298,8 @@ class Codec:
         first = int.from_bytes(body[: self._address_size], "little")
         if first + count - 1 > self._address_max:
             raise RemoteProtocolError(
-                f"{_name(type_id)}: found {count} objects from address {first}, expected the last to be "
-                f"{self._address_max} at most"
+                f"{_name(type_id)}: found {count} objects from address {first}, expected a last address of "
+                f"at most {self._address_max}"
             )
         if not plan.size:
             return range(first, first + count), ()
@@ -288,7 +310,7 @@ class Codec:
         self,
         body: bytes,
         count: int,
-        sequence: bool,  # noqa: FBT001 - as the octet has it
+        sequence: bool,  # noqa: FBT001 - the SQ bit
     ) -> tuple[tuple[int, ...], tuple[tuple[Any, ...], ...]]:
         if count != 1 or sequence:
             raise RemoteProtocolError(f"F_SG_NA_1: found {count} objects, SQ {sequence:d}, expected 1 and 0")
@@ -298,8 +320,8 @@ class Codec:
         segment = body[self._segment.size :]
         if len(segment) != size:
             raise _wrong_length(TypeId.F_SG_NA_1, len(body), self._segment.size + size, 1)
-        where = address[0] | address[1] << 16 if self._wide else address[0]
-        return (where,), ((nof,), (nos,), (segment,))
+        object_address = address[0] | address[1] << 16 if self._wide else address[0]
+        return (object_address,), ((nof,), (nos,), (segment,))
 
     def _encode_body(self, asdu: Asdu, count: int) -> bytes:
         type_id = asdu.type_id
@@ -307,7 +329,7 @@ class Codec:
             return self._encode_segment(asdu)
         plan = self._plans.get(type_id)
         if plan is None:
-            raise ValueError("has no layout here; give its objects as raw")
+            raise ValueError("no layout is defined for this type; pass its objects as raw")
         fields = LAYOUTS[type_id].fields
         if len(asdu.columns) != len(fields) or any(len(column) != count for column in asdu.columns):
             lengths = [len(column) for column in asdu.columns]
@@ -319,7 +341,7 @@ class Codec:
             if not count:
                 return b""
             if tuple(addresses) != tuple(range(addresses[0], addresses[0] + count)):
-                raise ValueError("found addresses with gaps, expected them to count up by one for SQ = 1")
+                raise ValueError("found addresses with gaps, expected consecutive addresses for SQ = 1")
             first = addresses[0].to_bytes(self._address_size, "little")
             pack = plan[1].pack
             return first + (b"".join(map(pack, *asdu.columns)) if fields else b"")
@@ -330,12 +352,12 @@ class Codec:
         return b"".join(map(pack, addresses, *asdu.columns))
 
     def _encode_segment(self, asdu: Asdu) -> bytes:
-        (where,), ((nof,), (nos,), (segment,)) = asdu.addresses, asdu.columns
-        if asdu.sequence or not 0 <= where <= self._address_max:
+        (object_address,), ((nof,), (nos,), (segment,)) = asdu.addresses, asdu.columns
+        if asdu.sequence or not 0 <= object_address <= self._address_max:
             raise ValueError(
-                f"found address {where}, SQ {asdu.sequence:d}, expected 0..{self._address_max} and 0"
+                f"found address {object_address}, SQ {asdu.sequence:d}, expected 0..{self._address_max} and 0"
             )
-        address = (where & 0xFFFF, where >> 16) if self._wide else (where,)
+        address = (object_address & 0xFFFF, object_address >> 16) if self._wide else (object_address,)
         return self._segment.pack(*address, nof, nos, len(segment)) + bytes(segment)
 
 
@@ -343,7 +365,7 @@ def _name(type_id: int) -> str:
     return TYPE_NAMES.get(type_id, f"type {type_id}")
 
 
-def _wrong_length(type_id: int, found: int, expected: int, count: int) -> RemoteProtocolError:
+def _wrong_length(type_id: int, actual: int, expected: int, count: int) -> RemoteProtocolError:
     return RemoteProtocolError(
-        f"{_name(type_id)}: found {found} octets of objects, expected {expected} for {count} of them"
+        f"{_name(type_id)}: found {actual} octets of objects, expected {expected} for {count} of them"
     )

@@ -1,6 +1,6 @@
-"""Frames in words, for people who look at a wire: the frame log, probes, errors.
+"""Human-readable descriptions of frames, for the frame log, probes and error messages.
 
-Any octets at all have words; what is no frame, or no ASDU of its type, is shown as such.
+Any octets can be described: an invalid frame or ASDU is shown as malformed.
 """
 
 from __future__ import annotations
@@ -17,47 +17,52 @@ from drivers.iec104.wire.terms import CAUSE_NAMES, TYPE_NAMES, Function, TypeId
 from drivers.iec104.wire.timetag import Cp56Time2a, decode_cp24, decode_cp56
 from gateway.core.errors import RemoteProtocolError
 
-OBJECTS_SHOWN_MAX: Final = 16  # of one ASDU; more are counted
+OBJECTS_SHOWN_MAX: Final = 16  # objects listed per ASDU; the rest are only counted
 OCTETS_SHOWN_MAX: Final = 64
 _SEGMENT_FIELDS: Final = ("nof", "nos", "segment")
 
 
-def frame_words(way: str, frame: bytes, codec: Codec, note: str) -> tuple[str, str]:
-    """For the frame log: the frame's digits, and its words. `way`: as `gateway.core.frames.Way`."""
+def frame_words(direction: str, frame: bytes, codec: Codec, note: str) -> tuple[str, str]:
+    """Return a frame's hex digits and description for the frame log.
+
+    `direction` is a `gateway.core.frames.Way`.
+    """
     if not frame:
         return "", note
-    words = describe_frame(frame, codec) if way != "fault" else "frame"
-    return frame.hex(), f"{words} ({note})" if note else words
+    description = describe_frame(frame, codec) if direction != "fault" else "frame"
+    return frame.hex(), f"{description} ({note})" if note else description
 
 
 def describe_frame(frame: bytes, codec: Codec) -> str:
-    """One APDU: `I 12, acknowledges 8: M_ME_NC_1 spontaneous, station 3: 1301 784 good`."""
-    pieces: list[bytes] = []
+    """Describe one APDU, for example `I 12, acknowledges 8: M_ME_NC_1 spontaneous, station 3:
+    1301 784 good`.
+    """
+    frames: list[bytes] = []
     try:
-        apci.Framer().feed(frame, pieces)
-        if len(pieces) != 1 or len(pieces[0]) != len(frame):
-            return f"malformed: not one whole frame: {_octets(frame)}"
-        found = apci.decode(frame)
+        apci.Framer().feed(frame, frames)
+        if len(frames) != 1 or len(frames[0]) != len(frame):
+            return f"malformed: not exactly one complete frame: {_octets(frame)}"
+        decoded = apci.decode(frame)
     except RemoteProtocolError as error:
         return f"malformed: {error}"
-    if found.function is not None:
-        return function_words(found.function)
-    if found.send < 0:
-        return f"S, acknowledges {found.receive}"
-    head = f"I {found.send}, acknowledges {found.receive}"
+    if decoded.function is not None:
+        return function_words(decoded.function)
+    if decoded.send < 0:
+        return f"S, acknowledges {decoded.receive}"
+    head = f"I {decoded.send}, acknowledges {decoded.receive}"
     try:
-        return f"{head}: {describe_asdu(codec.decode(found.asdu))}"
+        return f"{head}: {describe_asdu(codec.decode(decoded.asdu))}"
     except RemoteProtocolError as error:
-        return f"{head}, but malformed: {error}: {_octets(found.asdu)}"
+        return f"{head}, but malformed: {error}: {_octets(decoded.asdu)}"
 
 
 def function_words(function: Function) -> str:
-    """`STARTDT act`."""
+    """Describe a U frame function, for example `STARTDT act`."""
     return f"{function.name[:-4]} {function.name[-3:].lower()}"
 
 
 def describe_asdu(asdu: Asdu) -> str:
-    """Type, cause, flags, station, objects."""
+    """Describe an ASDU: its type, cause, flags, station and objects."""
     head = f"{TYPE_NAMES.get(asdu.type_id, f'type {asdu.type_id}')} {cause_words(asdu.cause)}"
     head += ", negative" if asdu.negative else ""
     head += ", test" if asdu.test else ""
@@ -66,44 +71,50 @@ def describe_asdu(asdu: Asdu) -> str:
     if asdu.raw is not None:
         return f"{head}: {asdu.count} objects not decoded: {_octets(asdu.raw)}"
     fields = _SEGMENT_FIELDS if asdu.type_id == TypeId.F_SG_NA_1 else elements.LAYOUTS[asdu.type_id].fields
-    shown = []
+    objects = []
     for number, address in enumerate(asdu.addresses[:OBJECTS_SHOWN_MAX]):
-        words = [_WORDS[name](column[number]) for name, column in zip(fields, asdu.columns, strict=True)]
-        shown.append(" ".join([str(address), *filter(None, words)]))
+        field_texts = [
+            _WORDS[name](column[number]) for name, column in zip(fields, asdu.columns, strict=True)
+        ]
+        objects.append(" ".join([str(address), *filter(None, field_texts)]))
     more = len(asdu.addresses) - OBJECTS_SHOWN_MAX
     tail = f"; {more} more" if more > 0 else ""
-    return f"{head}: {'; '.join(shown)}{tail}" if shown else f"{head}: no object"
+    return f"{head}: {'; '.join(objects)}{tail}" if objects else f"{head}: no object"
 
 
 def cause_words(cause: int) -> str:
-    """`spontaneous`, or `cause 55`."""
+    """Describe a cause of transmission, for example `spontaneous` or `cause 55`."""
     return CAUSE_NAMES.get(cause, f"cause {cause}")
 
 
 def quality_words(octet: int) -> str:
-    """`good`, or the flags that are set: `IV NT`. OV and EI as far as the descriptor has them."""
+    """Describe a quality descriptor as `good` or as the flags that are set, such as `IV NT`.
+
+    OV and EI appear if the descriptor has them.
+    """
     flags = [flag.name or "" for flag in reversed(Quality) if octet & flag]
     return " ".join(flags) or "good"
 
 
 def time_words(octets: bytes) -> str:
-    """CP56Time2a or CP24Time2a: `2008-09-13 16:34:49.834 IV SU`, as it stands on the wire."""
+    """Format a CP56Time2a or CP24Time2a as it is on the wire, for example `2008-09-13 16:34:49.834 IV SU`."""
     if len(octets) == 3:
         short = decode_cp24(octets)
         seconds, ms = divmod(short.millisecond, 1000)
         return f"xx:{short.minute:02}:{seconds:02}.{ms:03}{_time_flags(short.invalid, short.substituted)}"
     tag: Cp56Time2a = decode_cp56(octets)
     seconds, ms = divmod(tag.millisecond, 1000)
-    year = f"20{tag.year:02}" if tag.year <= 99 else f"year {tag.year}"  # a struct tm is sent by some devices
+    # some devices send the year of a struct tm
+    year = f"20{tag.year:02}" if tag.year <= 99 else f"year {tag.year}"
     return (
         f"{year}-{tag.month:02}-{tag.day:02} {tag.hour:02}:{tag.minute:02}:{seconds:02}.{ms:03}"
         + _time_flags(tag.invalid, tag.substituted)
         + (" SU" if tag.summer else "")
-        + ("" if tag.civil_ms() is not None else " no date")
+        + ("" if tag.civil_ms() is not None else " invalid date")
     )
 
 
-# --- parts -------------------------------------------------------------------------------------------------
+# --- helpers -----------------------------------------------------------------------------------------------
 
 
 def _time_flags(invalid: bool, substituted: bool) -> str:  # noqa: FBT001 - two bits of an octet
@@ -111,8 +122,8 @@ def _time_flags(invalid: bool, substituted: bool) -> str:  # noqa: FBT001 - two 
 
 
 def _octets(data: bytes) -> str:
-    shown = data[:OCTETS_SHOWN_MAX].hex(" ")
-    return shown + (f" … {len(data)} octets" if len(data) > OCTETS_SHOWN_MAX else "")
+    excerpt = data[:OCTETS_SHOWN_MAX].hex(" ")
+    return excerpt + (f" … {len(data)} octets" if len(data) > OCTETS_SHOWN_MAX else "")
 
 
 def _named(kind: Any, value: int) -> str:
@@ -145,7 +156,7 @@ def _counter(octet: int) -> str:
 
 
 def _command(states: Callable[[int], str]) -> Callable[[int], str]:
-    def words(octet: int) -> str:
+    def describe(octet: int) -> str:
         pulse = octet >> elements.QOC_SHIFT & elements.QOC_MASK
         selects = "select" if octet & elements.SELECT else "execute"
         length = f", {_named(Pulse, pulse)} pulse" if pulse in (Pulse.SHORT, Pulse.LONG) else ""
@@ -153,7 +164,7 @@ def _command(states: Callable[[int], str]) -> Callable[[int], str]:
             length = f", {_named(Pulse, pulse)}" if pulse == Pulse.PERSISTENT else f", qualifier {pulse}"
         return f"{selects} {states(octet & elements.STATE_MASK)}{length}"
 
-    return words
+    return describe
 
 
 def _set_point(octet: int) -> str:
@@ -183,13 +194,13 @@ def _label(name: str) -> Callable[[int], str]:
 
 
 def _action(verb: str, kind: Any) -> Callable[[int], str]:
-    """SCQ, LSQ and AFQ: what, and behind it why not."""
+    """Return a formatter for SCQ, LSQ and AFQ, which shows the action followed by any error code."""
 
-    def words(octet: int) -> str:
-        fault = octet >> 4
-        return f"{verb} {_named(kind, octet & ACTION_MASK)}" + (f", {_named(Fault, fault)}" if fault else "")
+    def describe(octet: int) -> str:
+        error = octet >> 4
+        return f"{verb} {_named(kind, octet & ACTION_MASK)}" + (f", {_named(Fault, error)}" if error else "")
 
-    return words
+    return describe
 
 
 def _length(octets: bytes) -> str:

@@ -1,9 +1,9 @@
-"""Information elements: what is in one information object of each type, and the bits inside its octets.
+"""Information elements: the fields of each type's information objects, and the bits within their octets.
 
-Every type of a fixed size is one `struct` format; its fields are the columns of an `Asdu`. Octets with
-several meanings stay whole, so that a decoded ASDU encodes to the very same octets, reserved bits included;
-the functions and flags here take them apart. Layouts: IEC 60870-5-101 §7.2.6 and §7.3, as found in
-Wireshark's dissector, in the type pages of Beckhoff TF6500 and in the description of Apache PLC4X.
+Every fixed-size type is one `struct` format whose fields are the columns of an `Asdu`. Bit-field octets are
+not split, so that a decoded ASDU encodes to identical octets, including reserved bits; the functions and
+flags here extract their parts. The layouts follow IEC 60870-5-101 §7.2.6 and §7.3, as found in Wireshark's
+dissector, the type pages of Beckhoff TF6500 and the description of Apache PLC4X.
 """
 
 from __future__ import annotations
@@ -17,11 +17,14 @@ import msgspec
 
 from drivers.iec104.wire.terms import TypeId as T
 
-NORMALIZED_UNIT: Final = 32768  # NVA is a fraction F16: its integer is a multiple of 2**-15, §7.2.6.6
+NORMALIZED_UNIT: Final = 32768  # NVA is an F16 fraction: the integer counts multiples of 2**-15, §7.2.6.6
 
 
 class Layout(msgspec.Struct, frozen=True):
-    """Fields of one information object, in order, without its address. `format`: of `struct`."""
+    """The fields of an information object, in order and without its address.
+
+    `format` is a `struct` format.
+    """
 
     format: str
     fields: tuple[str, ...]
@@ -42,7 +45,7 @@ class Quality(enum.IntFlag):
 
 
 class CounterFlag(enum.IntFlag):
-    """Flags beside the sequence number (0..31) of a binary counter reading (BCR, §7.2.6.9)."""
+    """The flags that accompany the sequence number (0..31) of a binary counter reading (BCR, §7.2.6.9)."""
 
     CY = 0x20
     CA = 0x40
@@ -50,7 +53,10 @@ class CounterFlag(enum.IntFlag):
 
 
 class DoublePoint(enum.IntEnum):
-    """DPI, and DCS of a double command, where 0 and 3 are not permitted (§7.2.6.2, §7.2.6.16)."""
+    """The state of a double point (DPI) or a double command (DCS).
+
+    A command does not permit 0 and 3 (§7.2.6.2, §7.2.6.16).
+    """
 
     INTERMEDIATE = 0
     OFF = 1
@@ -66,7 +72,9 @@ class Step(enum.IntEnum):
 
 
 class Pulse(enum.IntEnum):
-    """QU of a command (§7.2.6.26); 9..15 other predefined functions, 16..31 private."""
+    """The qualifier (QU) of a command (§7.2.6.26). 9..15 are other predefined functions and 16..31 are
+    private.
+    """
 
     UNSPECIFIED = 0
     SHORT = 1
@@ -75,7 +83,7 @@ class Pulse(enum.IntEnum):
 
 
 class Parameter(enum.IntEnum):
-    """KPA: kind of a parameter of measured values, in QPM."""
+    """The kind of a parameter of measured values (KPA), which is part of QPM."""
 
     THRESHOLD = 1
     SMOOTHING = 2
@@ -84,13 +92,16 @@ class Parameter(enum.IntEnum):
 
 
 KPA_MASK: Final = 0x3F
-NOT_IN_OPERATION: Final = 0x80  # POP, in QPM
+NOT_IN_OPERATION: Final = 0x80  # the POP bit of QPM
 
 
 class ParameterActivation(enum.IntEnum):
-    """QPA: which parameters P_AC_NA_1 is about. Others are left out: sources differ about their numbers."""
+    """QPA: the parameters to which P_AC_NA_1 applies.
 
-    LOADED = 1  # all that were loaded before
+    Other values are omitted because sources disagree on their numbers.
+    """
+
+    LOADED = 1  # all previously loaded parameters
     OF_OBJECT = 2
 
 
@@ -103,30 +114,32 @@ class Freeze(enum.IntEnum):
     RESET = 3
 
 
-SPI: Final = 0x01  # of SIQ
+SPI: Final = 0x01  # state bit of SIQ
 SELECT: Final = 0x80  # S/E of SCO, DCO, RCO and QOS: 1 select, 0 execute (§7.2.6.26, §7.2.6.39)
-STATE_MASK: Final = 0x03  # of DIQ, DCO, RCO and SEP
-QOC_SHIFT: Final = 2  # of QU in a command octet
+STATE_MASK: Final = 0x03  # state bits of DIQ, DCO, RCO and SEP
+QOC_SHIFT: Final = 2  # position of QU in a command octet
 QOC_MASK: Final = 0x1F
-QL_MASK: Final = 0x7F  # of QOS
-COUNTER_SEQUENCE_MASK: Final = 0x1F  # of BCR
-TRANSIENT: Final = 0x80  # of VTI
+QL_MASK: Final = 0x7F  # qualifier bits of QOS
+COUNTER_SEQUENCE_MASK: Final = 0x1F  # sequence number bits of BCR
+TRANSIENT: Final = 0x80  # transient bit of VTI
 STEP_POSITION_MIN: Final = -64
 STEP_POSITION_MAX: Final = 63
-QOI_STATION: Final = 20  # 21..36 group 1 to 16 (§7.2.6.22)
-QCC_GENERAL: Final = 5  # RQT; 1..4 counter group 1 to 4 (§7.2.6.23)
+QOI_STATION: Final = 20  # 21..36 are groups 1 to 16 (§7.2.6.22)
+QCC_GENERAL: Final = 5  # RQT; 1..4 are counter groups 1 to 4 (§7.2.6.23)
 RQT_MASK: Final = 0x3F
 FREEZE_SHIFT: Final = 6
 
 
 def step_position(vti: int) -> tuple[int, bool]:
-    """VTI: position -64..63, and whether the equipment is in a transient state (§7.2.6.5)."""
+    """Decode a VTI into the position (-64..63) and whether the equipment is in a transient
+    state (§7.2.6.5).
+    """
     value = vti & 0x7F
     return (value - 0x80 if value & 0x40 else value), bool(vti & TRANSIENT)
 
 
 def vti(position: int, *, transient: bool = False) -> int:
-    """The octet of a step position. Raises ValueError outside -64..63."""
+    """Encode a step position as a VTI octet. Raises ValueError outside -64..63."""
     if not STEP_POSITION_MIN <= position <= STEP_POSITION_MAX:
         raise ValueError(
             f"step position: found {position}, expected {STEP_POSITION_MIN}..{STEP_POSITION_MAX}"
@@ -135,27 +148,30 @@ def vti(position: int, *, transient: bool = False) -> int:
 
 
 def normalized(nva: int) -> float:
-    """NVA as a fraction, -1 to 1 - 2**-15, exactly."""
+    """Convert an NVA to its exact fraction, -1 to 1 - 2**-15."""
     return nva / NORMALIZED_UNIT
 
 
 def nva(fraction: float) -> int:
-    """The nearest NVA. Raises ValueError below -1 or above 1 - 2**-15."""
-    found = round(fraction * NORMALIZED_UNIT)
-    if not -NORMALIZED_UNIT <= found < NORMALIZED_UNIT:
+    """Return the NVA nearest to `fraction`. Raises ValueError below -1 or above 1 - 2**-15."""
+    rounded = round(fraction * NORMALIZED_UNIT)
+    if not -NORMALIZED_UNIT <= rounded < NORMALIZED_UNIT:
         raise ValueError(f"normalized value: found {fraction}, expected -1 to {1 - 1 / NORMALIZED_UNIT}")
-    return found
+    return rounded
 
 
 def command(state: int, *, pulse: int = Pulse.UNSPECIFIED, select: bool = False) -> int:
-    """SCO, DCO or RCO. `state`: 0/1 of a single command, DCS, or RCS. Raises ValueError out of range."""
+    """Encode an SCO, DCO or RCO octet.
+
+    `state` is 0 or 1 for a single command, or a DCS or RCS. Raises ValueError if out of range.
+    """
     if not 0 <= state <= STATE_MASK or not 0 <= pulse <= QOC_MASK:
         raise ValueError(f"command: found state {state} and qualifier {pulse}, expected 0..3 and 0..31")
     return state | pulse << QOC_SHIFT | (SELECT if select else 0)
 
 
 def counter_interrogation(request: int = QCC_GENERAL, freeze: Freeze = Freeze.READ) -> int:
-    """QCC. Raises ValueError for a request outside 0..63."""
+    """Encode a qualifier of counter interrogation (QCC). Raises ValueError for a request outside 0..63."""
     if not 0 <= request <= RQT_MASK:
         raise ValueError(f"RQT: found {request}, expected 0..{RQT_MASK}")
     return request | freeze << FREEZE_SHIFT
@@ -265,4 +281,4 @@ LAYOUTS: Final[Mapping[int, Layout]] = MappingProxyType(
         T.F_SC_NB_1: Layout("H7s7s", ("nof", "start", "stop")),
     }
 )
-SEGMENT: Final = Layout("HBB", ("nof", "nos", "segment"))  # F_SG_NA_1: the third octet counts the segment's
+SEGMENT: Final = Layout("HBB", ("nof", "nos", "segment"))  # F_SG_NA_1: the third field is the segment length

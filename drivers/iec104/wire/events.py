@@ -1,4 +1,4 @@
-"""What a `Session` tells its owner."""
+"""The events that a `Session` returns to its owner."""
 
 from __future__ import annotations
 
@@ -10,22 +10,22 @@ from drivers.iec104.wire.asdu import Asdu
 
 
 class Started(msgspec.Struct, frozen=True):
-    """STARTDT is confirmed: user data may go both ways."""
+    """STARTDT is confirmed: user data may flow in both directions."""
 
 
 class Stopped(msgspec.Struct, frozen=True):
-    """STOPDT is confirmed, and every I frame of both directions is acknowledged."""
+    """STOPDT is confirmed, and all I frames in both directions are acknowledged."""
 
 
 class Stopping(msgspec.Struct, frozen=True):
-    """The controlling station asked for STOPDT; it is confirmed once all is acknowledged."""
+    """The controlling station requested STOPDT. It is confirmed once all I frames are acknowledged."""
 
 
 class Received(msgspec.Struct, frozen=True, gc=False):
-    """An ASDU came in. `number` counts from 1 on each connection: for `acknowledge`.
+    """An ASDU was received. `number` counts from 1 on each connection and is passed to `acknowledge`.
 
-    `fault`: why it cannot be understood; then `octets` has it as it came, and of `asdu` only the head counts.
-    It has its number all the same: what is not acknowledged comes again, for ever.
+    If it cannot be decoded, `fault` gives the reason, `octets` holds the raw data, and only the header of
+    `asdu` is valid. It is still numbered, because the peer resends an unacknowledged frame for ever.
     """
 
     asdu: Asdu
@@ -35,22 +35,24 @@ class Received(msgspec.Struct, frozen=True, gc=False):
 
 
 class Ignored(msgspec.Struct, frozen=True):
-    """A frame without a number that means nothing."""
+    """An invalid unnumbered frame was received and ignored."""
 
     fault: str
     octets: bytes
 
 
 class Confirmed(msgspec.Struct, frozen=True, gc=False):
-    """The peer acknowledged these ASDUs of ours, in the order of `send`."""
+    """The peer acknowledged the ASDUs with these tokens, listed in the order of `send`."""
 
     tokens: list[object]
 
 
 class AcknowledgementDue(msgspec.Struct, frozen=True):
-    """t2 ran out and the owner has not acknowledged `number` yet; told once until it does.
+    """t2 expired before the owner acknowledged `number`.
 
-    The peer ends the connection when its t1 runs out: acknowledge, or `stop`.
+    The event is not repeated until the owner acknowledges.
+
+    The peer closes the connection when its t1 expires, so the owner must acknowledge or call `stop`.
     """
 
     number: int
@@ -58,16 +60,19 @@ class AcknowledgementDue(msgspec.Struct, frozen=True):
 
 
 class NoResponse(msgspec.Struct, frozen=True):
-    """t1 ran out without `expected`: drop the link (§5.2). The session sends nothing more on it."""
+    """t1 expired before `expected` arrived.
+
+    The owner must drop the connection (§5.2); the session sends nothing more on it.
+    """
 
     expected: str
     waited_ns: int
 
 
 class Lost(msgspec.Struct, frozen=True):
-    """The link is gone, and these ASDUs were not acknowledged, in the order of `send`.
+    """The connection was lost before these ASDUs were acknowledged. They are listed in the order of `send`.
 
-    `unconfirmed` went out: the peer has them or has not. `unsent` did not.
+    `unconfirmed` ASDUs were sent and may or may not have arrived. `unsent` ASDUs were never sent.
     """
 
     unconfirmed: list[object]

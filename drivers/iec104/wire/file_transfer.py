@@ -1,4 +1,7 @@
-"""Handing out a file as a station does, without I/O (IEC 60870-5-101 §7.4.11): for `files.Fetch`."""
+"""The sending side of a file transfer, without I/O (IEC 60870-5-101 §7.4.11).
+
+It is the counterpart of `files.Fetch`.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +20,14 @@ from drivers.iec104.wire.files import (
 )
 from drivers.iec104.wire.terms import Cause, TypeId
 
-SECTION_SIZE: Final = 0x4000  # what is sent, and sent again where it was refused, in one piece
+SECTION_SIZE: Final = 0x4000  # a section is sent, and resent after a rejection, as a unit
 
 
 def file_ready(request: Asdu, size: int | None) -> Asdu:
-    """F_FR_NA_1, the answer to a selection. `size` None: there is no such file, or it cannot be had now."""
+    """Build F_FR_NA_1, the response to a file selection.
+
+    `size` is None if the file does not exist or is unavailable.
+    """
     columns = (
         request.column("nof"),
         ((size or 0).to_bytes(3, "little"),),
@@ -31,9 +37,11 @@ def file_ready(request: Asdu, size: int | None) -> Asdu:
 
 
 def directory(request: Asdu, files: Sequence[tuple[int, int, bytes]], *, room: int) -> Iterator[Asdu]:
-    """F_DR_TA_1, the answer to a call of the directory, as lib60870's users give it: the last file is marked.
+    """Yield the F_DR_TA_1 ASDUs that respond to a directory call.
 
-    `files`: number, size and CP56Time2a of each; `room`: how many fit one ASDU.
+    The last file is marked, as lib60870 applications do.
+
+    `files` gives the number, size and CP56Time2a of each file; `room` is the number of entries per ASDU.
     """
     for at in range(0, len(files), room):
         rows = [
@@ -49,37 +57,42 @@ def directory(request: Asdu, files: Sequence[tuple[int, int, bytes]], *, room: i
 
 
 class FileSender:
-    """One selected file. `take` gives what to send for a call or an acknowledgement; `is_done` ends it."""
+    """Sends one selected file.
+
+    `take` returns the ASDUs for each call or acknowledgement until `is_done` is set.
+    """
 
     def __init__(self, data: bytes, *, segment_size: int) -> None:
-        """`segment_size`: octets of a file in one ASDU, as `Codec.segment_room` says."""
+        """`segment_size` is the number of file octets per ASDU, from `Codec.segment_room`."""
         self.is_done = False
         self._data: Final = data
         self._segment_size: Final = segment_size
-        self._section = 1  # numbers count from 1
+        self._section = 1  # sections are numbered from 1
         self._sections: Final = max(1, -(-len(data) // SECTION_SIZE))
 
     def take(self, request: Asdu) -> Iterator[Asdu] | None:
-        """F_SC_NA_1 or F_AF_NA_1 for this file. None for what makes no sense now: refuse it."""
-        section, what = request.columns[1][0], request.columns[2][0] & ACTION_MASK
+        """Return the responses to F_SC_NA_1 or F_AF_NA_1, or None if the request is invalid now and must be
+        rejected.
+        """
+        section, qualifier = request.columns[1][0], request.columns[2][0] & ACTION_MASK
         if request.type_id == TypeId.F_AF_NA_1:
-            return self._taken(request, what)
-        if what == Call.FILE:
+            return self._taken(request, qualifier)
+        if qualifier == Call.FILE:
             return iter((self._ready(request),))
-        if what == Call.SECTION and section == self._section:
+        if qualifier == Call.SECTION and section == self._section:
             return self._segments(request)
-        if what == Call.DEACTIVATE_FILE:
+        if qualifier == Call.DEACTIVATE_FILE:
             self.is_done = True
             return iter((self._last(request, LastQualifier.FILE_DEACTIVATED, self._data),))
         return None
 
-    def _taken(self, request: Asdu, what: int) -> Iterator[Asdu] | None:
-        if what in {AcknowledgeQualifier.FILE, AcknowledgeQualifier.FILE_REFUSED}:
+    def _taken(self, request: Asdu, qualifier: int) -> Iterator[Asdu] | None:
+        if qualifier in {AcknowledgeQualifier.FILE, AcknowledgeQualifier.FILE_REFUSED}:
             self.is_done = True
             return iter(())
-        if what == AcknowledgeQualifier.SECTION_REFUSED:
+        if qualifier == AcknowledgeQualifier.SECTION_REFUSED:
             return iter((self._ready(request),))
-        if what != AcknowledgeQualifier.SECTION:
+        if qualifier != AcknowledgeQualifier.SECTION:
             return None
         if self._section == self._sections:
             return iter((self._last(request, LastQualifier.FILE, self._data),))
@@ -87,8 +100,8 @@ class FileSender:
         return iter((self._ready(request),))
 
     def _octets(self) -> bytes:
-        begin = (self._section - 1) * SECTION_SIZE
-        return self._data[begin : begin + SECTION_SIZE]
+        start = (self._section - 1) * SECTION_SIZE
+        return self._data[start : start + SECTION_SIZE]
 
     def _ready(self, request: Asdu) -> Asdu:
         size = len(self._octets()).to_bytes(3, "little")
@@ -97,12 +110,12 @@ class FileSender:
     def _segments(self, request: Asdu) -> Iterator[Asdu]:
         octets, name = self._octets(), request.column("nof")
         for at in range(0, len(octets), self._segment_size):
-            piece = octets[at : at + self._segment_size]
-            yield _answer(request, TypeId.F_SG_NA_1, (name, (self._section,), (piece,)))
+            segment = octets[at : at + self._segment_size]
+            yield _answer(request, TypeId.F_SG_NA_1, (name, (self._section,), (segment,)))
         yield self._last(request, LastQualifier.SECTION, octets)
 
-    def _last(self, request: Asdu, what: LastQualifier, octets: bytes) -> Asdu:
-        columns = (request.column("nof"), (self._section,), (int(what),), (checksum(octets),))
+    def _last(self, request: Asdu, qualifier: LastQualifier, octets: bytes) -> Asdu:
+        columns = (request.column("nof"), (self._section,), (int(qualifier),), (checksum(octets),))
         return _answer(request, TypeId.F_LS_NA_1, columns)
 
 

@@ -34,34 +34,35 @@ from gateway.core.session import Address
 
 
 class Role(enum.Enum):
-    """Which end we are. The controlling station opens the connection and asks for STARTDT and STOPDT."""
+    """The local role. The controlling station opens the connection and requests STARTDT and STOPDT."""
 
     CONTROLLING = "controlling station"
     CONTROLLED = "controlled station"
 
 
 class State(enum.Enum):
-    """Of data transfer on this connection (§5.3)."""
+    """The data transfer state of the connection (§5.3)."""
 
     DISCONNECTED = "disconnected"
     STOPPED = "stopped"
-    PENDING_STARTED = "pending started"  # controlling: STARTDT con is due
+    PENDING_STARTED = "pending started"  # controlling: waiting for STARTDT con
     STARTED = "started"
-    PENDING_UNCONFIRMED_STOPPED = "pending unconfirmed stopped"  # controlling: STOPDT con and N(R) are due
-    PENDING_STOPPED = "pending stopped"  # controlling: STOPDT con is due
+    # controlling: waiting for STOPDT con and N(R)
+    PENDING_UNCONFIRMED_STOPPED = "pending unconfirmed stopped"
+    PENDING_STOPPED = "pending stopped"  # controlling: waiting for STOPDT con
     UNCONFIRMED_STOPPED = (
-        "unconfirmed stopped"  # N(R) is due; the controlled station confirms STOPDT after it
+        "unconfirmed stopped"  # waiting for N(R), after which the controlled station confirms STOPDT
     )
-    BROKEN = "broken"  # t1 ran out or the peer broke the protocol: drop the link
+    BROKEN = "broken"  # t1 expired or the peer violated the protocol: drop the connection
 
 
-# Looked at with every frame: tuples, for the hash of an enum member costs more than three comparisons.
+# Checked for every frame. These are tuples because hashing an enum member costs more than three comparisons.
 _STOPPING: Final = (State.PENDING_UNCONFIRMED_STOPPED, State.PENDING_STOPPED, State.UNCONFIRMED_STOPPED)
 _AT_REST: Final = (State.DISCONNECTED, State.BROKEN)
 
 
 class Counters(msgspec.Struct, kw_only=True):
-    """What happened since the session was made."""
+    """Frame and error counts since the session was created."""
 
     i_sent: int = 0
     i_received: int = 0
@@ -69,17 +70,19 @@ class Counters(msgspec.Struct, kw_only=True):
     s_received: int = 0
     u_sent: int = 0
     u_received: int = 0
-    unasked: int = 0  # confirmations of U frames that nobody waited for
-    no_response: int = 0  # t1 ran out
-    violations: int = 0  # the peer broke the protocol
-    not_understood: int = 0  # frames that mean nothing, or whose ASDU does not hold what it says
+    unasked: int = 0  # unsolicited confirmations of U frames
+    no_response: int = 0  # t1 timeouts
+    violations: int = 0  # protocol violations by the peer
+    not_understood: int = 0  # invalid frames and malformed ASDUs
 
 
 class Session:
-    """One connection after another to one peer; `connected` begins each, `lost` ends it.
+    """The protocol state for successive connections to one peer.
 
-    ASDUs go out in the order of `send`, each exactly once on a connection; what the peer did not acknowledge
-    comes back with `Lost`. Whether to send it again on the next connection is the owner's decision.
+    `connected` starts each connection and `lost` ends it.
+
+    ASDUs are sent in the order of `send`, exactly once per connection. Those that the peer did not
+    acknowledge are returned in `Lost`, and the owner decides whether to resend them on the next connection.
     """
 
     ignores_sent = True
@@ -94,9 +97,9 @@ class Session:
         name: str = "",
         gathers: bool = False,
     ) -> None:
-        """`frames`: one log for several connections, where `name` tells them apart.
+        """`frames` may be a log shared by several connections, which `name` distinguishes.
 
-        `gathers`: reports of one kind that came together, frame after frame, are one `Received`.
+        With `gathers`, consecutive reports of one kind that arrive together are merged into one `Received`.
         """
         self.role: Final = role
         self.settings: Final = settings or Settings()
@@ -117,16 +120,20 @@ class Session:
         self._due: dict[Function, None] = {}  # U frames to send before data: at most 4
         self._stop_due: Function | None = None  # U frame to send after data and S
         self._s_due = False
-        self._s_repeated = False  # an S frame goes out, whether there is anything to acknowledge or not
-        self._awaited: dict[Function, int] = {}  # confirmations: at most 3, since when
-        self._heard_ns = 0  # a frame came in
-        self._told_due = False  # AcknowledgementDue was told
-        self._withheld: list[Event] = []  # of a segment that ended in garbage
+        self._s_repeated = False  # send an S frame even if there is nothing new to acknowledge
+        # awaited confirmations (at most 3) and when each wait started
+        self._awaited: dict[Function, int] = {}
+        self._heard_ns = 0  # arrival time of the last frame
+        self._told_due = False  # whether AcknowledgementDue was emitted
+        self._withheld: list[Event] = []  # events that preceded invalid data in the same segment
 
-    # --- verbs ---------------------------------------------------------------------------------------------
+    # --- operations ----------------------------------------------------------------------------------------
 
     def connected(self, now_ns: int) -> None:
-        """The link is up; both sequence numbers start at 0. Raises LocalProtocolError before `lost`."""
+        """Start a connection with both sequence numbers at 0.
+
+        Raises LocalProtocolError if `lost` has not ended the previous one.
+        """
         if self.state is not State.DISCONNECTED:
             raise LocalProtocolError(
                 f"connected: found the session {self.state.value}, expected disconnected"
@@ -135,18 +142,18 @@ class Session:
         self._heard_ns = now_ns
 
     def start(self) -> None:
-        """Ask for data transfer (STARTDT act); `Started` follows, or `NoResponse`.
+        """Request data transfer (STARTDT act). `Started` or `NoResponse` follows.
 
-        Raises LocalProtocolError at the controlled station, or where it is not stopped.
+        Raises LocalProtocolError at the controlled station, or if data transfer is not stopped.
         """
         self._require("start", State.STOPPED)
         self.state = State.PENDING_STARTED
         self._due[Function.STARTDT_ACT] = None
 
     def stop(self) -> None:
-        """Acknowledge what may be, then ask for STOPDT; no ASDU goes out from now on. `Stopped` follows.
+        """Send pending acknowledgements, then request STOPDT. No more ASDUs are sent, and `Stopped` follows.
 
-        Raises LocalProtocolError at the controlled station, or where it is not started.
+        Raises LocalProtocolError at the controlled station, or if data transfer is not started.
         """
         self._require("stop", State.STARTED)
         busy = bool(self._outgoing.in_flight)
@@ -155,47 +162,55 @@ class Session:
         self._stop_due = Function.STOPDT_ACT
 
     def test(self) -> None:
-        """Ask whether the peer is there (TESTFR act) before t3 does; `NoResponse` follows where it is not."""
+        """Send a test frame (TESTFR act) without waiting for t3.
+
+        `NoResponse` follows if the peer does not confirm it.
+        """
         if self.state not in _AT_REST and not self._is_testing():
             self._due[Function.TESTFR_ACT] = None
 
     def capacity(self) -> int:
-        """How many more ASDUs `send` takes now."""
+        """Return how many more ASDUs `send` can accept now."""
         return self._outgoing.queue_max - len(self._outgoing.waiting)
 
     @property
     def in_flight(self) -> int:
-        """ASDUs of ours that the peer has not acknowledged."""
+        """The number of sent ASDUs that the peer has not acknowledged."""
         return len(self._outgoing.in_flight)
 
     def is_window_open(self) -> bool:
-        """Whether what is sent now goes out at once: fewer than k wait or are not acknowledged."""
+        """Return whether a new ASDU would be sent immediately, because fewer than k are queued or
+        unacknowledged.
+        """
         return len(self._outgoing.waiting) + len(self._outgoing.in_flight) < self.settings.k
 
     def send(self, asdu: Asdu, *, token: object) -> None:
-        """Queue an ASDU; its token comes back in `Confirmed` or `Lost`.
+        """Queue an ASDU. Its token is returned in `Confirmed` or `Lost`.
 
-        The controlled station may queue before STARTDT; the controlling one may not, for a command must not
-        wait. Raises LocalProtocolError for that, without capacity, or for what cannot be encoded.
+        The controlled station may queue before STARTDT; the controlling station may not, because a command
+        must not be delayed. Raises LocalProtocolError in that case, if the queue is full, or if the ASDU
+        cannot be encoded.
         """
         if self.state in _AT_REST:
             raise LocalProtocolError(f"send: found the session {self.state.value}, expected a connection")
         if self.role is Role.CONTROLLING and self.state is not State.STARTED:
             raise LocalProtocolError(f"send: found data transfer {self.state.value}, expected started")
         if self.capacity() <= 0:
-            raise LocalProtocolError(f"send: {self._outgoing.queue_max} ASDUs wait already; ask capacity()")
+            raise LocalProtocolError(
+                f"send: the queue is full ({self._outgoing.queue_max} ASDUs); check capacity() first"
+            )
         self._outgoing.waiting.append((token, self.codec.encode(asdu)))
 
     def withdraw(self) -> list[object]:
-        """Take back every ASDU that has not gone out yet; their tokens, in order."""
+        """Remove all unsent ASDUs from the queue and return their tokens, in order."""
         tokens = [token for token, _ in self._outgoing.waiting]
         self._outgoing.waiting.clear()
         return tokens
 
     def acknowledge(self, number: int, now_ns: int) -> list[Event]:
-        """Everything received up to this `Received.number` is safe: N(R) may say so. `Stopped` may follow.
+        """Allow N(R) to acknowledge all frames up to this `Received.number`. `Stopped` may follow.
 
-        For `Acknowledgement.BY_OWNER`. Raises LocalProtocolError for a number that never came.
+        Used with `Acknowledgement.BY_OWNER`. Raises LocalProtocolError for a number that was never received.
         """
         incoming = self._incoming
         incoming.acknowledge(number)
@@ -211,19 +226,25 @@ class Session:
         return events
 
     def owes(self) -> bool:
-        """Whether something is acknowledged that the peer was not told of and is not about to be."""
+        """Return whether acknowledgements are pending that have been neither sent nor scheduled."""
         return self._incoming.acknowledged != self._incoming.told and not self._s_due
 
     def hasten(self) -> None:
-        """Tell it now, before w frames or t2: the peer may be waiting, with a smaller k than ours."""
+        """Send pending acknowledgements without waiting for w frames or t2.
+
+        A peer with a smaller k may be blocked.
+        """
         self._s_due |= self.state not in _AT_REST and self.owes()
 
-    # --- the shape of every session ------------------------------------------------------------------------
+    # --- interface common to all sessions ------------------------------------------------------------------
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
-        """Take octets. Raises RemoteProtocolError where the peer broke the protocol.
+        """Process received octets and return the events.
 
-        Then drop the link and call `lost`, which first hands out the events of what stood in front of it.
+        Raises RemoteProtocolError if the peer violated the protocol.
+
+        The caller must then drop the connection and call `lost`, which first returns the events that preceded
+        the violation.
         """
         if self.state in _AT_REST:
             return []
@@ -248,7 +269,7 @@ class Session:
         return events
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """Frames to send now, oldest first."""
+        """Return the frames to send now, oldest first."""
         if self.state in _AT_REST:
             return []
         out: list[bytes] = []
@@ -274,11 +295,14 @@ class Session:
         return out
 
     def sent(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """Nothing depends on it."""
+        """Return no events, because this protocol does not depend on when sending completes."""
         return []
 
     def lost(self, now_ns: int) -> list[Event]:  # noqa: ARG002
-        """The link is gone: what stood in front of garbage, then `Lost`. Ready for `connected`."""
+        """End the connection and reset for `connected`.
+
+        Return any events that preceded invalid data, followed by `Lost`.
+        """
         events, self._withheld = self._withheld, []
         if self.state is State.DISCONNECTED:
             return events
@@ -294,7 +318,7 @@ class Session:
         return events
 
     def deadline_ns(self) -> int | None:
-        """When t1, t2 or t3 runs out first."""
+        """Return the earliest time at which t1, t2 or t3 expires."""
         if self.state in _AT_REST:
             return None
         deadlines = [since + self._t1_ns for since in self._awaited.values()]
@@ -308,7 +332,7 @@ class Session:
         return min(deadlines, default=None)
 
     def on_deadline(self, now_ns: int) -> list[Event]:
-        """Act on what ran out; call `to_send` after it."""
+        """Handle expired timers. Call `to_send` afterwards."""
         if self.state in _AT_REST:
             return []
         overdue = self._overdue(now_ns)
@@ -316,7 +340,7 @@ class Session:
             self.counters.no_response += 1
             if self.frames.until_ns:
                 self.frames.add(
-                    now_ns, "fault", b"", self.codec, self._noted(f"no {overdue.expected} in time")
+                    now_ns, "fault", b"", self.codec, self._noted(f"timed out waiting for {overdue.expected}")
                 )
             self.state = State.BROKEN
             return [overdue]
@@ -331,19 +355,20 @@ class Session:
                 events.append(AcknowledgementDue(incoming.acknowledged + 1, now_ns - oldest_ns))
         if not self._is_testing() and now_ns >= self._heard_ns + self._t3_ns:
             self._due[Function.TESTFR_ACT] = None
-            # A station that gave its data to another client confirms test frames all the same. An S frame
-            # means nothing to a station that counts us as started; the others hang up.
+            # A station that has switched its data to another client still confirms test frames. An extra S
+            # frame detects that: it is ignored if this connection is started, and causes a disconnect
+            # otherwise.
             self._s_repeated = self.role is Role.CONTROLLING and self.state is State.STARTED
         return events
 
-    # --- parts ---------------------------------------------------------------------------------------------
+    # --- helpers -------------------------------------------------------------------------------------------
 
     def _noted(self, text: str) -> str:
         return f"{text} ({self._name})" if self._name else text
 
     def _require(self, verb: str, state: State) -> None:
         if self.role is not Role.CONTROLLING:
-            raise LocalProtocolError(f"{verb}: only the controlling station asks for it")
+            raise LocalProtocolError(f"{verb}: only the controlling station can request this")
         if self.state is not state:
             raise LocalProtocolError(
                 f"{verb}: found data transfer {self.state.value}, expected {state.value}"
@@ -376,21 +401,23 @@ class Session:
                 self._settle(events)
 
     def _take_run(self, frames: list[bytes], now_ns: int, events: list[Event]) -> None:
-        """Frames whose ASDUs have the same head: in one go where they are reports in order, else each."""
+        """Process frames whose ASDUs share a header: together if they are consecutive reports, otherwise
+        individually.
+        """
         head_size, incoming = self.codec.head_size, self._incoming
-        found = None
+        merged = None
         if len(frames) > 1 and self.state is State.STARTED and not self.frames.until_ns:
-            found = apci.decode_run(frames, head_size)
-        if found is None or found[2][0] not in REPORTS or found[2][1] & SQ:
+            merged = apci.decode_run(frames, head_size)
+        if merged is None or merged[2][0] not in REPORTS or merged[2][1] & SQ:
             self._take_each(frames, now_ns, events)
             return
-        send, receive, octets = found
+        send, receive, octets = merged
         count = len(frames)
         try:
             asdu = self.codec.decode(octets, heads=count)
             number = incoming.take(send, now_ns, frames=count)
         except RemoteProtocolError:
-            self._take_each(frames, now_ns, events)  # one of them is wrong, and says so
+            self._take_each(frames, now_ns, events)  # one frame is invalid; this finds and reports it
             return
         self._heard_ns = now_ns
         self.counters.i_received += count
@@ -404,7 +431,7 @@ class Session:
         self._heard_ns = now_ns
         try:
             frame = apci.decode(octets)
-        except RemoteProtocolError as error:  # nothing depends on it: where an answer is due, t1 runs
+        except RemoteProtocolError as error:  # safe to ignore: t1 still covers any outstanding response
             self.counters.not_understood += 1
             events.append(Ignored(str(error), octets))
             return
@@ -439,9 +466,9 @@ class Session:
 
     def _check_state(self, *, is_data: bool) -> None:
         state = self.state
-        allowed = state in _STOPPING or state is State.PENDING_STARTED  # data may overtake STARTDT con
+        allowed = state in _STOPPING or state is State.PENDING_STARTED  # data may arrive before STARTDT con
         if is_data and state is State.UNCONFIRMED_STOPPED:
-            allowed = False  # STOPDT was confirmed, or asked for and nothing may follow
+            allowed = False  # no data may follow once STOPDT was confirmed or requested by the peer
         if not allowed:
             kind = "an I frame" if is_data else "an S frame"
             raise RemoteProtocolError(f"found {kind} with data transfer {state.value} (section 5.3)")
@@ -449,7 +476,7 @@ class Session:
     def _confirm(self, receive: int, events: list[Event]) -> None:
         outgoing = self._outgoing
         if receive == outgoing.next and not outgoing.in_flight:
-            return  # as in most frames of a station that only reports
+            return  # the usual case for a station that only reports
         tokens = outgoing.confirm(receive)
         if tokens:
             events.append(Confirmed(tokens))
@@ -470,7 +497,7 @@ class Session:
                 if not unconfirmed:
                     events.append(Stopped())
         elif self.role is Role.CONTROLLING:
-            raise RemoteProtocolError(f"found {function.name} of the controlled station (section 5.3)")
+            raise RemoteProtocolError(f"found {function.name} from the controlled station (section 5.3)")
         elif function is Function.STARTDT_ACT:
             self._due[Function.STARTDT_CON] = None
             self._stop_due = None
@@ -485,7 +512,7 @@ class Session:
             self._stop_due = Function.STOPDT_CON
 
     def _settle(self, events: list[Event]) -> None:
-        """Leave a state that waited for acknowledgements, where they are all there."""
+        """Leave a stopping state once all frames are acknowledged."""
         if self._outgoing.in_flight:
             return
         if self.state is State.PENDING_UNCONFIRMED_STOPPED:

@@ -1,4 +1,6 @@
-"""Windows, times and limits of one IEC 60870-5-104 connection (clause 9.6), and what they may be."""
+"""The window sizes, timeouts and limits of an IEC 60870-5-104 connection (clause 9.6), with their valid
+ranges.
+"""
 
 from __future__ import annotations
 
@@ -9,8 +11,8 @@ import msgspec
 
 from gateway.core.errors import LocalProtocolError
 
-WINDOW_MAX: Final = 32_767  # of k and w
-TIME_S_MAX: Final = 255  # of t0, t1 and t2
+WINDOW_MAX: Final = 32_767  # maximum for k and w
+TIME_S_MAX: Final = 255  # maximum for t0, t1 and t2
 T3_S_MAX: Final = 172_800  # 48 h
 
 
@@ -18,22 +20,24 @@ class Acknowledgement(enum.Enum):
     """When a received I frame counts as acknowledged."""
 
     ON_RECEIPT = "on receipt"
-    BY_OWNER = "by owner"  # N(R) moves on with `acknowledge` only, in S frames and in our own I frames
+    BY_OWNER = "by owner"  # only `acknowledge` advances N(R), in both S frames and outgoing I frames
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
-    """Fixed for the life of a `Session`. Raises LocalProtocolError for what the standard does not allow.
+    """The fixed settings of a `Session`.
 
-    `t0_s` (establishing the connection) is for whoever opens the link; the session does not use it.
+    Raises LocalProtocolError for values that the standard does not allow.
+
+    `t0_s`, the connect timeout, is for the code that opens the connection; the session does not use it.
     """
 
-    k: int = 12  # I frames of ours without acknowledgement
-    w: int = 8  # acknowledge at the latest after so many I frames; recommended: two thirds of the peer's k
+    k: int = 12  # maximum number of unacknowledged outgoing I frames
+    w: int = 8  # acknowledge after at most this many I frames; recommended: two thirds of the peer's k
     t0_s: float = 30.0
-    t1_s: float = 15.0  # for an acknowledgement or a confirmation
-    t2_s: float = 10.0  # to acknowledge without data of our own; below t1
-    t3_s: float = 20.0  # of silence before a test frame
-    queue_max: int = 1024  # ASDUs that wait for the window or for STARTDT; ours
+    t1_s: float = 15.0  # timeout for an acknowledgement or a confirmation
+    t2_s: float = 10.0  # maximum acknowledgement delay when there is no data to send; less than t1
+    t3_s: float = 20.0  # idle time before a test frame is sent
+    queue_max: int = 1024  # ASDUs that can wait for the window or STARTDT; not part of the standard
     acknowledgement: Acknowledgement = Acknowledgement.ON_RECEIPT
 
     def __post_init__(self) -> None:
@@ -47,5 +51,6 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
                 raise LocalProtocolError(f"{name}: found {value}, expected {low} to {high}")
         if self.t2_s >= self.t1_s:
             raise LocalProtocolError(
-                f"t2_s: found {self.t2_s}, expected less than t1_s = {self.t1_s}, or the peer gives up first"
+                f"t2_s: found {self.t2_s}, expected less than t1_s = {self.t1_s}, otherwise the peer times "
+                "out first"
             )

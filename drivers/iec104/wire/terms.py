@@ -1,7 +1,7 @@
-"""The words of IEC 60870-5-101 and -104 that have numbers: types, causes, frame functions, qualifiers.
+"""Numeric constants of IEC 60870-5-101 and -104: types, causes, frame functions and qualifiers.
 
-Names are those of the standard, as Wireshark's dissector (`packet-iec104.c`) and the interoperability lists
-of clause 9 print them.
+The names follow the standard, as printed by Wireshark's dissector (`packet-iec104.c`) and the
+interoperability lists of clause 9.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from typing import Final
 
 START: Final = 0x68
 APDU_LENGTH_MIN: Final = 4  # the control field alone
-APDU_LENGTH_MAX: Final = 253  # what the length octet may say, IEC 60870-5-104 §5
+APDU_LENGTH_MAX: Final = 253  # maximum value of the length octet, IEC 60870-5-104 §5
 ASDU_SIZE_MAX: Final = APDU_LENGTH_MAX - APDU_LENGTH_MIN
-SEQUENCE_MODULUS: Final = 1 << 15  # of N(S) and N(R), §5.1
-OBJECTS_MAX: Final = 0x7F  # of one ASDU: seven bits of the variable structure qualifier
+SEQUENCE_MODULUS: Final = 1 << 15  # modulus of N(S) and N(R), §5.1
+OBJECTS_MAX: Final = 0x7F  # objects per ASDU: seven bits of the variable structure qualifier
 
 
 class TypeId(enum.IntEnum):
@@ -149,5 +149,5 @@ class Function(enum.IntEnum):
 
 
 FUNCTIONS: Final = MappingProxyType({function.value: function for function in Function})
-TYPE_NAMES: Final = MappingProxyType({int(one): one.name for one in TypeId})
-CAUSE_NAMES: Final = MappingProxyType({int(one): one.name.lower().replace("_", " ") for one in Cause})
+TYPE_NAMES: Final = MappingProxyType({int(type_id): type_id.name for type_id in TypeId})
+CAUSE_NAMES: Final = MappingProxyType({int(cause): cause.name.lower().replace("_", " ") for cause in Cause})

@@ -1,6 +1,7 @@
 """Binary time 2a: CP56Time2a, CP24Time2a and CP16Time2a (IEC 60870-5-101 §7.2.6.18 to §7.2.6.20).
 
-A tag is civil time of some zone, which only the station's configuration knows; nothing here guesses it.
+A time tag holds civil time in a zone that only the station's configuration specifies. This module does not
+assume one.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import Final, NamedTuple
 
 CP24_SIZE: Final = 3
 MILLISECONDS_MAX: Final = 59_999
-CENTURY: Final = 2000  # the tag has two digits of the year
+CENTURY: Final = 2000  # a time tag has a two-digit year
 
 _CP56: Final = struct.Struct("<HBBBBB")
 _CP24: Final = struct.Struct("<HB")
@@ -20,9 +21,12 @@ _DAY_MS: Final = 86_400_000
 
 
 class Cp56Time2a(NamedTuple):
-    """The fields as they are on the wire, also where they are no date. `reserved`: bits that mean nothing."""
+    """The raw fields of a seven-octet time tag, which need not form a valid date.
 
-    millisecond: int  # 0..59999, with the seconds; 16 bits
+    `reserved` holds the unused bits.
+    """
+
+    millisecond: int  # 0..59999, including the seconds; 16 bits
     minute: int
     hour: int
     day: int
@@ -35,10 +39,10 @@ class Cp56Time2a(NamedTuple):
     reserved: int = 0  # hour octet bits 5..6, month octet bits 4..7, year octet bit 7: 7 bits in this order
 
     def civil_ms(self) -> int | None:
-        """Milliseconds from 1970-01-01 of the same civil time; None where the fields are no date and time.
+        """Return the civil time in milliseconds since 1970-01-01, or None if the fields are not a valid date
+        and time.
 
-        SU is not taken into account: whether summer time is in the hour is the zone's business. Says nothing
-        of `invalid`.
+        SU is ignored, because summer time is handled by the time zone. `invalid` is ignored too.
         """
         if self.millisecond > MILLISECONDS_MAX or self.minute > 59 or self.hour > 23 or self.year > 99:
             return None
@@ -50,16 +54,16 @@ class Cp56Time2a(NamedTuple):
 
 
 class Cp24Time2a(NamedTuple):
-    """Minutes and milliseconds within an hour that something else has to tell."""
+    """A three-octet time tag: minutes and milliseconds within an hour that must be inferred from context."""
 
-    millisecond: int  # 0..59999, with the seconds; 16 bits
+    millisecond: int  # 0..59999, including the seconds; 16 bits
     minute: int
     invalid: bool = False
     substituted: bool = False
 
 
 def decode_cp56(octets: bytes) -> Cp56Time2a:
-    """Any seven octets; never raises for them."""
+    """Decode a CP56Time2a. Any seven octets are accepted."""
     millisecond, minute, hour, day, month, year = _CP56.unpack(octets)
     return Cp56Time2a(
         millisecond,
@@ -77,7 +81,7 @@ def decode_cp56(octets: bytes) -> Cp56Time2a:
 
 
 def encode_cp56(tag: Cp56Time2a) -> bytes:
-    """Seven octets. Raises ValueError where a field does not fit its bits."""
+    """Encode a CP56Time2a as seven octets. Raises ValueError if a field does not fit its bits."""
     for name, value, limit in (
         ("millisecond", tag.millisecond, 0xFFFF), ("minute", tag.minute, 0x3F), ("hour", tag.hour, 0x1F),
         ("day", tag.day, 0x1F), ("month", tag.month, 0x0F), ("year", tag.year, 0x7F),
@@ -99,7 +103,7 @@ def encode_cp56(tag: Cp56Time2a) -> bytes:
 def cp56_of_civil_ms(
     civil_ms: int, *, invalid: bool = False, substituted: bool = False, summer: bool = False
 ) -> Cp56Time2a:
-    """The tag of a civil time in milliseconds from 1970-01-01, with its day of the week.
+    """Return the time tag, including the day of the week, for a civil time in milliseconds since 1970-01-01.
 
     Raises ValueError for a time outside 2000 to 2099.
     """
@@ -116,6 +120,6 @@ def cp56_of_civil_ms(
 
 
 def decode_cp24(octets: bytes) -> Cp24Time2a:
-    """Any three octets; never raises for them."""
+    """Decode a CP24Time2a. Any three octets are accepted."""
     millisecond, minute = _CP24.unpack(octets)
     return Cp24Time2a(millisecond, minute & 0x3F, bool(minute & 0x80), bool(minute & 0x40))

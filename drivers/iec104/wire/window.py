@@ -1,4 +1,4 @@
-"""The two sliding windows of a connection (IEC 60870-5-104 §5.1 and §5.5): what we sent, what we got."""
+"""The send and receive sliding windows of a connection (IEC 60870-5-104 §5.1 and §5.5)."""
 
 from __future__ import annotations
 
@@ -8,25 +8,28 @@ from typing import Final
 from drivers.iec104.wire.terms import SEQUENCE_MODULUS
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
-UNACKNOWLEDGED_MAX: Final = SEQUENCE_MODULUS - 1  # received: one more and N(S) could not tell them apart
+# with more unacknowledged received frames, N(S) would be ambiguous
+UNACKNOWLEDGED_MAX: Final = SEQUENCE_MODULUS - 1
 
 
 class SendWindow:
-    """ASDUs in the order of `send`: waiting, then in flight until the peer's N(R) passes them."""
+    """Outgoing ASDUs in the order of `send`: first queued, then in flight until the peer's N(R) acknowledges
+    them.
+    """
 
     def __init__(self, *, k: int, queue_max: int) -> None:
         self._k: Final = k
         self.queue_max: Final = queue_max
         self.waiting: deque[tuple[object, bytes]] = deque()  # at most queue_max
-        self.in_flight: deque[tuple[object, int]] = deque()  # at most k: token, when it was sent
+        self.in_flight: deque[tuple[object, int]] = deque()  # (token, send time); at most k entries
         self.next = 0  # V(S)
 
     def is_open(self) -> bool:
-        """Whether a waiting ASDU may be sent now."""
+        """Return whether a queued ASDU can be sent now."""
         return bool(self.waiting) and len(self.in_flight) < self._k
 
     def take(self, now_ns: int) -> tuple[int, bytes]:
-        """The next waiting ASDU and its N(S); it is in flight from now."""
+        """Move the next queued ASDU into flight and return its N(S) and octets."""
         token, asdu = self.waiting.popleft()
         self.in_flight.append((token, now_ns))
         number = self.next
@@ -34,7 +37,10 @@ class SendWindow:
         return number, asdu
 
     def confirm(self, receive: int) -> list[object]:
-        """N(R) of the peer: the tokens it confirms. Raises RemoteProtocolError for what was never sent."""
+        """Return the tokens that the peer's N(R) acknowledges.
+
+        Raises RemoteProtocolError if it acknowledges unsent frames.
+        """
         in_flight = self.in_flight
         left = (self.next - receive) % SEQUENCE_MODULUS
         count = len(in_flight) - left
@@ -44,36 +50,42 @@ class SendWindow:
         return [in_flight.popleft()[0] for _ in range(count)]
 
     def lost(self) -> tuple[list[object], list[object]]:
-        """Forget everything: tokens that went out unconfirmed, and tokens that never went out."""
-        found = [token for token, _ in self.in_flight], [token for token, _ in self.waiting]
+        """Reset the window and return the tokens of the unconfirmed ASDUs and those of the unsent ASDUs."""
+        tokens = [token for token, _ in self.in_flight], [token for token, _ in self.waiting]
         self.in_flight.clear()
         self.waiting.clear()
         self.next = 0
-        return found
+        return tokens
 
 
 class ReceiveWindow:
-    """I frames received, those of them that may be acknowledged, and those the peer was told of.
+    """Counts of the I frames that were received, that may be acknowledged, and whose acknowledgement was
+    sent.
 
-    The three counts grow from 0 on each connection; V(R) and N(R) are their remainders.
+    All three start at 0 on each connection; V(R) and N(R) are derived from them by the sequence modulus.
     """
 
     def __init__(self) -> None:
         self.received = 0
         self.acknowledged = 0
         self.told = 0
-        self._arrivals: deque[tuple[int, int]] = deque()  # of what was not told: count up to here, when
+        # (count, arrival time) of frames not yet acknowledged to the peer
+        self._arrivals: deque[tuple[int, int]] = deque()
 
     def take(self, send: int, now_ns: int, *, frames: int = 1) -> int:
-        """N(S) of the peer: the count of this frame. Raises RemoteProtocolError for a gap or a repetition.
+        """Check the peer's N(S) and return the frame's count.
 
-        `frames`: so many came, numbered from `send` on; the count is the last one's.
+        Raises RemoteProtocolError for a gap or a duplicate.
+
+        For a run of `frames` frames numbered from `send`, the count of the last one is returned.
         """
         expected = self.received % SEQUENCE_MODULUS
         if send != expected:
             raise RemoteProtocolError(f"N(S): found {send}, expected {expected} (section 5.1)")
         if self.received - self.told + frames > UNACKNOWLEDGED_MAX:
-            raise RemoteProtocolError(f"I frame: {UNACKNOWLEDGED_MAX} are not acknowledged, expected no more")
+            raise RemoteProtocolError(
+                f"I frame: {UNACKNOWLEDGED_MAX} frames are already unacknowledged, expected no more"
+            )
         self.received += frames
         if self._arrivals and self._arrivals[-1][1] == now_ns:
             self._arrivals[-1] = (self.received, now_ns)
@@ -82,13 +94,16 @@ class ReceiveWindow:
         return self.received
 
     def acknowledge(self, number: int) -> None:
-        """Everything up to this count may be acknowledged. Raises LocalProtocolError for what never came."""
+        """Allow frames up to this count to be acknowledged.
+
+        Raises LocalProtocolError for a frame that was never received.
+        """
         if number > self.received:
-            raise LocalProtocolError(f"acknowledge: found {number}, expected {self.received} at most")
+            raise LocalProtocolError(f"acknowledge: found {number}, expected at most {self.received}")
         self.acknowledged = max(self.acknowledged, number)
 
     def tell(self) -> int:
-        """N(R) for a frame that goes out now."""
+        """Return N(R) for an outgoing frame, and record the acknowledgement as sent."""
         if self.told != self.acknowledged:
             self.told = self.acknowledged
             while self._arrivals and self._arrivals[0][0] <= self.told:
@@ -96,10 +111,10 @@ class ReceiveWindow:
         return self.told % SEQUENCE_MODULUS
 
     def oldest_ns(self) -> int | None:
-        """When the oldest frame came in that the peer was not told of."""
+        """Return the arrival time of the oldest frame that has not been acknowledged to the peer."""
         return self._arrivals[0][1] if self._arrivals else None
 
     def lost(self) -> None:
-        """The connection is gone."""
+        """Reset the window after the connection is lost."""
         self.received = self.acknowledged = self.told = 0
         self._arrivals.clear()
