@@ -1,4 +1,4 @@
-"""Writes at a site whose keys go to two others, beside writes of keys that stay at home."""
+"""Benchmark: the write rate for keys replicated to two other sites, compared with keys that stay local."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from gateway.aio.loop import run
 from tests.cluster.storage.sites.site_processes import RealSite, RealSites
 from tests.system.waiting import until
 
-ROUNDS: Final = 6  # each measures both, one after the other
+ROUNDS: Final = 6  # each round measures both kinds of key in sequence
 CLIENTS: Final = 16
 VALUE: Final = b"v" * 256
 KEYS: Final = 1000
@@ -23,7 +23,10 @@ OTHERS: Final = ("south", "west")
 
 
 def attached_sites(folder: Path, plan: Plan) -> Figures:
-    """The other sites have a core of their own, as they have machines of their own."""
+    """Measure both write rates.
+
+    The other sites are pinned to separate cores, as they would run on separate machines.
+    """
     figures = Figures(row="sites")
     rules = [{"match": "shared/*", "at": ["north", *OTHERS]}]
     with RealSites(folder, ("north", *OTHERS), rules=rules) as sites:
@@ -32,24 +35,28 @@ def attached_sites(folder: Path, plan: Plan) -> Figures:
             for pid in _processes(site):
                 _pin(pid, {first} if name == "north" else set(more or [first]))
         north = sites["north"]
-        until(lambda: north.cluster("sites").count(" reached for") == len(OTHERS), "the lines")
+        until(
+            lambda: north.cluster("sites").count(" connected for") == len(OTHERS),
+            "connections to the other sites",
+        )
         span_s = plan.window_s / (2 * ROUNDS)
         rounds = [(run(_writes(north, "shared", span_s)), run(_writes(north, "own", span_s)))
                   for _ in range(ROUNDS)]  # fmt: skip
-        figures.extra["attached x"] = statistics.median(shared / own for shared, own in rounds)
-        shared, own = (statistics.median(found) for found in zip(*rounds, strict=True))
-        figures.lines.append(f"writes of shared keys {shared:.0f}/s, of others {own:.0f}/s")
+        figures.extra["attached x"] = statistics.median(shared / local for shared, local in rounds)
+        shared, local = (statistics.median(rates) for rates in zip(*rounds, strict=True))
+        figures.lines.append(f"writes of shared keys {shared:.0f}/s, of local keys {local:.0f}/s")
         value = ("get", "shared/*", "--json")
         until(
-            lambda: all(sites[name].cluster(*value).count("\n") >= KEYS for name in OTHERS), "all keys there"
+            lambda: all(sites[name].cluster(*value).count("\n") >= KEYS for name in OTHERS),
+            "replication of all keys",
         )
     return figures
 
 
 async def _writes(site: RealSite, prefix: str, span_s: float) -> float:
-    """A second, by native clients."""
-    async with AsyncExitStack() as ends:
-        clients = [await ends.enter_async_context(site.members.client()) for _ in range(CLIENTS)]
+    """Return the writes per second that native clients achieve under `prefix`."""
+    async with AsyncExitStack() as stack:
+        clients = [await stack.enter_async_context(site.members.client()) for _ in range(CLIENTS)]
 
         async def client(number: int, until_s: float) -> int:
             count = 0
@@ -67,7 +74,9 @@ async def _writes(site: RealSite, prefix: str, span_s: float) -> float:
 
 def _processes(site: RealSite) -> list[int]:
     running = [gateway.running.pid for gateway in site.members.gateways.values()]
-    return running + [one.process.pid for one in site.storages.values() if one.process is not None]
+    return running + [
+        storage.process.pid for storage in site.storages.values() if storage.process is not None
+    ]
 
 
 def _pin(pid: int, cores: set[int]) -> None:

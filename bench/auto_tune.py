@@ -1,11 +1,11 @@
-"""What the policy `auto_tune` gains beside fixed settings, on real gateways.
+"""Benchmark: the gain of the `auto_tune` policy over fixed settings, on real gateways.
 
 `script/bench auto-tune` runs two pairs of sites at the same time, one with the policy and one without. Each
-pair is joined by a line with a round trip of 200 ms and gets the same bursts of changes. The figure is the
-time from a write at one site until a watch at the other site reports it.
+pair is joined by a network link with a round trip of 200 ms and gets the same bursts of changes. The result
+is the time from a write at one site until a watch at the other site reports it.
 
-The policy judges a setting for 20 s, so it needs hours to settle. The benchmark shortens this period to one
-burst and changes nothing else; `--real-time` leaves it as it is.
+The policy evaluates a setting for 20 s, so it needs hours to converge. The benchmark shortens this period to
+one burst and changes nothing else; `--real-time` leaves it unchanged.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ from tests.system.waiting import Background
 
 PREFIX: Final = b"readings/"
 ROUND_TRIP_S: Final = 0.2
-BURST_S: Final = 1.5  # from one burst to the next
+BURST_S: Final = 1.5  # interval between bursts
 TRANSACTION_KEYS: Final = 10
-ARRIVAL_S: Final = 60.0  # until a change counts as lost
-# Runs in place of `python -m gateway.cli.main`, whose three words follow it on the command line.
+ARRIVAL_S: Final = 60.0  # timeout after which a change counts as lost
+# Runs in place of `python -m gateway.cli.main`; those three arguments follow it on the command line.
 _WITH_SHORT_PERIODS: Final = f"""
 import runpy, sys
 from gateway.cluster.replication import auto_tune
@@ -51,7 +51,7 @@ def start_pair(folder: Path, stack: ExitStack, *, policies: list[str], is_real_t
     sites = RealSites(
         folder,
         rules=[{"match": f"{PREFIX.decode()}*", "at": ["north", "south"], "policies": policies}],
-        ways=lambda _here, _there, port: FarLine(port, background, delay_s=ROUND_TRIP_S / 2).address,
+        ways=lambda _from_site, _to_site, port: FarLine(port, background, delay_s=ROUND_TRIP_S / 2).address,
     )
     stack.push(sites)
     for site in sites.sites.values():
@@ -63,7 +63,7 @@ def start_pair(folder: Path, stack: ExitStack, *, policies: list[str], is_real_t
 async def send_burst(writer: ClusterClient, reader: ClusterClient, keys: int) -> list[float]:
     """Write all keys at one site, and return the seconds after which each arrived at the other."""
     revision = (await reader.look(PREFIX)).revision
-    began_s, delays_s = time.monotonic(), list[float]()
+    started_s, delays_s = time.monotonic(), list[float]()
     value = str(time.time_ns()).encode().ljust(100)
     puts = [Put(PREFIX + b"%d" % number, value) for number in range(keys)]
     writes = [
@@ -74,7 +74,7 @@ async def send_burst(writer: ClusterClient, reader: ClusterClient, keys: int) ->
     async with asyncio.timeout(ARRIVAL_S), aclosing(watch) as updates:
         async for update in updates:
             arrived = sum(change.item is not None and change.item.value == value for change in update.changes)
-            delays_s += [time.monotonic() - began_s] * arrived
+            delays_s += [time.monotonic() - started_s] * arrived
             if len(delays_s) >= keys:
                 return delays_s
     raise RigError("the watch has ended")
@@ -83,7 +83,7 @@ async def send_burst(writer: ClusterClient, reader: ClusterClient, keys: int) ->
 async def send_bursts(sites: RealSites, *, bursts: int, keys: int, offset_s: float) -> list[list[float]]:
     """Return the delays of each burst. `offset_s` keeps the two pairs from competing for the cores."""
     async with sites["north"].members.client() as writer, sites["south"].members.client() as reader:
-        await send_burst(writer, reader, keys)  # not counted: the sites first have to meet
+        await send_burst(writer, reader, keys)  # warm-up: the sites first have to connect
         due_s = (time.monotonic() // BURST_S + 1) * BURST_S + offset_s
         delays_s = []
         for number in range(bursts):
@@ -94,23 +94,23 @@ async def send_bursts(sites: RealSites, *, bursts: int, keys: int, offset_s: flo
 
 async def compare(fixed: RealSites, tuned: RealSites, *, bursts: int, keys: int) -> None:
     """Print the mean delays in each third of the run."""
-    found = await asyncio.gather(
+    results = await asyncio.gather(
         send_bursts(fixed, bursts=bursts, keys=keys, offset_s=0.0),
         send_bursts(tuned, bursts=bursts, keys=keys, offset_s=BURST_S / 2),
     )
     print(f"{'mean delay, ms':18}{'fixed':>8}{'auto_tune':>11}{'ratio':>7}")
     for third, title in enumerate(("first third", "second third", "last third")):
         part = slice(third * bursts // 3, (third + 1) * bursts // 3)
-        fixed_s, tuned_s = (statistics.fmean(map(statistics.fmean, delays[part])) for delays in found)
+        fixed_s, tuned_s = (statistics.fmean(map(statistics.fmean, delays[part])) for delays in results)
         print(f"{title:18}{fixed_s * 1000:8.0f}{tuned_s * 1000:11.0f}{tuned_s / fixed_s:7.2f}")
 
 
 def main() -> int:
-    """Return 0 once it is measured."""
+    """Run the benchmark, print the results and return 0."""
     parser = argparse.ArgumentParser(prog="script/bench auto-tune", description=__doc__)
     parser.add_argument("--seconds", type=float, default=90.0)
-    parser.add_argument("--keys", type=int, default=1000, help="in each burst")
-    parser.add_argument("--real-time", action="store_true", help="judge each setting for 20 s")
+    parser.add_argument("--keys", type=int, default=1000, help="keys per burst")
+    parser.add_argument("--real-time", action="store_true", help="evaluate each setting for 20 s")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="gateway-bench-tune-") as name, ExitStack() as stack:
         fixed = start_pair(Path(name, "fixed"), stack, policies=[], is_real_time=True)

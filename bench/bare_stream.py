@@ -1,4 +1,6 @@
-"""What gRPC alone costs for an upload: takes chunks, keeps none, and answers each with the same receipt."""
+"""A baseline server for the cost of gRPC alone in an upload: it discards the chunks and returns dummy
+receipts.
+"""
 
 from __future__ import annotations
 
@@ -22,18 +24,18 @@ from gateway.cluster.storage.generated.object_service_pb2_grpc import (
 
 
 class Bare(ObjectServiceServicer):
-    """Of the schema's methods only the one."""
+    """An object service that implements only `PutChunks`."""
 
     async def PutChunks(  # noqa: N802
         self, requests: AsyncIterator[PutChunksRequest], _context: Any
     ) -> AsyncIterator[PutChunksResponse]:
-        """As in the schema."""
+        """Acknowledge each chunk without storing it."""
         async for request in requests:
             yield PutChunksResponse(receipt=ChunkReceipt(sha256=bytes(32), size=len(request.data)))
 
 
 async def main() -> None:
-    """Prints its port, and serves until it is ended."""
+    """Print the listening port and serve until terminated."""
     server = grpc.aio.server()
     add_ObjectServiceServicer_to_server(Bare(), server)
     port = server.add_insecure_port("127.0.0.1:0")

@@ -1,8 +1,9 @@
-"""An adapter of python-can, read by the gateway's thread or by python-can's own Notifier; sender included.
+"""Benchmark: the CPU cost of reading a python-can adapter with the gateway's thread or python-can's Notifier.
 
     python -m bench.can_adapter slcan|udp_multicast ours|notifier|nobody FRAMES
 
-Prints µs of CPU for each frame, of the whole process. Multicast needs a network that gives it back.
+Prints the CPU time per frame in µs for the whole process, including the sender. Multicast needs a network
+that loops it back.
 """
 
 from __future__ import annotations
@@ -18,22 +19,22 @@ import can
 
 from drivers.can.bus.library import open_library_bus
 
-RATE = 4000  # frames a second
+RATE = 4000  # frames per second
 STEP_S = 0.001
-REST_S = 2.0  # for the last frames
+REST_S = 2.0  # time allowed for the last frames to arrive
 SERIAL = "slcan"
 GROUP = "239.74.163.2"
 OPTIONS: dict[str, dict[str, float]] = {SERIAL: {"sleep_after_open": 0.0}, "udp_multicast": {"hop_limit": 0}}
 
 Send = Callable[[int, int], None]
-"""Frames from this number up to that one."""
+"""A function that sends the frames numbered from its first argument up to its second."""
 
 
 def send_all(send: Send, count: int) -> None:
-    """At the pace of a full bus."""
-    began, sent = time.monotonic(), 0
+    """Send `count` frames at the rate of a full bus."""
+    started, sent = time.monotonic(), 0
     while sent < count:
-        due = min(count, int((time.monotonic() - began) * RATE))
+        due = min(count, int((time.monotonic() - started) * RATE))
         send(sent, due)
         sent = due
         time.sleep(STEP_S)
@@ -41,12 +42,14 @@ def send_all(send: Send, count: int) -> None:
 
 @contextmanager
 def channel_of(interface: str) -> Iterator[tuple[str, Send]]:
-    """What is opened to read, and what sends: the text of a serial adapter, or python-can."""
+    """Yield the channel to read and a function that sends frames to it, as slcan text or
+    through python-can.
+    """
     if interface == SERIAL:
         adapter, port = os.openpty()
 
-        def write(begin: int, end: int) -> None:
-            lines = [f"t{0x100 + number % 30:03x}8{number % 256:016x}\r" for number in range(begin, end)]
+        def write(start: int, end: int) -> None:
+            lines = [f"t{0x100 + number % 30:03x}8{number % 256:016x}\r" for number in range(start, end)]
             os.write(adapter, "".join(lines).encode())
 
         yield os.ttyname(port), write
@@ -55,26 +58,26 @@ def channel_of(interface: str) -> Iterator[tuple[str, Send]]:
         return
     with can.Bus(interface=interface, channel=GROUP, **OPTIONS[interface]) as bus:
 
-        def give(begin: int, end: int) -> None:
-            for number in range(begin, end):
+        def send_frames(start: int, end: int) -> None:
+            for number in range(start, end):
                 data = (number % 256).to_bytes(8, "big")
                 bus.send(can.Message(arbitration_id=0x100 + number % 30, is_extended_id=False, data=data))
 
-        yield GROUP, give
+        yield GROUP, send_frames
 
 
 async def ours(interface: str, channel: str, send: Send, count: int) -> None:
-    """As the driver does it."""
+    """Send `count` frames and receive them as the gateway's driver does."""
     received, done = 0, asyncio.Event()
 
-    def take(frames: Sequence[object]) -> None:
+    def on_frames(frames: Sequence[object]) -> None:
         nonlocal received
         received += len(frames)  # a list of frames
         if received >= count:
             done.set()
 
     async with open_library_bus(interface, channel, OPTIONS[interface]) as bus:
-        reading = asyncio.create_task(bus.receive(take))
+        reading = asyncio.create_task(bus.receive(on_frames))
         await asyncio.to_thread(send_all, send, count)
         async with asyncio.timeout(REST_S):
             await done.wait()
@@ -82,26 +85,26 @@ async def ours(interface: str, channel: str, send: Send, count: int) -> None:
 
 
 async def notifier(interface: str, channel: str, send: Send, count: int) -> None:
-    """As python-can's manual does it."""
+    """Send `count` frames and receive them with python-can's Notifier, as its manual recommends."""
     received, done = 0, asyncio.Event()
 
-    def take(_message: can.Message) -> None:
+    def on_message(_message: can.Message) -> None:
         nonlocal received
         received += 1
         if received >= count:
             done.set()
 
     with can.Bus(interface=interface, channel=channel, **OPTIONS[interface]) as bus:
-        reader = can.Notifier(bus, [take], loop=asyncio.get_running_loop())
+        reader = can.Notifier(bus, [on_message], loop=asyncio.get_running_loop())
         await asyncio.to_thread(send_all, send, count)
-        with suppress(TimeoutError):  # on a busy machine it loses some
+        with suppress(TimeoutError):  # it loses some frames on a busy machine
             async with asyncio.timeout(REST_S):
                 await done.wait()
         reader.stop()
 
 
 async def nobody(_interface: str, _channel: str, send: Send, count: int) -> None:
-    """The sender alone."""
+    """Send `count` frames without a receiver, to measure the sender alone."""
     await asyncio.to_thread(send_all, send, count)
 
 
@@ -109,15 +112,15 @@ READERS = {"ours": ours, "notifier": notifier, "nobody": nobody}
 
 
 def main(interface: str, reader: str, count: int) -> None:
-    """One of them."""
+    """Measure one reader on one interface, and print the CPU time per frame in µs."""
 
     async def run() -> float:
         with channel_of(interface) as (channel, send):
             read = READERS[reader]
-            await read(interface, channel, send, RATE // 4)  # modules are loaded, threads were made
-            began = time.process_time()
+            await read(interface, channel, send, RATE // 4)  # warm-up: load modules and start threads
+            started = time.process_time()
             await read(interface, channel, send, count)
-            return time.process_time() - began
+            return time.process_time() - started
 
     import uvloop
 

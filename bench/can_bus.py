@@ -1,4 +1,6 @@
-"""A full CAN bus from the socket to the journal, and adapters of python-can beside its own Notifier."""
+"""Benchmarks: a fully loaded CAN bus from socket to journal, and python-can adapters compared with its
+Notifier.
+"""
 
 from __future__ import annotations
 
@@ -17,10 +19,10 @@ from bench.rig import ROOT, Plant, Proc, Programs, RigError, plant, running, wai
 from bench.rows import Figures, Plan
 from drivers.can.database.dbc import read_dbc
 
-RATE: Final = 4000  # frames a second: a full bus at 500 kbit/s
+RATE: Final = 4000  # frames per second: a full bus at 500 kbit/s
 CHANGING: Final = 3
 DEVICES: Final = 5
-TURNS: Final = 5  # of which the median counts
+TURNS: Final = 5  # repetitions; the median is reported
 MESSAGES: Final = read_dbc(DATABASE, "bench.dbc").messages
 TAGS: Final = sum(len(message.signals) for message in MESSAGES)
 SITE: Final = """
@@ -35,21 +37,27 @@ links:
 
 
 def full_bus(folder: Path, plan: Plan) -> Figures:
-    """CPU of one core, with every frame counted: values sampled each second, and values at once."""
+    """Measure the CPU use for a full bus, with values sampled each second and with continuous scanning.
+
+    No frame may be lost.
+    """
     figures = Figures(row="can bus")
     for scan in ("normal", "at-once"):
         percent, received, rss_mb = _measured(folder / scan, plan, scan)
         figures.extra[f"{scan} percent"] = percent
         figures.rss_mb = max(rss_mb, figures.rss_mb or 0.0)
         figures.lines.append(
-            f"{received:,.0f} frames/s, a third changing, {TAGS} tags with scan: {scan}: "
-            f"{percent:.1f} % of one core, {percent * 1e4 / received:.1f} us a frame, {rss_mb:.0f} MB"
+            f"{received:,.0f} frames/s, a third changing, {TAGS} tags with scan: {scan}: {percent:.1f} % of "
+            f"one core, {percent * 1e4 / received:.1f} us per frame, {rss_mb:.0f} MB"
         )
     return figures
 
 
 def beside_modbus(programs: Programs, folder: Path, plan: Plan) -> Figures:
-    """A full bus in a gateway that also reads a Modbus site as fast as it can: no frame may be lost."""
+    """Measure a full bus while the gateway also polls a Modbus site as fast as it can.
+
+    No frame may be lost.
+    """
     figures = Figures(row="can beside modbus")
     folder.mkdir(parents=True)
     with plant(programs, folder, mode=Mode.ALL, units=plan.devices, registers=plan.registers,
@@ -61,32 +69,34 @@ def beside_modbus(programs: Programs, folder: Path, plan: Plan) -> Figures:
     figures.read_points_per_s = (after["registers"] - before["registers"]) / figures.seconds
     figures.cpu_percent, figures.rss_mb = percent, rss_mb
     figures.lines.append(
-        f"{received:,.0f} frames/s beside {figures.read_points_per_s:,.0f} registers/s of Modbus: "
-        f"no frame lost in {plan.window_s:.0f} s, {percent:.0f} % of one core, {rss_mb:.0f} MB"
+        f"{received:,.0f} frames/s alongside {figures.read_points_per_s:,.0f} Modbus registers/s: no frame "
+        f"lost in {plan.window_s:.0f} s, {percent:.0f} % of one core, {rss_mb:.0f} MB"
     )
     return figures
 
 
 def adapter(plan: Plan) -> Figures:
-    """CPU for each frame of adapters of python-can, sender included, beside its own Notifier."""
+    """Measure the CPU time per frame for python-can adapters, including the sender, compared with
+    python-can's Notifier.
+    """
     frames = int(RATE * plan.window_s / 2)
     figures = Figures(row="can adapter")
     for interface, kind in (("slcan", "serial adapter"), ("udp_multicast", "multicast")):
         us: dict[str, list[float]] = {"ours": [], "notifier": []}
-        for _ in range(TURNS):  # in turn: a busy machine slows both down
-            for reader, found in us.items():
-                found.append(_adapter_us(interface, reader, frames // TURNS))
-        ours, notifier = (statistics.median(found) for found in us.values())
-        figures.extra[f"{interface} x"] = ours / notifier
+        for _ in range(TURNS):  # alternate, so that a busy machine slows both equally
+            for reader, samples in us.items():
+                samples.append(_adapter_us(interface, reader, frames // TURNS))
+        driver, notifier = (statistics.median(samples) for samples in us.values())
+        figures.extra[f"{interface} x"] = driver / notifier
         figures.lines.append(
-            f"{kind}, sender included: {ours:.0f} us a frame, python-can's Notifier {notifier:.0f} us"
+            f"{kind}, sender included: {driver:.0f} us per frame, python-can's Notifier {notifier:.0f} us"
         )
     return figures
 
 
 def _adapter_us(interface: str, reader: str, frames: int) -> float:
     command = [sys.executable, "-m", "bench.can_adapter", interface, reader, str(frames)]
-    if interface == "udp_multicast":  # in a network of its own: no packet leaves this machine
+    if interface == "udp_multicast":  # in a separate network namespace: no packet leaves this machine
         alone = 'ip link set lo up multicast on && ip route add 224.0.0.0/4 dev lo && exec "$@"'
         command = ["unshare", "--map-root-user", "--net", "sh", "-c", alone, "sh", *command]
     done = subprocess.run(command, capture_output=True, text=True, cwd=ROOT, check=False)
@@ -96,7 +106,10 @@ def _adapter_us(interface: str, reader: str, frames: int) -> float:
 
 
 def _measured(folder: Path, plan: Plan, scan: str, modbus: Plant | None = None) -> tuple[float, float, float]:
-    """Percent of one core, frames a second, memory. Raises `RigError` where a frame is lost."""
+    """Run a gateway on a full bus.
+
+    Return its CPU percentage, frames per second and RSS. Raises `RigError` if a frame is lost.
+    """
     folder.mkdir(parents=True)
     with running(
         "sender", [sys.executable, "-m", "bench.can_sender", str(RATE), str(CHANGING)], folder=folder
@@ -121,33 +134,33 @@ def _measured(folder: Path, plan: Plan, scan: str, modbus: Plant | None = None) 
 def _check(bus: Proc, http: int) -> None:
     sent, counted = bus.json_line()["sent"], counters(http)
     if lost_frames(counted) or counted["frames received"] < sent:
-        raise RigError(f"of {sent} frames {counted['frames received']} arrived: {lost_frames(counted)}")
+        raise RigError(f"{counted['frames received']} of {sent} frames arrived: {lost_frames(counted)}")
 
 
 def lost_frames(counted: dict[str, Any]) -> dict[str, int]:
-    """Those of the status that must be 0 and are not."""
+    """Return the non-zero counters of dropped or skipped frames."""
     return {
         name: count for name, count in counted.items() if count and ("dropped" in name or "skipped" in name)
     }
 
 
 def counters(http: int) -> dict[str, Any]:
-    """What the first link of a gateway counted."""
+    """Return the counters of a gateway's first link, or an empty dict if they are unavailable."""
     try:
-        with urllib.request.urlopen(f"http://127.0.0.1:{http}/v1/status", timeout=10) as answer:
-            found: dict[str, Any] = json.load(answer)["links"][0]["counters"]
-            return found
+        with urllib.request.urlopen(f"http://127.0.0.1:{http}/v1/status", timeout=10) as response:
+            link_counters: dict[str, Any] = json.load(response)["links"][0]["counters"]
+            return link_counters
     except (OSError, IndexError):
         return {}
 
 
 def free_port() -> int:
-    """Where nobody listens now."""
+    """Return a TCP port that is currently unused."""
     import socket
 
-    with socket.socket() as found:
-        found.bind(("127.0.0.1", 0))
-        port: int = found.getsockname()[1]
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        port: int = probe.getsockname()[1]
         return port
 
 

@@ -1,4 +1,4 @@
-"""`gateway run` on a machine without AF_CAN: the raw socket is one of UDP, to `bench.can_sender`.
+"""`gateway run` for machines without AF_CAN: a UDP socket to `bench.can_sender` replaces the raw CAN socket.
 
 python -m bench.can_gateway PORT run SITE --state STATE
 """
@@ -16,15 +16,15 @@ CAN0 = InterfaceState(name="can0", is_up=True, kind="can", mtu=16, bitrate=500_0
 
 
 def make_socket(_interface: str, **_options: object) -> socket.socket:
-    """In the place of `socketcan.make_socket`."""
-    made = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    made.connect(("127.0.0.1", PORT))
-    made.send(b"here")
-    return made
+    """Return a UDP socket connected to the sender. Replaces `socketcan.make_socket`."""
+    udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    udp.connect(("127.0.0.1", PORT))
+    udp.send(b"here")
+    return udp
 
 
 if __name__ == "__main__":
     PORT = int(sys.argv.pop(1))
-    socketcan.make_socket = make_socket  # type: ignore[assignment]  # it has fewer options
+    socketcan.make_socket = make_socket  # type: ignore[assignment]  # fewer options
     network_interface.read_interface = lambda _name: CAN0
     sys.exit(main())

@@ -1,6 +1,6 @@
-"""From a new value on a full CAN bus to MQTT, and from one in a Modbus device, in the same gateway.
+"""Benchmark: the latency to MQTT from a full CAN bus, compared with a Modbus device in the same gateway.
 
-Both values are the time at which they came to be. The Modbus device is read without a pause.
+Each value is the timestamp at which it was produced. The Modbus device is polled continuously.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ from bench.rig import RigError, broker, running
 from bench.rows import Figures, Plan, percentiles
 from gateway.features.demo.mqtt_client import MqttClient
 
-BACKGROUND: Final = 4  # other frames in each millisecond
-EACH_MS: Final = 20  # a frame with the clock
+BACKGROUND: Final = 4  # background frames per millisecond
+EACH_MS: Final = 20  # interval between frames that carry a timestamp
 SITE: Final = """
 version: 1
 gateway: {name: bench}
@@ -45,7 +45,7 @@ publish: [{match: "*/clock", uplink: broker, topic: "bench/{device}/{tag}"}]
 
 
 def latency(folder: Path, plan: Plan) -> Figures:
-    """Medians, and their ratio."""
+    """Measure the CAN and Modbus latencies and the ratio of their medians."""
     folder.mkdir(parents=True)
     is_over, register = threading.Event(), Register()
     with (
@@ -71,25 +71,27 @@ def latency(folder: Path, plan: Plan) -> Figures:
                     folder / "state",
                 ]
                 with running("gateway", command, folder=folder):
-                    found = _listen(middle.port, plan)
+                    latencies = _listen(middle.port, plan)
                     lost = lost_frames(counters(http))
         finally:
             is_over.set()
             for thread in threads:
                 thread.join(5)
-    if lost or not all(found.values()):
-        raise RigError(f"values: {[len(one) for one in found.values()]}, frames lost: {lost}")
-    ours, theirs = percentiles(found["can"]), percentiles(found["modbus"])
-    figures = Figures(row="can latency", latency_ms=ours, extra={"modbus x": ours["p50"] / theirs["p50"]})
+    if lost or not all(latencies.values()):
+        raise RigError(f"values: {[len(samples) for samples in latencies.values()]}, frames lost: {lost}")
+    can_ms, modbus_ms = percentiles(latencies["can"]), percentiles(latencies["modbus"])
+    figures = Figures(
+        row="can latency", latency_ms=can_ms, extra={"modbus x": can_ms["p50"] / modbus_ms["p50"]}
+    )
     figures.lines.append(
-        f"CAN frame to MQTT: {ours['p50']:.1f} ms in the median, {ours['p99']:.1f} ms for 99 %; "
-        f"Modbus, read without a pause: {theirs['p50']:.1f} and {theirs['p99']:.1f} ms"
+        f"CAN frame to MQTT: p50 {can_ms['p50']:.1f} ms, p99 {can_ms['p99']:.1f} ms; Modbus, polled "
+        f"continuously: {modbus_ms['p50']:.1f} and {modbus_ms['p99']:.1f} ms"
     )
     return figures
 
 
 class Register:
-    """What the Modbus device holds."""
+    """The current value of the simulated Modbus device."""
 
     def __init__(self) -> None:
         self.value = 0
@@ -108,23 +110,23 @@ def _thread(work: Callable[..., None], *arguments: object) -> threading.Thread:
 def _send_values(bus: socket.socket, register: Register, is_over: threading.Event) -> None:
     _, gateway = bus.recvfrom(100)
     bus.connect(gateway)
-    turn = 0
-    with suppress(ConnectionRefusedError):  # the gateway has ended
+    step = 0
+    with suppress(ConnectionRefusedError):  # the gateway has exited
         while not is_over.wait(0.001):
             for number in range(BACKGROUND):
-                other = FIRST + (turn * BACKGROUND + number) % MESSAGES
-                bus.send(struct.pack("=IB3xQ", other, 8, turn // 3))
-            if turn % EACH_MS == 0:
+                other = FIRST + (step * BACKGROUND + number) % MESSAGES
+                bus.send(struct.pack("=IB3xQ", other, 8, step // 3))
+            if step % EACH_MS == 0:
                 register.value = now = _clock()
                 bus.send(struct.pack("=IB3xI4x", 0x50, 4, now))
-            turn += 1
+            step += 1
 
 
 def _answer(plc: socket.socket, register: Register, is_over: threading.Event) -> None:
-    """Holding registers 0 and 1 have the value."""
+    """Serve Modbus requests, returning the value as holding registers 0 and 1."""
     plc.settimeout(60)
     link, _ = plc.accept()
-    with link, suppress(ConnectionResetError):  # as above
+    with link, suppress(ConnectionResetError):  # the gateway has exited
         link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         while not is_over.is_set() and (request := link.recv(12)):
             link.sendall(
@@ -133,19 +135,19 @@ def _answer(plc: socket.socket, register: Register, is_over: threading.Event) ->
 
 
 def _listen(port: int, plan: Plan) -> dict[str, list[float]]:
-    found: dict[str, list[float]] = {"can": [], "modbus": []}
+    latencies: dict[str, list[float]] = {"can": [], "modbus": []}
     client = MqttClient(host="127.0.0.1", port=port, client_id="bench")
     client.connect()
     client.subscribe("bench/#")
-    began = time.monotonic()
-    while (now := time.monotonic() - began) < 5 + plan.settle_s + plan.window_s:
+    started = time.monotonic()
+    while (now := time.monotonic() - started) < 5 + plan.settle_s + plan.window_s:
         for message in client.messages(wait_s=0.1):
             arrived = _clock()
             value = msgspec.json.decode(message.payload)["v"]
             if now > 5 + plan.settle_s and value is not None:
-                found[message.topic.split("/")[1]].append((arrived - int(value) & 0xFFFF_FFFF) / 1000)
+                latencies[message.topic.split("/")[1]].append((arrived - int(value) & 0xFFFF_FFFF) / 1000)
     client.close()
-    return found
+    return latencies
 
 
 def _site(folder: Path, *, modbus: int, mqtt: int, http: int) -> Path:

@@ -1,9 +1,10 @@
-"""A CAN bus as a socket has it, over UDP on loopback: 30 messages in turn, at the pace of a real bus.
+"""A simulated CAN bus over loopback UDP: sends 30 messages in rotation, in SocketCAN format, at a real bus's
+rate.
 
     python -m bench.can_sender FRAMES_PER_S CHANGING
 
-CHANGING: one in so many frames has other data than the last one of its message. Prints its port, then ten
-times a second how many frames it sent. It begins when somebody sent it something.
+One in CHANGING frames has different data from the previous frame of its message. The program prints its port,
+starts sending when it receives a datagram, and then prints the number of frames sent ten times a second.
 """
 
 from __future__ import annotations
@@ -22,34 +23,37 @@ STEP_S: Final = 0.001
 
 
 def frames(changing: int) -> list[bytes]:
-    """Made once, so that the sender costs little: some seconds, which come round."""
-    dice = random.Random(7)
-    data = [dice.randbytes(8) for _ in range(MESSAGES)]
-    made = []
-    for turn in range(MESSAGES * changing * 100):
-        message = turn % MESSAGES
-        if turn // MESSAGES % changing == message % changing:
-            data[message] = dice.randbytes(8)
-        made.append(struct.pack("=IB3x8s", FIRST + message, 8, data[message]))
-    return made
+    """Return a few seconds of frames to send in a loop.
+
+    They are built in advance so that the sender uses little CPU.
+    """
+    rng = random.Random(7)
+    data = [rng.randbytes(8) for _ in range(MESSAGES)]
+    prepared = []
+    for index in range(MESSAGES * changing * 100):
+        message = index % MESSAGES
+        if index // MESSAGES % changing == message % changing:
+            data[message] = rng.randbytes(8)
+        prepared.append(struct.pack("=IB3x8s", FIRST + message, 8, data[message]))
+    return prepared
 
 
 def main(rate: int, changing: int) -> None:
-    """Until it is stopped."""
-    made, sent, told = frames(changing), 0, 0
+    """Send `rate` frames per second until terminated."""
+    prepared, sent, reported = frames(changing), 0, 0
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as bus:
         bus.bind(("127.0.0.1", 0))
         print(json.dumps({"port": bus.getsockname()[1], "sent": 0}), flush=True)
         _, gateway = bus.recvfrom(100)
         bus.connect(gateway)
-        began = time.monotonic()
+        started = time.monotonic()
         while True:
-            due = int((time.monotonic() - began) * rate)
+            due = int((time.monotonic() - started) * rate)
             while sent < due:
-                bus.send(made[sent % len(made)])
+                bus.send(prepared[sent % len(prepared)])
                 sent += 1
-            if sent - told >= rate // 10:
-                told = sent
+            if sent - reported >= rate // 10:
+                reported = sent
                 print(json.dumps({"sent": sent}), flush=True)
             time.sleep(STEP_S)
 

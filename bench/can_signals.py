@@ -1,8 +1,8 @@
-"""CAN frames to values of tags, beside `decode_message` of cantools on the same frames.
+"""Benchmark: decoding CAN frames to tag values, compared with cantools' `decode_message` on the same frames.
 
-A database of 30 messages with eight signals each, as databases of vehicles have them: both byte orders,
-signs, scales, states with names. Every value is compared. Ours is measured as the driver calls it: from the
-frame to the readings of the device.
+The database has 30 messages of eight signals each, typical of vehicle databases: both byte orders, signed
+values, scaling and named states. Every value is compared. The gateway's decoder is measured as the driver
+calls it, from the frame to the device's readings.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from gateway.core.quality import Quality
 
 MESSAGES: Final = 30
 FRAMES: Final = 30_000
-ROUNDS: Final = 5  # of which the quickest counts
+ROUNDS: Final = 5  # the fastest round is reported
 FIRST: Final = 0x100
-GAP_NS: Final = 250_000  # 4,000 frames a second
+GAP_NS: Final = 250_000  # 4,000 frames per second
 SIGNALS: Final = """\
  SG_ Speed{0} : 0|16@1+ (0.125,0) [0|0] "rpm" XXX
  SG_ Torque{0} : 23|12@0- (0.5,0) [0|0] "Nm" XXX
@@ -46,14 +46,14 @@ DATABASE: Final = "BU_: XXX\n" + "".join(
 
 
 class Shown:
-    """What the driver's readings are in the gateway: the last value of each tag."""
+    """A stand-in for the driver's readings that stores the last value of each tag."""
 
     def __init__(self) -> None:
         self.values: Sequence[Value] = ()
 
     def take(
         self,
-        columns: Sequence[int],  # noqa: ARG002 - as the driver's
+        columns: Sequence[int],  # noqa: ARG002 - driver's interface
         values: Sequence[Value],
         quality: Sequence[Quality] | Quality,  # noqa: ARG002 - as above
         time_ns: int,  # noqa: ARG002 - as above
@@ -63,52 +63,56 @@ class Shown:
     event = take
 
     def mark(self, columns: Collection[int], quality: Quality) -> None:
-        """Nothing is missing here."""
+        """Ignore quality changes: no message goes missing in this benchmark."""
 
 
 def decoding(plan: Plan) -> Figures:
-    """µs of CPU for each frame."""
+    """Measure the CPU time per frame, in µs."""
     figures = Figures(row="can decoding")
     count = FRAMES if plan.window_s > 10 else FRAMES // 5
     for name, share in (("every frame changed", 1), ("one in ten changed", 10)):
         frames = _frames(count, share)
         database = cantools.database.load_string(DATABASE, "dbc")
-        receivers, shown = _receivers()
-        figures.wrong += _wrong(frames, database, receivers, shown)
-        # The quickest of some turns, the two in turn: a busy machine slows both down.
-        ours, theirs = float("inf"), float("inf")
+        receivers, last_values = _receivers()
+        figures.wrong += _wrong(frames, database, receivers, last_values)
+        # Take the fastest of several rounds, alternating so that a busy machine slows both equally.
+        gateway_us, cantools_us = float("inf"), float("inf")
         for _ in range(ROUNDS):
-            ours = min(ours, _us(_ours, frames, receivers))
-            theirs = min(theirs, _us(_theirs, frames, database))
-        figures.extra |= {f"{name} us": ours, f"{name} x": theirs / ours}
+            gateway_us = min(gateway_us, _us(_ours, frames, receivers))
+            cantools_us = min(cantools_us, _us(_theirs, frames, database))
+        figures.extra |= {f"{name} us": gateway_us, f"{name} x": cantools_us / gateway_us}
         figures.lines.append(
-            f"{name}: {ours:.2f} us a frame, cantools {theirs:.2f} us ({theirs / ours:.1f} x)"
+            f"{name}: {gateway_us:.2f} us per frame, cantools {cantools_us:.2f} us "
+            f"({cantools_us / gateway_us:.1f} x)"
         )
     return figures
 
 
 def _frames(count: int, share: int) -> list[Frame]:
-    """Of all messages in turn; one in `share` has other data than the last one with its identifier."""
-    dice = random.Random(7)
-    data = [dice.randbytes(8) for _ in range(MESSAGES)]
+    """Return frames of all messages in rotation.
+
+    One in `share` has different data from the previous frame of its message.
+    """
+    rng = random.Random(7)
+    data = [rng.randbytes(8) for _ in range(MESSAGES)]
     frames = []
-    for turn in range(count):
-        message = turn % MESSAGES
-        if turn // MESSAGES % share == message % share:
-            data[message] = dice.randbytes(8)
-        frames.append((FIRST + message, bytes(bytearray(data[message])), turn * GAP_NS))
+    for index in range(count):
+        message = index % MESSAGES
+        if index // MESSAGES % share == message % share:
+            data[message] = rng.randbytes(8)
+        frames.append((FIRST + message, bytes(bytearray(data[message])), index * GAP_NS))
     return frames
 
 
 def _receivers() -> tuple[dict[int, Callable[[Frame], None]], dict[int, Shown]]:
     missing = MissingMessages(lambda _device, _reason: None)
-    receivers, shown = {}, {}
+    receivers, last_values = {}, {}
     for message in read_dbc(DATABASE, "bench.dbc").messages:
-        readings = shown[message.identifier] = Shown()
+        readings = last_values[message.identifier] = Shown()
         tags = [TagSignal(column, signal, signal.type) for column, signal in enumerate(message.signals)]
         reader = MessageReader("bench", message, tags, readings, missing)
         receivers[message.identifier] = reader.receive
-    return receivers, shown
+    return receivers, last_values
 
 
 def _ours(frames: Sequence[Frame], receivers: dict[int, Callable[[Frame], None]]) -> None:
@@ -123,22 +127,25 @@ def _theirs(frames: Sequence[Frame], database: Any) -> None:
 
 
 def _us(run: Callable[[Sequence[Frame], Any], None], frames: Sequence[Frame], subject: Any) -> float:
-    began = time.thread_time()
+    started = time.thread_time()
     run(frames, subject)
-    return (time.thread_time() - began) * 1e6 / len(frames)
+    return (time.thread_time() - started) * 1e6 / len(frames)
 
 
 def _wrong(
     frames: Sequence[Frame],
     database: Any,
     receivers: dict[int, Callable[[Frame], None]],
-    shown: dict[int, Shown],
+    last_values: dict[int, Shown],
 ) -> int:
-    wrong = 0
+    mismatches = 0
     for frame in frames:
         receivers[frame[0]](frame)
         expected = database.decode_message(frame[0], frame[1]).values()
-        found = shown[frame[0]].values
-        numbers = [getattr(one, "value", one) for one in expected]  # of a state with a name
-        wrong += any(abs(one - other) > 1e-9 for one, other in zip(found, numbers, strict=True))
-    return wrong
+        actual = last_values[frame[0]].values
+        # the number of a named state
+        numbers = [getattr(signal_value, "value", signal_value) for signal_value in expected]
+        mismatches += any(
+            abs(signal_value - other) > 1e-9 for signal_value, other in zip(actual, numbers, strict=True)
+        )
+    return mismatches

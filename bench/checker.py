@@ -1,13 +1,14 @@
-"""A subscriber that checks every value it is sent, in a process of its own.
+"""An MQTT subscriber that verifies every value it receives. It runs as a separate process.
 
     python -m bench.checker PORT TOPIC_FILTER MODE REGISTERS ARRIVALS_FILE|-
 
-MQTT 3.1.1, QoS 1, a clean session. Two payloads are known: an object with `v` (values by tag), `e`, `n` on
-`…/devNNN`, and one with `v` (a value) on `…/devNNN/rNNN`. Every 100 ms it prints its counters as one line of
-JSON. Nothing is sampled: each value is compared with what the plant showed at the read that it must come
-from, and each read of a unit is waited for until it was seen once.
+It uses MQTT 3.1.1, QoS 1 and a clean session. It understands two payloads: an object with `v` (values by
+tag), `e` and `n` on `…/devNNN`, and an object with `v` (one value) on `…/devNNN/rNNN`. Every 100 ms it prints
+its counters as one line of JSON. Nothing is sampled: each value is compared with what the plant returned for
+the read that produced it, and each read of a unit counts as missing until it has arrived.
 
-ARRIVALS_FILE gets, as in plant.c, u16 unit, u16 0, u32 read, u64 CLOCK_MONOTONIC ns for each new read seen.
+For each new read, ARRIVALS_FILE gets a record as in plant.c: u16 unit, u16 0, u32 read, u64 CLOCK_MONOTONIC
+ns.
 """
 
 from __future__ import annotations
@@ -25,13 +26,13 @@ import msgspec
 from bench.formula import MODULUS, PLACE, RESIDUES, SERIES, Mode, read_of, version_at
 
 SNAPSHOT_NS = 100_000_000
-MISSING_MAX = 2_000_000  # reads not seen yet that are remembered; more are only counted
-TELEGRAF_VALUES = b'{"fields":'  # its name for `v`
-TOLD_MAX = 5  # wrong messages shown in full
+MISSING_MAX = 2_000_000  # maximum number of missing reads to track; any more are only counted
+TELEGRAF_VALUES = b'{"fields":'  # Telegraf's name for `v`
+TOLD_MAX = 5  # maximum number of wrong messages to print
 
 
 class Payload(msgspec.Struct):
-    """What the checker reads of a message; other fields are ignored."""
+    """The fields of a message that the checker uses; others are ignored."""
 
     v: Any
     e: int = 0
@@ -39,7 +40,7 @@ class Payload(msgspec.Struct):
 
 
 class Seen:
-    """Which versions of one stream (a unit, a residue of it, or a tag) arrived: none, once, or again."""
+    """The newest version and the missing versions of one stream (a unit, one residue of a unit, or a tag)."""
 
     __slots__ = ("last", "missing")
 
@@ -49,21 +50,24 @@ class Seen:
 
 
 class Counters(msgspec.Struct):
-    """What a snapshot says. `missing` are reads before the newest one that did not arrive (yet)."""
+    """The counters printed in each snapshot.
+
+    `missing` counts reads older than the newest that have not arrived yet.
+    """
 
     t_ns: int = 0
     messages: int = 0
     points: int = 0
     bad: int = 0  # values sent as null
-    wrong: int = 0  # messages with a value that the plant did not show at that read
-    duplicates: int = 0  # versions that arrived again
+    wrong: int = 0  # messages with a value that the plant did not return for that read
+    duplicates: int = 0  # versions that arrived more than once
     late: int = 0  # versions that arrived after a newer one
     missing: int = 0
     bytes: int = 0
 
 
 class Checker:
-    """Verifies payloads and keeps count."""
+    """Verifies payloads and updates the counters."""
 
     def __init__(self, mode: Mode, registers: int, arrivals: BinaryIO | None) -> None:
         self.mode, self.registers = mode, registers
@@ -73,7 +77,7 @@ class Checker:
         self._seen: dict[Any, Seen] = {}
         self._arrivals = arrivals
         self._decode = msgspec.json.Decoder(Payload).decode
-        # A whole block is decoded into a struct: a tag unknown or missing, or no integer, is an error.
+        # A whole block is decoded into a struct, so an unknown, missing or non-integer tag is an error.
         fields = [(f"f{number}", int) for number in range(registers)]
         rename = {f"f{number}": tag for number, tag in enumerate(self._tags)}
         self._block = msgspec.defstruct("Block", fields, rename=rename, forbid_unknown_fields=True, gc=False)
@@ -84,7 +88,7 @@ class Checker:
         self._told = 0
 
     def message(self, topic: bytes, payload: bytes, t_ns: int) -> None:
-        """One PUBLISH."""
+        """Verify one PUBLISH message."""
         counters = self.counters
         counters.messages += 1
         if payload.startswith(TELEGRAF_VALUES):
@@ -110,29 +114,32 @@ class Checker:
                 print(f"checker: wrong: {topic!r} {payload[:300]!r}", file=sys.stderr, flush=True)
 
     def _whole(self, unit: int, payload: bytes, t_ns: int) -> bool:
-        """The common case, fast: all values of one read. False: look closer."""
+        """Verify a message that holds all values of one read (the fast path).
+
+        Return False if it needs the full check.
+        """
         try:
             block = self._decode_whole(payload).v
         except msgspec.ValidationError:
             return False
-        place = PLACE.get(block.f0, -1)
-        if not 0 <= place < MODULUS or block != self._block(*SERIES[place : place + self.registers]):
+        position = PLACE.get(block.f0, -1)
+        if not 0 <= position < MODULUS or block != self._block(*SERIES[position : position + self.registers]):
             return False
-        if not self._version((unit, 0), version_at(place, unit=unit), unit, 0, t_ns):
+        if not self._version((unit, 0), version_at(position, unit=unit), unit, 0, t_ns):
             return False
         self.counters.points += self.registers
         return True
 
     def flush(self) -> None:
-        """Let others read the arrivals so far."""
+        """Flush the arrivals file so that other processes can read it."""
         if self._arrivals is not None:
             self._arrivals.flush()
 
     def _where(self, topic: bytes) -> tuple[int, int]:
         parts = topic.decode().split("/")
         tag = int(parts.pop()[1:]) if parts[-1][0] == "r" else -1
-        self._units[topic] = found = int(parts[-1].removeprefix("dev")), tag
-        return found
+        self._units[topic] = parsed = int(parts[-1].removeprefix("dev")), tag
+        return parsed
 
     def _device(self, unit: int, by_tag: dict[str, Any], t_ns: int) -> bool:
         values = list(by_tag.values())
@@ -148,30 +155,35 @@ class Checker:
         if len(tags) == len(self._tenths[int(tags[0][1:]) % RESIDUES]):
             residue = int(tags[0][1:]) % RESIDUES
             return tags == self._tenths[residue] and self._slice(unit, residue, values, t_ns)
-        # More than one residue: the first read, or reads that report-by-exception joined.
-        for residue, own in enumerate(self._tenths):
-            part = [by_tag[tag] for tag in own if tag in by_tag]
-            if part and (len(part) != len(own) or not self._slice(unit, residue, part, t_ns)):
+        # More than one residue: the first read, or reads that report-by-exception merged.
+        for residue, residue_tags in enumerate(self._tenths):
+            part = [by_tag[tag] for tag in residue_tags if tag in by_tag]
+            if part and (len(part) != len(residue_tags) or not self._slice(unit, residue, part, t_ns)):
                 return False
         return True
 
     def _slice(self, unit: int, residue: int, values: list[int], t_ns: int) -> bool:
-        place = PLACE.get(values[0], -1)
-        if not 0 <= place < MODULUS or list(SERIES[place : place + len(values)]) != values:
+        position = PLACE.get(values[0], -1)
+        if not 0 <= position < MODULUS or list(SERIES[position : position + len(values)]) != values:
             return False
-        version = version_at(place, unit=unit, residue=residue)
+        version = version_at(position, unit=unit, residue=residue)
         return self._version((unit, residue), version, unit, residue, t_ns)
 
     def _one(self, unit: int, tag: int, value: int, t_ns: int) -> bool:
         residue = tag % RESIDUES if self.mode is Mode.TENTH else 0
         offset = tag // RESIDUES if self.mode is Mode.TENTH else tag
-        place = PLACE.get(value, -1) - offset
-        if not 0 <= place < MODULUS:
+        position = PLACE.get(value, -1) - offset
+        if not 0 <= position < MODULUS:
             return False
-        return self._version((unit, tag), version_at(place, unit=unit, residue=residue), unit, residue, t_ns)
+        return self._version(
+            (unit, tag), version_at(position, unit=unit, residue=residue), unit, residue, t_ns
+        )
 
     def _version(self, stream: tuple[int, int], version: int, unit: int, residue: int, t_ns: int) -> bool:
-        """Book a version; False where it is further from the last one than any backlog could explain."""
+        """Record a version.
+
+        Return False if it is further from the last one than any backlog could explain.
+        """
         seen = self._seen.get(stream)
         if seen is None:
             seen = self._seen[stream] = Seen()
@@ -197,14 +209,14 @@ class Checker:
             seen.last += ahead
         if self._arrivals is not None:
             read = seen.last if self.mode is Mode.ALL else read_of(seen.last, residue)
-            if read > 0:  # a tenth that no read has changed yet has none
+            if read > 0:  # a tenth of the registers that has not changed yet has no read number
                 self._arrivals.write(struct.pack("<HHIQ", unit, 0, read, t_ns))
         return True
 
 
 def packets(buffer: bytes) -> tuple[list[tuple[int, bytes]], bytes]:
-    """Complete packets as (first byte, body), and the rest (MQTT 3.1.1 §2.2)."""
-    found, at, end = [], 0, len(buffer)
+    """Split `buffer` into complete packets, as (first byte, body), and the remainder (MQTT 3.1.1 §2.2)."""
+    complete, at, end = [], 0, len(buffer)
     while end - at >= 2:
         length, shift, body = 0, 0, at + 1
         while body < end:
@@ -218,13 +230,13 @@ def packets(buffer: bytes) -> tuple[list[tuple[int, bytes]], bytes]:
             break
         if end - body < length:
             break
-        found.append((buffer[at], buffer[body : body + length]))
+        complete.append((buffer[at], buffer[body : body + length]))
         at = body + length
-    return found, buffer[at:]
+    return complete, buffer[at:]
 
 
 def run(link: socket.socket, topic_filter: str, checker: Checker) -> None:
-    """Subscribe, then check until the broker hangs up."""
+    """Subscribe and verify messages until the broker disconnects."""
     name = f"checker-{time.monotonic_ns():x}".encode()
     connect = b"\0\4MQTT\4\2\0\0" + len(name).to_bytes(2) + name
     link.sendall(bytes((0x10, len(connect))) + connect)
@@ -241,9 +253,9 @@ def run(link: socket.socket, topic_filter: str, checker: Checker) -> None:
             if not data:
                 return
             counters.bytes += len(data)
-            found, buffer = packets(buffer + data)
+            complete, buffer = packets(buffer + data)
             acknowledgements = []
-            for first, body in found:
+            for first, body in complete:
                 if first & 0xF0 == 0x30:
                     topic_end = 2 + int.from_bytes(body[:2])
                     payload_at = topic_end
@@ -252,7 +264,7 @@ def run(link: socket.socket, topic_filter: str, checker: Checker) -> None:
                         acknowledgements.append(b"\x40\x02" + body[topic_end:payload_at])
                     checker.message(body[2:topic_end], body[payload_at:], now_ns)
                 elif first == 0x90 and body[2] == 0x80:
-                    raise SystemExit("checker: the broker refused the subscription")
+                    raise SystemExit("checker: the broker rejected the subscription")
             if acknowledgements:
                 link.sendall(b"".join(acknowledgements))
         if now_ns >= next_ns:
@@ -264,7 +276,7 @@ def run(link: socket.socket, topic_filter: str, checker: Checker) -> None:
 
 
 def main() -> None:
-    """See the module."""
+    """Run the checker with the command-line arguments described in the module docstring."""
     port, topic_filter, mode, registers, arrivals = sys.argv[1:]
     log = None if arrivals == "-" else open(arrivals, "wb")  # noqa: SIM115  open as long as the process
     checker = Checker(Mode(mode), int(registers), log)

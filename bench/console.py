@@ -1,4 +1,4 @@
-"""What people who look at the web console cost: the gateway's processor time, the stream, the pages."""
+"""Benchmark: the cost of web console users, in gateway CPU time, stream size and page size."""
 
 from __future__ import annotations
 
@@ -25,16 +25,17 @@ from bench.rows import GATEWAY, Figures, Plan, _records, percentiles
 from bench.sites import SiteSpec, Topics, write_site
 from gateway.api.users.store import Role, UserStore
 
-DEVICES = 10  # of 100 tags that all change each second
+DEVICES = 10  # each with 100 tags that all change every second
 BROWSERS = 50
 ROUNDS = 8
-AS_SERVICE = ("nice", "-n", "7")  # a fifth of the weight, which is `CPUWeight=20` of the console's unit
-ELSEWHERE = 19  # browsers are on other machines
+# a fifth of the normal CPU weight, like `CPUWeight=20` in the console's unit
+AS_SERVICE = ("nice", "-n", "7")
+ELSEWHERE = 19  # lowest priority, because real browsers run on other machines
 PASSWORD = "only for this bench"
 
 
 class Browsers:
-    """Tabs that show every tag. They read what comes, and count it."""
+    """Simulated browser tabs that subscribe to every tag and count the bytes and values received."""
 
     def __init__(self, url: str, cookie: str, catalogue: int, count: int) -> None:
         self._url, self._cookie, self._catalogue, self._count = url, cookie, catalogue, count
@@ -71,7 +72,8 @@ class Browsers:
             async with connect(
                 self._url.replace("http", "ws") + "/live", additional_headers=headers, max_size=None
             ) as tab:
-                await tab.send(json.dumps({"catalogue": self._catalogue, "confirms": True}))  # as pages do
+                # as the real pages do
+                await tab.send(json.dumps({"catalogue": self._catalogue, "confirms": True}))
                 self.connected += 1
                 async for text in tab:
                     self.bytes += len(text)
@@ -83,7 +85,7 @@ class Browsers:
 
 @contextmanager
 def poller(port: int) -> Iterator[None]:
-    """A program that asks `/v1/points?since=` each second, as one did before there was a console."""
+    """Poll `/v1/points?since=` every second for the duration of the context, as an external program would."""
     is_over = threading.Event()
 
     def poll() -> None:
@@ -100,7 +102,7 @@ def poller(port: int) -> Iterator[None]:
 
 
 def console(programs: Programs, folder: Path, plan: Plan) -> Figures:
-    """One gateway: nobody looks, one browser does, fifty do, and then a program that polls."""
+    """Measure one gateway with no browser, one browser, fifty browsers, and a polling program."""
     folder.mkdir(parents=True)
     spec = SiteSpec(
         devices=DEVICES, registers=plan.registers, scan="1s", topics=Topics.DEVICE, is_spread=True
@@ -133,15 +135,15 @@ def _measure(subject: Proc, pages: Proc, load: Plant, arrivals: Path, folder: Pa
     window_s = max(plan.window_s, 6.0)
     with Browsers(url, cookie, catalogue, 1):
         time.sleep(2)
-        one = _window(subject, window_s)
-    quiet, looked_at = [], []
-    for _ in range(ROUNDS):  # in turns: what else the machine does meets both
+        single = _window(subject, window_s)
+    quiet, with_browsers = [], []
+    for _ in range(ROUNDS):  # alternate, so that other load on the machine affects both
         quiet.append(_window(subject, window_s))
         with Browsers(url, cookie, catalogue, BROWSERS):
             time.sleep(2)
-            looked_at.append(_window(subject, window_s))
+            with_browsers.append(_window(subject, window_s))
         time.sleep(1)
-    nobody = min(quiet, key=lambda window: window.cpu)
+    idle = min(quiet, key=lambda window: window.cpu)
     with Browsers(url, cookie, catalogue, BROWSERS) as many:
         time.sleep(2)
         sent, values = many.bytes, many.values
@@ -151,42 +153,42 @@ def _measure(subject: Proc, pages: Proc, load: Plant, arrivals: Path, folder: Pa
         console_percent = 100 * _cpu(pages, 3.0)
         began_s = time.monotonic()
         pages.signal(signal.SIGTERM)
-        wait_for("the end of the console", lambda: many.ended == BROWSERS)
+        wait_for("the console to exit", lambda: many.ended == BROWSERS)
         stop_s = time.monotonic() - began_s
     with poller(port):
         time.sleep(2)
         polled = _window(subject, window_s)
     time.sleep(0.5)
     load.counters()
-    late = [_p99(load.reads_log, arrivals, windows) for windows in (quiet, looked_at)]
-    looks = max(one.cpu - nobody.cpu, 0.0)
+    p99_ms = [_p99(load.reads_log, arrivals, windows) for windows in (quiet, with_browsers)]
+    browser_cpu = max(single.cpu - idle.cpu, 0.0)
     extra = {
-        "fifty x": fifty.cpu / one.cpu,
-        "poller x": looks / max(polled.cpu - nobody.cpu, 1e-6),
+        "fifty x": fifty.cpu / single.cpu,
+        "poller x": browser_cpu / max(polled.cpu - idle.cpu, 1e-6),
         "bytes": size,
         "console mb": memory_mb,
-        "p99 x": late[1] / late[0] if late[0] else 0.0,
+        "p99 x": p99_ms[1] / p99_ms[0] if p99_ms[0] else 0.0,
         "stop s": stop_s,
         "first kb": first_bytes / 1000,
     }
-    shares = " ".join(f"{100 * each.cpu:.2f}" for each in (nobody, one, fifty, polled))
+    shares = " ".join(f"{100 * window.cpu:.2f}" for window in (idle, single, fifty, polled))
     return Figures(
         row="console",
         extra=extra,
         lines=[
-            f"gateway, % of a core: {shares} (nobody looks, 1 browser, {BROWSERS}, a program that polls)",
-            f"console with {BROWSERS}: {memory_mb:.0f} MB, {console_percent:.0f} % of a core",
-            f"p99 to the broker: {late[0]:.1f} ms without browsers, {late[1]:.1f} ms with {BROWSERS}",
+            f"gateway, % of a core: {shares} (no browser, 1 browser, {BROWSERS} browsers, a polling program)",
+            f"console with {BROWSERS} browsers: {memory_mb:.0f} MB, {console_percent:.0f} % of a core",
+            f"p99 to the broker: {p99_ms[0]:.1f} ms without browsers, {p99_ms[1]:.1f} ms with {BROWSERS}",
         ],
     )
 
 
 class Window(msgspec.Struct, frozen=True):
-    """Some seconds of the gateway."""
+    """The gateway's CPU use during one time window."""
 
     begin_ns: int
     end_ns: int
-    cpu: float  # share of a core
+    cpu: float  # fraction of one core
 
 
 def _window(subject: Proc, seconds: float) -> Window:
@@ -202,22 +204,22 @@ def _cpu(process: Proc, seconds: float) -> float:
 
 
 def _p99(reads_log: Path, arrivals: Path, windows: Sequence[Window]) -> float:
-    """From the device to the subscriber, of what arrived in these windows."""
-    shown = {(unit, read): t_ns for unit, _, read, t_ns in _records(reads_log, "<HHIQ")}
+    """Return the p99 latency in ms from device to subscriber, for the values that arrived in `windows`."""
+    read_times = {(unit, read): t_ns for unit, _, read, t_ns in _records(reads_log, "<HHIQ")}
     took_ms = [
-        (t_ns - shown[unit, read]) / 1e6
+        (t_ns - read_times[unit, read]) / 1e6
         for unit, _, read, t_ns in _records(arrivals, "<HHIQ")
-        if (unit, read) in shown and any(one.begin_ns <= t_ns < one.end_ns for one in windows)
+        if (unit, read) in read_times and any(window.begin_ns <= t_ns < window.end_ns for window in windows)
     ]
     return percentiles(took_ms).get("p99", 0.0)
 
 
 def said(log: Path, pattern: str, process: Proc) -> str:
-    wait_for(f"a line like {pattern}", lambda: re.search(pattern, log.read_text()) is not None, process)
-    found = re.search(pattern, log.read_text())
-    if found is None:
-        raise RigError(f"{log} has no line like {pattern}")
-    return found[1]
+    wait_for(f"a line matching {pattern}", lambda: re.search(pattern, log.read_text()) is not None, process)
+    match = re.search(pattern, log.read_text())
+    if match is None:
+        raise RigError(f"{log} has no line matching {pattern}")
+    return match[1]
 
 
 def log_in(url: str, name: str = "vera") -> str:
@@ -228,7 +230,7 @@ def log_in(url: str, name: str = "vera") -> str:
 
 
 def _first_page(url: str, cookie: str) -> tuple[str, int]:
-    """The page and all that a browser loads for it, compressed."""
+    """Return the first page, and the compressed size of everything that a browser loads for it."""
 
     def load(path: str) -> tuple[str, int]:
         request = urllib.request.Request(
@@ -240,18 +242,18 @@ def _first_page(url: str, cookie: str) -> tuple[str, int]:
         return (gzip.decompress(data) if is_packed else data).decode(), len(data)
 
     page, size = load("")
-    home = re.search(r'data-static="\./([^"]+)"', page)
-    wanted = re.findall(r'(?:href|src)="\./(static/[^"]+)"', page)
+    static_dir = re.search(r'data-static="\./([^"]+)"', page)
+    pending = re.findall(r'(?:href|src)="\./(static/[^"]+)"', page)
     seen: set[str] = set()
-    while wanted:
-        path = wanted.pop()
+    while pending:
+        path = pending.pop()
         if path in seen:
             continue
         seen.add(path)
         text, part = load(path)
         size += part
-        if path.endswith(".js") and home is not None:
+        if path.endswith(".js") and static_dir is not None:
             folder = path.rpartition("/")[0]
             imported = re.findall(r'(?:from|import)\s*"\./([^"]+)"', text)
-            wanted += [f"{folder}/{name}" for name in imported]
+            pending += [f"{folder}/{name}" for name in imported]
     return page, size

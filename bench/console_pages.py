@@ -1,4 +1,4 @@
-"""What browsers load and how soon they show it: lists of 28 and of 10,000 tags, the editor, a trend."""
+"""Benchmark: console page sizes and paint times, for lists of 28 and 10,000 tags, the editor and a trend."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from bench.rig import Programs, plant, running, wait_for
 from bench.rows import GATEWAY, Figures
 from gateway.api.users.store import Role, UserStore
 
-SMALL = (1, 28)  # devices, and tags of each
+SMALL = (1, 28)  # number of devices, and tags per device
 LARGE = (100, 100)
 ROUNDS = 9
 SPANS = ("20s", "1h", "30d", "365d")
@@ -39,7 +39,7 @@ devices:
 
 
 def console_pages(programs: Programs, folder: Path) -> Figures:
-    """Two sites beside each other, looked at in turns by one browser."""
+    """Measure the consoles of a small and a large site, alternating between them in one browser."""
     program = shutil.which("chromium") or shutil.which("chromium-headless-shell")
     if program is None:
         return Figures(row="console pages", note="chromium is missing")
@@ -54,11 +54,11 @@ def console_pages(programs: Programs, folder: Path) -> Figures:
         pages = [_page(browser, url) for url in (few, many)]
         painted: list[list[float]] = [[], []]
         for _ in range(ROUNDS):
-            for page, found in zip(pages, painted, strict=True):
+            for page, samples in zip(pages, painted, strict=True):
                 page.goto("tags")
                 while (painted_ms := page.evaluate(PAINTED)) is None:
                     page.wait_for_timeout(10)
-                found.append(painted_ms)
+                samples.append(painted_ms)
         rows = pages[1].evaluate("document.querySelectorAll('main tbody tr:not(.device)').length")
         editor = _page(browser, many)
         editor.goto("configuration")
@@ -66,7 +66,7 @@ def console_pages(programs: Programs, folder: Path) -> Figures:
         editor_kb = editor.evaluate(LOADED) / 1000
         browser.close()
         trends = {span: _trend_bytes(many, span) / 1000 for span in SPANS}
-    paint_ms = [statistics.median(found) for found in painted]
+    paint_ms = [statistics.median(samples) for samples in painted]
     return Figures(
         row="console pages",
         extra={
@@ -84,7 +84,7 @@ def console_pages(programs: Programs, folder: Path) -> Figures:
 
 @contextmanager
 def _site(programs: Programs, folder: Path, devices: int, tags: int) -> Iterator[str]:
-    """The address of its console."""
+    """Run a gateway with its console, and yield the console's URL."""
     site, state = folder / "site", folder / "state"
     site.mkdir(parents=True)
     state.mkdir()
@@ -96,7 +96,7 @@ def _site(programs: Programs, folder: Path, devices: int, tags: int) -> Iterator
         text += "".join(f"  d{n}: {{link: plant, unit: {n}, use: unit}}\n" for n in range(1, devices + 1))
         (site / "gateway.yaml").write_text(text)
         with running("gateway", [GATEWAY, "run", site, "--state", state], folder=folder) as gateway:
-            wait_for("its socket", (state / "console").exists, gateway)
+            wait_for("the console socket", (state / "console").exists, gateway)
             command = [GATEWAY, "console", "--state", state, "--listen", "127.0.0.1:0"]
             with running("console", command, folder=folder) as pages:
                 yield said(folder / "console.err", r"console listens.*?address=(\S+)", pages)

@@ -1,6 +1,6 @@
-"""What each driver, uplink and service costs: memory, start and CPU, alone and all together.
+"""Benchmark: the memory, start-up time and CPU of each driver, uplink and service, alone and all together.
 
-Each part of `parts.yaml` gets a gateway. They start one after the other, and then run side by side.
+Each part in `parts.yaml` gets its own gateway. They start sequentially and then run concurrently.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ from gateway.terminal.gateway_client import GatewayClient
 from tests.peers import free_port
 
 PLANT = ROOT / "configs" / "plant"
-BROKER_PORT = 18830  # as the files name it
+BROKER_PORT = 18830  # the port used in the configuration files
 ALL = "all of these"
 THE_PLANT = "the plant"
-WINDOWS = 4  # of the plan's length: most parts take less than a hundredth of a core
+WINDOWS = 4  # multiple of the plan's window: most parts use less than 1 % of a core
 
 
 class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -48,11 +48,11 @@ class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 PARTS = msgspec.convert(yaml.safe_load((ROOT / "bench" / "parts.yaml").read_text()), dict[str, Part])
 
 
-def merged(one: Any, other: Any) -> Any:
-    """Keys of both, and items of both."""
-    if isinstance(one, dict):
-        return one | {key: merged(one.get(key), value) for key, value in other.items()}
-    return one + [item for item in other if item not in one] if isinstance(one, list) else other
+def merged(base: Any, other: Any) -> Any:
+    """Merge two configuration trees: dicts by key, lists without duplicates."""
+    if isinstance(base, dict):
+        return base | {key: merged(base.get(key), value) for key, value in other.items()}
+    return base + [item for item in other if item not in base] if isinstance(base, list) else other
 
 
 def _without(keys: Collection[str], tree: Any) -> Any:
@@ -62,7 +62,7 @@ def _without(keys: Collection[str], tree: Any) -> Any:
 
 
 def parts_of(name: str) -> list[Part]:
-    """What the gateway of this name runs."""
+    """Return the parts that the gateway with this name runs."""
     if name == ALL:
         return [part for part in PARTS.values() if not part.is_apart]
     part = PARTS[name]
@@ -70,7 +70,7 @@ def parts_of(name: str) -> list[Part]:
 
 
 def write_site(name: str, folder: Path, *, broker_port: int) -> Path:
-    """Its configuration, with free ports."""
+    """Write the configuration for `name`, with free ports substituted, and return its directory."""
     site = folder / "site"
     if name == THE_PLANT:
         shutil.copytree(PLANT, site)
@@ -86,8 +86,8 @@ def write_site(name: str, folder: Path, *, broker_port: int) -> Path:
     port = functools.cache(lambda named: broker_port if named == BROKER_PORT else free_port())
     for path in site.rglob("*.yaml"):
         text = re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda found: str(port(int(found[0]))), path.read_text())
-        for own in re.findall(r"\$FOLDER/([\w-]+)", text):
-            (folder / own).mkdir(exist_ok=True)
+        for subfolder in re.findall(r"\$FOLDER/([\w-]+)", text):
+            (folder / subfolder).mkdir(exist_ok=True)
         path.write_text(text.replace("$FOLDER", str(folder)))
     return site
 
@@ -106,7 +106,7 @@ class RunningSite:
         tags = [tag.model for device in loaded.devices.values() for tag in device.tags.values()]
         self._read = sum(hasattr(tag, "at") for tag in tags)
         self._sends = loaded.documents is not None and any(
-            one.driver != "uplink" for one in loaded.documents.sources.values()
+            source.driver != "uplink" for source in loaded.documents.sources.values()
         )
         if loaded.cluster is not None:
             subprocess.run(
@@ -114,18 +114,22 @@ class RunningSite:
             )
         run = [GATEWAY, "run", site, "--state", state]
         self.processes: list[Proc] = [stack.enter_context(running("gateway", run, folder=folder))]
-        self._said = "no answer"
+        self._said = "no response"
         try:
             wait_for("good values", self._works, *self.processes, self._devices, every_s=0.25)
         except RigError as error:
             raise RigError(f"{name}: {self._said}; {error}") from error
-        commands = ["console"] if name == THE_PLANT else [one.command for one in parts_of(name)]
+        commands = ["console"] if name == THE_PLANT else [part.command for part in parts_of(name)]
         for command in filter(None, commands):
-            own = stack.enter_context(running(command, [GATEWAY, command, "--state", state], folder=folder))
-            wait_for(
-                f"{command} to listen", functools.partial(_listens, getattr(loaded, command).listen.port), own
+            process = stack.enter_context(
+                running(command, [GATEWAY, command, "--state", state], folder=folder)
             )
-            self.processes.append(own)
+            wait_for(
+                f"{command} to listen",
+                functools.partial(_listens, getattr(loaded, command).listen.port),
+                process,
+            )
+            self.processes.append(process)
         self.start_s = self.usage()[0]
 
     def _works(self) -> bool:
@@ -137,16 +141,16 @@ class RunningSite:
         return status.points.good >= self._read and status.health.ok
 
     def usage(self) -> tuple[float, float]:
-        """CPU time so far and memory, of all its processes and their children."""
-        found = [usage for process in self.processes for usage in process.usage_with_children()]
-        return sum(one.cpu_s for one in found), sum(one.rss_mb for one in found)
+        """Return the total CPU time and RSS of the site's processes and their children."""
+        usages = [usage for process in self.processes for usage in process.usage_with_children()]
+        return sum(usage.cpu_s for usage in usages), sum(usage.rss_mb for usage in usages)
 
     def check(self) -> None:
-        """A gateway that does nothing costs little: raise `RigError` unless it does its work."""
+        """Raise `RigError` unless the gateway is doing its work, since an idle gateway would look cheap."""
         self._devices.check()
         status = self._client.status()
         if not self._works() or any(uplink.state != "up" for uplink in status.uplinks):
-            raise RigError(f"{self.name} does not work: {self._said}, {status.uplinks}")
+            raise RigError(f"{self.name} is not working: {self._said}, {status.uplinks}")
         if self._sends and not (self._devices.json_line()["arrived"] or any(self._folder.glob("files/*"))):
             raise RigError(f"{self.name} has delivered no document")
 
@@ -157,7 +161,7 @@ def _listens(port: int) -> bool:
 
 
 def costs(folder: Path, plan: Plan, names: Collection[str] = (*PARTS, ALL, THE_PLANT)) -> Figures:
-    """A line for each."""
+    """Measure each named configuration and report one line for each."""
     folder.mkdir(parents=True)
     figures = Figures(row="costs", seconds=WINDOWS * plan.window_s)
     with ExitStack() as stack:

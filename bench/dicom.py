@@ -1,6 +1,7 @@
-"""A row about DICOM: images stored and synced beside pynetdicom, silent callers, and what devices notice.
+"""Benchmark: storing and syncing DICOM images compared with pynetdicom, idle connections, and the effect on
+polling.
 
-Devices are read while images come in, and 100 HL7 messages each second.
+For the last part, devices are polled while images and 100 HL7 messages per second arrive.
 """
 
 from __future__ import annotations
@@ -26,10 +27,10 @@ from bench.scan_periods import Span, scan_periods
 from gateway.features.demo.ports import free_port
 
 SILENT: Final = 60
-SILENT_S: Final = 6.0  # they are dropped after 10 s
+SILENT_S: Final = 6.0  # idle connections are dropped after 10 s
 OPEN: Final = 20
 DEVICES: Final = 10
-IMAGES: Final = 500  # that come in while devices are read
+IMAGES: Final = 500  # images sent while devices are polled
 MESSAGES_PER_S: Final = 100
 SITE: Final = f"""
 version: 1
@@ -47,7 +48,7 @@ scan: {{flat: SCAN}}
 
 
 def images(programs: Programs, folder: Path, plan: Plan) -> Figures:
-    """All of it; both sides of each comparison in this run."""
+    """Run all DICOM measurements, with both sides of each comparison in the same run."""
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     count = 500 if plan.window_s > 10 else 100
@@ -56,8 +57,8 @@ def images(programs: Programs, folder: Path, plan: Plan) -> Figures:
     theirs_ms, their_rate = _stored_by_pynetdicom(folder / "theirs", count)
     figures.extra["store x"] = ours_ms / theirs_ms
     figures.lines.append(
-        f"CPU for an object of 512 KB on disk: gateway {ours_ms:.1f} ms ({rate:.0f}/s), pynetdicom "
-        f"{theirs_ms:.1f} ms ({their_rate:.0f}/s)"
+        f"CPU to store an object of 512 KB: gateway {ours_ms:.1f} ms ({rate:.0f}/s), "
+        f"pynetdicom {theirs_ms:.1f} ms ({their_rate:.0f}/s)"
     )
     _field(figures, programs, folder / "field", plan)
     return figures
@@ -68,10 +69,10 @@ def _stored_by_gateway(figures: Figures, folder: Path, count: int) -> tuple[floa
     port, site = free_port(), folder / "gateway.yaml"
     site.write_text(SITE.replace("PORT", str(port)))
     with _gateway(site, folder, port) as subject:
-        found = _measure(subject, port, folder, count)
+        result = _measure(subject, port, folder, count)
         _silent_callers(figures, subject, port)
         _open_associations(figures, subject, port)
-        return found
+        return result
 
 
 def _stored_by_pynetdicom(folder: Path, count: int) -> tuple[float, float]:
@@ -86,7 +87,7 @@ def _stored_by_pynetdicom(folder: Path, count: int) -> tuple[float, float]:
 
 
 def _measure(subject: Proc, port: int, folder: Path, count: int) -> tuple[float, float]:
-    """CPU of an object in ms, and objects in a second."""
+    """Return the CPU time per object in ms, and the objects per second."""
     _send(port, folder, 5)
     before_s = _cpu_s(subject)
     began_ns, ended_ns = _send(port, folder, count)
@@ -94,7 +95,7 @@ def _measure(subject: Proc, port: int, folder: Path, count: int) -> tuple[float,
 
 
 def _silent_callers(figures: Figures, subject: Proc, port: int) -> None:
-    time.sleep(1.0)  # the last association is over
+    time.sleep(1.0)  # let the last association close
     threads, alone = _threads(subject), _percent(subject)
     with ExitStack() as callers:
         for _ in range(SILENT):
@@ -102,37 +103,37 @@ def _silent_callers(figures: Figures, subject: Proc, port: int) -> None:
         time.sleep(1.0)
         more, percent = _threads(subject) - threads, max(_percent(subject) - alone, 0.0)
     figures.extra |= {"silent threads": more, "silent percent": percent}
-    figures.lines.append(f"{SILENT} silent callers: {more} threads and {percent:.1f} % of a core more")
+    figures.lines.append(f"{SILENT} idle connections: {more} more threads and {percent:.1f} % of a core more")
 
 
 def _open_associations(figures: Figures, subject: Proc, port: int) -> None:
-    """On which nothing comes."""
+    """Measure the extra threads and CPU for open but idle associations."""
     caller = AE()
     caller.add_requested_context("1.2.840.10008.1.1")
     time.sleep(2.0)
     threads, alone = _threads(subject), _percent(subject)
-    found = [caller.associate("127.0.0.1", port, ae_title=TITLE) for _ in range(OPEN)]
-    if not all(one.is_established for one in found):
-        raise RigError("the gateway takes no association")
+    associations = [caller.associate("127.0.0.1", port, ae_title=TITLE) for _ in range(OPEN)]
+    if not all(association.is_established for association in associations):
+        raise RigError("the gateway did not accept an association")
     time.sleep(3.0)
     more, percent = _threads(subject) - threads, max(_percent(subject) - alone, 0.0)
-    for one in found:
-        one.release()
+    for association in associations:
+        association.release()
     figures.extra |= {"open threads": more, "open percent": percent}
-    figures.lines.append(f"{OPEN} open associations: {more} threads and {percent:.1f} % of a core more")
+    figures.lines.append(f"{OPEN} open associations: {more} more threads and {percent:.1f} % of a core more")
 
 
 def _percent(subject: Proc) -> float:
-    """Of a core, for a while."""
+    """Return the process's CPU use over the next few seconds, in percent of one core."""
     cpu_s = _cpu_s(subject)
     time.sleep(SILENT_S)
     return 100 * (_cpu_s(subject) - cpu_s) / SILENT_S
 
 
 def _field(figures: Figures, programs: Programs, folder: Path, plan: Plan) -> None:
-    """How often devices are read with nothing else to do, and while images and messages come in.
+    """Measure the scan period when idle, and while images and messages arrive.
 
-    An average would hide scans that come late: the median and the slowest of twenty are compared.
+    An average would hide late scans, so the median and the 95th percentile are compared.
     """
     folder.mkdir()
     port, hl7_port = free_port(), free_port()
@@ -155,17 +156,16 @@ def _field(figures: Figures, programs: Programs, folder: Path, plan: Plan) -> No
                 since_s = time.monotonic()
                 before = senders.json_line()["answered"]
                 first_ns, last_ns = _send(port, folder, IMAGES)
-                answered = senders.json_line()
-                per_s = (answered["answered"] - before) / (time.monotonic() - since_s)
-            figures.wrong += answered["wrong"]
+                counts = senders.json_line()
+                per_s = (counts["answered"] - before) / (time.monotonic() - since_s)
+            figures.wrong += counts["wrong"]
             load.counters()  # flushes its log
             alone = scan_periods(load.reads_log, [Span(began_ns, alone_until_ns)])
             busy = scan_periods(load.reads_log, [Span(first_ns, last_ns)])
             rate = IMAGES / (last_ns - first_ns) * 1e9
     figures.extra |= busy.beside(alone)
     figures.lines.append(
-        f"devices are read every {alone}; while {IMAGES} images come in, {rate:.0f}/s, and {per_s:.0f} HL7 "
-        f"messages/s every {busy}"
+        f"scan period {alone}; with {IMAGES} images at {rate:.0f}/s and {per_s:.0f} HL7 messages/s: {busy}"
     )
 
 
@@ -180,24 +180,24 @@ def _gateway(site: Path, folder: Path, port: int) -> Iterator[Proc]:
                 return False
             return True
 
-        wait_for("the port for images", listens, subject)
+        wait_for("the DICOM port", listens, subject)
         yield subject
 
 
 def _send(port: int, folder: Path, count: int) -> tuple[int, int]:
-    """When the first one went, and when the last one was taken (monotonic, ns)."""
+    """Send images. Return the monotonic times in ns at which the first was sent and the last was accepted."""
     done = subprocess.run(
         [sys.executable, "-m", "bench.dicom_peer", "send", str(port), folder, str(count)],
         capture_output=True, text=True, check=False, cwd=ROOT, timeout=600,
     )  # fmt: skip
     if done.returncode:
-        raise RigError(f"the sender of images: {done.stderr or done.stdout}")
+        raise RigError(f"the image sender failed: {done.stderr or done.stdout}")
     first_ns, last_ns = map(int, done.stdout.split())
     return first_ns, last_ns
 
 
 def _family(subject: Proc) -> list[Path]:
-    """The process, and those that it has started."""
+    """Return the /proc directories of the process and its children."""
     children = Path(f"/proc/{subject.pid}/task/{subject.pid}/children").read_text().split()
     return [Path("/proc") / str(pid) for pid in (subject.pid, *children)]
 

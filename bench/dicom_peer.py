@@ -1,8 +1,7 @@
-"""A sender of images, or a server that stores them as the documentation of pynetdicom shows it.
+"""A DICOM image sender, and a storage server written as pynetdicom's documentation recommends.
 
-`python -m bench.dicom_peer send PORT FOLDER COUNT` prints when the first image went and when the last one was
-taken, in ns of the monotonic clock;
-`python -m bench.dicom_peer store FOLDER` prints its port.
+`python -m bench.dicom_peer send PORT FOLDER COUNT` prints the monotonic times in ns at which the first image
+was sent and the last was accepted. `python -m bench.dicom_peer store FOLDER` prints its port.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ TITLE: Final = "BENCH"
 
 
 def send(port: int, folder: Path, count: int) -> tuple[int, int]:
-    """One image after the other over one association; each is another one."""
+    """Send `count` distinct images sequentially over one association. Return the start and end times."""
     _config.STORE_SEND_CHUNKED_DATASET = True
     files = []
     study, series = generate_uid(), generate_uid()
@@ -48,7 +47,7 @@ def send(port: int, folder: Path, count: int) -> tuple[int, int]:
 
 
 def store(folder: Path) -> None:
-    """Until it is ended."""
+    """Store and sync received images in `folder` until terminated."""
 
     def write(event: evt.Event) -> int:
         path = folder / f"{event.request.AffectedSOPInstanceUID}.dcm"

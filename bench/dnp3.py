@@ -1,4 +1,6 @@
-"""DNP3: events that the gateway took over loopback from an outstation, beside what other masters take."""
+"""Benchmark: the rate at which the gateway receives DNP3 events over loopback, compared with
+other masters.
+"""
 
 from __future__ import annotations
 
@@ -32,32 +34,35 @@ devices:
 
 
 class Taken(msgspec.Struct, frozen=True):
-    """What one master took."""
+    """The event rate, CPU time and memory of one master."""
 
     events_per_s: float
-    cpu_us: float  # for each event
+    cpu_us: float  # per event
     rss_mb: float
 
 
 def master(folder: Path, plan: Plan) -> Figures:
-    """Events/s, the CPU of each and memory with 10,000 points, against opendnp3 (C++) and dnp3py.
+    """Measure events/s, CPU per event and memory with 10,000 points, against opendnp3 (C++) and dnp3py.
 
-    The others hand each value to a callback and confirm. So does the gateway where it is told to, and has it
-    in its journal besides; by itself it confirms what is on disk, and an outstation sends one response at a
-    time.
+    The other masters pass each value to a callback and confirm on receipt. The gateway can be configured to
+    do the same, and still journals the values. By default it confirms only what is on disk, which limits the
+    rate because an outstation sends one response at a time.
     """
     figures = Figures(row="dnp3 master")
     quick = _taken(folder / "received", plan, partial(_gateway, "received"))
-    theirs = {name: _taken(folder / name, plan, partial(_other, name)) for name in ("opendnp3", "dnp3py")}
+    others_by_name = {
+        name: _taken(folder / name, plan, partial(_other, name)) for name in ("opendnp3", "dnp3py")
+    }
     safe = _taken(folder / "committed", plan, partial(_gateway, "committed"))
-    for name, one in theirs.items():
-        figures.extra[f"{name} x"] = quick.events_per_s / one.events_per_s
-        figures.extra[f"{name} cpu x"] = one.cpu_us / quick.cpu_us
+    for name, result in others_by_name.items():
+        figures.extra[f"{name} x"] = quick.events_per_s / result.events_per_s
+        figures.extra[f"{name} cpu x"] = result.cpu_us / quick.cpu_us
     figures.extra["event us"] = quick.cpu_us
     figures.extra["safe events/s"] = safe.events_per_s
     figures.rss_mb = max(quick.rss_mb, safe.rss_mb)
     others = ", ".join(
-        f"{name} {one.events_per_s:,.0f}/s, {one.cpu_us:.1f} us" for name, one in theirs.items()
+        f"{name} {result.events_per_s:,.0f}/s, {result.cpu_us:.1f} us"
+        for name, result in others_by_name.items()
     )
     figures.lines.append(
         f"{quick.events_per_s:,.0f} events/s, {quick.cpu_us:.1f} us CPU, {quick.rss_mb:.0f} MB; confirmed "

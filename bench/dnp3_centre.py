@@ -1,8 +1,8 @@
-"""A master that counts the events it is told of and confirms them, and checks nothing but that.
+"""A minimal DNP3 master that counts and confirms events without checking their content.
 
-python -m bench.dnp3_centre PORT
+    python -m bench.dnp3_centre PORT
 
-Prints ten times a second how many came.
+It prints the number of events received ten times a second.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ EVERY_S: Final = 0.1
 
 
 class Centre(asyncio.Protocol):
-    """One connection."""
+    """The master's side of one connection."""
 
     def __init__(self) -> None:
         self.values = 0
@@ -35,19 +35,19 @@ class Centre(asyncio.Protocol):
         self._channel.join(self._session, local=MASTER, remote=OUTSTATION, now_ns=time.monotonic_ns())
 
     def connection_made(self, transport: Any) -> None:
-        """Ask for everything."""
+        """Enable unsolicited responses for all event classes."""
         self._transport = transport
         self._channel.connected(time.monotonic_ns())
         self._session.ask(requests.enable_unsolicited(), token=self)
         self._flush()
 
     def data_received(self, data: bytes) -> None:
-        """Count the objects of each report."""
+        """Count the objects in each response."""
         for _session, event in self._channel.receive(data, time.monotonic_ns()):
             if isinstance(event, Received):
-                self.values += sum(len(one.indexes) for one in event.objects)
+                self.values += sum(len(block.indexes) for block in event.objects)
             elif isinstance(event, Answered) and event.refusal:
-                raise SystemExit(f"refused: {event.indications!r}")
+                raise SystemExit(f"rejected: {event.indications!r}")
         self._flush()
 
     def _flush(self) -> None:
@@ -55,7 +55,7 @@ class Centre(asyncio.Protocol):
 
 
 async def main() -> None:
-    """Until ended."""
+    """Connect and print the event count until terminated."""
     _, centre = await asyncio.get_running_loop().create_connection(Centre, "127.0.0.1", int(sys.argv[1]))
     while True:
         await asyncio.sleep(EVERY_S)

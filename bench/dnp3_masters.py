@@ -1,4 +1,4 @@
-"""Other masters that take unsolicited events and look at each value, in a process of their own.
+"""Third-party DNP3 masters that receive unsolicited events and inspect each value, run as a separate process.
 
 python -m bench.dnp3_masters opendnp3|dnp3py PORT
 """
@@ -13,24 +13,24 @@ COUNT = [0]
 
 
 def run_opendnp3(port: int) -> None:
-    """Its handler is called with the values of each header."""
+    """Run an opendnp3 master, whose handler is called with the values of each object header."""
     import opendnp3 as dnp3
 
     class Values(dnp3.ISOEHandler):
-        """Takes value, index and time of each."""
+        """A handler that reads the value, index and time of each event."""
 
         def BeginFragment(self, info: Any) -> None: ...
         def EndFragment(self, info: Any) -> None: ...
 
-        def Process(self, info: Any, values: Any) -> None:  # noqa: ARG002 - as the library calls it
-            for one in values:
-                value = one.value
+        def Process(self, info: Any, values: Any) -> None:  # noqa: ARG002 - library API
+            for event in values:
+                value = event.value
                 COUNT[0] += 1
-                if one.index < 0 or value.value is None or value.time is None:
+                if event.index < 0 or value.value is None or value.time is None:
                     raise ValueError
 
     class Application(dnp3.IMasterApplication):
-        """Wants nothing."""
+        """A master application whose callbacks do nothing."""
 
         def OnReceiveIIN(self, iin: Any) -> None: ...
         def OnTaskStart(self, kind: Any, identity: Any) -> None: ...
@@ -59,16 +59,16 @@ def run_opendnp3(port: int) -> None:
 
 
 def run_dnp3py(port: int) -> None:
-    """It waits for one unsolicited response after the other."""
+    """Run a dnp3py master, which waits for unsolicited responses one at a time."""
     from dnp3.master import DefaultSOEHandler, Master, MasterConfig, MasterTcpRunner
 
     class Handler(DefaultSOEHandler):
-        """Takes value, index and time of each."""
+        """A handler that reads the value, index and time of each event."""
 
-        def on_analog_input(self, values: list[Any], info: Any) -> None:  # noqa: ARG002 - as it is called
-            for one in values:
+        def on_analog_input(self, values: list[Any], info: Any) -> None:  # noqa: ARG002 - library API
+            for event in values:
                 COUNT[0] += 1
-                if one.index < 0 or one.value is None or one.timestamp is None:
+                if event.index < 0 or event.value is None or event.timestamp is None:
                     raise ValueError
 
     async def main() -> None:

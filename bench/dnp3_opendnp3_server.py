@@ -1,4 +1,4 @@
-"""opendnp3 as an outstation that makes one analog event after another, in a process of its own.
+"""An opendnp3 outstation that generates analog events continuously, run as a separate process.
 
 python -m bench.dnp3_opendnp3_server PORT
 """
@@ -10,17 +10,17 @@ from typing import Any
 import opendnp3 as dnp3
 
 POINTS = 100
-EVENTS_MAX = 20_000  # in its buffer: what does not fit falls out
-BURST = 100  # changes of all points in one update
+EVENTS_MAX = 20_000  # event buffer size; events that do not fit are dropped
+BURST = 100  # changes per point in one update
 
 
 class Commands(dnp3.ICommandHandler):
-    """Takes none."""
+    """A command handler that rejects all commands."""
 
     def Begin(self) -> None: ...
     def End(self) -> None: ...
 
-    def Select(self, command: Any, index: int) -> Any:  # noqa: ARG002 - as the library calls it
+    def Select(self, command: Any, index: int) -> Any:  # noqa: ARG002 - library API
         return dnp3.CommandStatus.NOT_SUPPORTED
 
     def Operate(self, command: Any, index: int, handler: Any, how: Any) -> Any:  # noqa: ARG002 - as above
@@ -28,7 +28,7 @@ class Commands(dnp3.ICommandHandler):
 
 
 class Application(dnp3.IOutstationApplication):
-    """Knows how much was confirmed."""
+    """An outstation application that records how many events remain unconfirmed."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -42,7 +42,7 @@ class Application(dnp3.IOutstationApplication):
 
 
 def main() -> None:
-    """Until ended."""
+    """Generate events until terminated."""
     manager = dnp3.DNP3Manager(1)
     channel = manager.AddTCPServer(
         "server", dnp3.levels.NOTHING, dnp3.ServerAcceptMode.CloseExisting,

@@ -1,4 +1,4 @@
-"""The DNP3 outstation: events that one master is told of, beside those of opendnp3's outstation."""
+"""Benchmark: the event rate of the gateway's DNP3 outstation to one master, compared with opendnp3's."""
 
 from __future__ import annotations
 
@@ -30,32 +30,33 @@ EXPOSE: Final = """\
 
 
 def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
-    """Events/s, CPU of each, and memory, with a master that confirms and counts."""
+    """Measure events/s, CPU per event and memory, with a master that only confirms and counts."""
     figures = Figures(row="dnp3 outstation")
     folder = folder / "dnp3-outstation"
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     port = free_port()
-    theirs_is = [sys.executable, "-m", "bench.dnp3_opendnp3_server", str(port)]
-    with running("opendnp3", theirs_is, folder=folder) as subject:
-        theirs, their_cpu, _ = told(CENTRE, subject, port, folder, plan)
+    opendnp3_command = [sys.executable, "-m", "bench.dnp3_opendnp3_server", str(port)]
+    with running("opendnp3", opendnp3_command, folder=folder) as subject:
+        opendnp3_rate, their_cpu, _ = told(CENTRE, subject, port, folder, plan)
     rates = {}
     for name, count, scan in (("gateway", REGISTERS, "continuous"), (f"{POINTS:,} points", POINTS, "5s")):
         devices = count // REGISTERS
         with plant(
             programs, folder, mode=Mode.ALL, units=devices, registers=REGISTERS, ports=1, logs_reads=False
         ) as load:
-            port, place = free_port(), folder / name
-            site = site_of(SITE, EXPOSE, place, plc=load.ports[0], port=port, devices=devices, scan=scan)
-            command: list[str | Path] = [GATEWAY, "run", site, "--state", place / "state"]
+            port, run_dir = free_port(), folder / name
+            site = site_of(SITE, EXPOSE, run_dir, plc=load.ports[0], port=port, devices=devices, scan=scan)
+            command: list[str | Path] = [GATEWAY, "run", site, "--state", run_dir / "state"]
             with running("subject", command, folder=folder) as subject:
                 rates[name] = told(CENTRE, subject, port, folder, plan)
-    ours, our_cpu, _ = rates["gateway"]
+    gateway_rate, our_cpu, _ = rates["gateway"]
     figures.rss_mb = rates[f"{POINTS:,} points"][2]
-    figures.extra = {"server x": ours / theirs, "server us": our_cpu}
+    figures.extra = {"server x": gateway_rate / opendnp3_rate, "server us": our_cpu}
     figures.lines.append(
-        f"gateway {ours:,.0f} events/s from registers through its journal, {our_cpu:.1f} us CPU each, "
-        f"{figures.rss_mb:.0f} MB with {POINTS:,} points; opendnp3 {theirs:,.0f}/s from a loop, "
-        f"{their_cpu:.1f} us: {ours / theirs:.1f} x"
+        f"gateway {gateway_rate:,.0f} events/s from registers through its journal, {our_cpu:.1f} us "
+        "CPU each, "
+        f"{figures.rss_mb:.0f} MB with {POINTS:,} points; opendnp3 {opendnp3_rate:,.0f}/s from a loop, "
+        f"{their_cpu:.1f} us: {gateway_rate / opendnp3_rate:.1f} x"
     )
     return figures

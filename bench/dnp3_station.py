@@ -1,9 +1,10 @@
-"""An outstation that reports analog events unsolicited, the next response as soon as the last is confirmed.
+"""A DNP3 outstation that sends unsolicited analog events, each response as soon as the previous one is
+confirmed.
 
     python -m bench.dnp3_station POINTS
 
-Every response is made once, as full as it may be: floats with their time (g32v7). Whatever else a master asks
-is answered with nothing. Prints its port, then ten times a second how many events were confirmed.
+The responses are built in advance and filled with timestamped floats (g32v7). Any other request gets an empty
+response. It prints its port, then the number of confirmed events ten times a second.
 """
 
 from __future__ import annotations
@@ -26,44 +27,44 @@ from tests.drivers.dnp3.link_frames import data_frame
 
 MASTER: Final = 1
 STATION: Final = 10
-IN_ONE: Final = 155  # events that find room in 2048 octets
-RESPONSES: Final = 16  # as many as there are sequence numbers: each response keeps its own
+IN_ONE: Final = 155  # events that fit into 2048 bytes
+RESPONSES: Final = 16  # one response per sequence number
 EVERY_S: Final = 0.1
-_WHEN_MS: Final = time.time_ns() // 1_000_000  # an old date would count as a wrong clock
+_WHEN_MS: Final = time.time_ns() // 1_000_000  # an old timestamp would count as a wrong clock
 
 
 class Counts(msgspec.Struct):
-    """So far."""
+    """The running totals that the outstation prints."""
 
     port: int = 0
-    acknowledged: int = 0  # events
+    acknowledged: int = 0  # number of confirmed events
     t_ns: int = 0
 
 
 def framed(fragment: Fragment) -> bytes:
-    """A fragment as link frames."""
+    """Encode a fragment as link-layer frames."""
     cut = segments(fragments.encode(fragment), 0)
     return b"".join(
-        data_frame(from_master=False, destination=MASTER, source=STATION, segment=one) for one in cut
+        data_frame(from_master=False, destination=MASTER, source=STATION, segment=segment) for segment in cut
     )
 
 
 def responses(points: int) -> list[bytes]:
-    """Events of all points in turn."""
-    found = []
+    """Build the encoded responses, with events for all points in rotation."""
+    encoded = []
     for sequence in range(RESPONSES):
         indexes = [(sequence * IN_ONE + number) * 7 % points for number in range(IN_ONE)]
         values = [index + sequence / 4 for index in indexes]
         events = codec.indexed(32, 7, [*indexes], [1] * IN_ONE, values, [_WHEN_MS] * IN_ONE)
         octets = codec.encode_one(events)
-        found.append(
+        encoded.append(
             framed(Fragment(Function.UNSOLICITED_RESPONSE, sequence, octets, confirm=True, unsolicited=True))
         )
-    return found
+    return encoded
 
 
 class Station(asyncio.Protocol):
-    """One connection."""
+    """The outstation's side of one connection."""
 
     def __init__(self, counts: Counts, made: list[bytes]) -> None:
         self._counts, self._made = counts, made
@@ -72,11 +73,11 @@ class Station(asyncio.Protocol):
         self._is_enabled = False
 
     def connection_made(self, transport: Any) -> None:
-        """Wait until it is asked to report."""
+        """Store the transport. Nothing is sent until the master enables unsolicited responses."""
         self._transport = transport
 
     def data_received(self, data: bytes) -> None:
-        """Requests and confirmations; each fits one frame."""
+        """Handle requests and confirmations, each of which fits into one frame."""
         frames: list[Frame] = []
         self._deframer.feed(data, frames)
         for frame in frames:
@@ -87,22 +88,22 @@ class Station(asyncio.Protocol):
                 self._transport.write(encode(Frame(kind & ~DIR, MASTER, STATION)))
 
     def _take(self, octets: bytes) -> None:
-        found = fragments.decode(octets)
-        if found.function != Function.CONFIRM:
-            self._transport.write(framed(Fragment(Function.RESPONSE, found.sequence)))
-            if found.function == Function.ENABLE_UNSOLICITED and not self._is_enabled:
+        request = fragments.decode(octets)
+        if request.function != Function.CONFIRM:
+            self._transport.write(framed(Fragment(Function.RESPONSE, request.sequence)))
+            if request.function == Function.ENABLE_UNSOLICITED and not self._is_enabled:
                 self._is_enabled = True
                 self._transport.write(self._made[self._next])
-        elif found.unsolicited and found.sequence == self._next:
+        elif request.unsolicited and request.sequence == self._next:
             self._counts.acknowledged += IN_ONE
             self._next = (self._next + 1) % RESPONSES
             self._transport.write(self._made[self._next])
 
 
 async def serve(points: int) -> None:
-    """Until ended."""
-    counts, made = Counts(), responses(points)
-    server = await asyncio.get_running_loop().create_server(lambda: Station(counts, made), "127.0.0.1", 0)
+    """Serve masters and print the totals until terminated."""
+    counts, encoded = Counts(), responses(points)
+    server = await asyncio.get_running_loop().create_server(lambda: Station(counts, encoded), "127.0.0.1", 0)
     counts.port = server.sockets[0].getsockname()[1]
     while True:
         counts.t_ns = time.monotonic_ns()

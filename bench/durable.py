@@ -1,4 +1,6 @@
-"""The rows about durability: the journal beside the bare disk, replay, and a start with a large backlog."""
+"""Durability benchmarks: the journal compared with the raw disk, replay, and start-up with a
+large backlog.
+"""
 
 from __future__ import annotations
 
@@ -23,18 +25,18 @@ from bench.sites import SiteSpec, Topics, write_site
 BACKLOG_BYTES = 1 << 30
 BACKLOG_BYTES_QUICK = 100 << 20
 TOGETHER = 20
-REPLAY_S = 3.0  # of watching the backlog go after the first live value
+REPLAY_S = 3.0  # time to observe the replay after the first live value
 
 
 def commits(folder: Path, plan: Plan) -> Figures:
-    """Group commits and single ones."""
+    """Measure single and group commits, and the CPU time per batch."""
     figures = Figures(row="journal")
     for together in (1, TOGETHER):
-        took = journal.commits(
+        result = journal.commits(
             _fresh(folder / f"commits{together}"), together=together, seconds=plan.window_s / 2
         )
-        figures.lines += journal.lines(took)
-        figures.extra[f"ratio {together}"] = took.ratio
+        figures.lines += journal.lines(result)
+        figures.extra[f"ratio {together}"] = result.ratio
     used = journal.cpu(_fresh(folder / "cpu"))
     figures.cpu_us_per_point = used.whole / journal.POINTS
     figures.lines.append(
@@ -45,7 +47,7 @@ def commits(folder: Path, plan: Plan) -> Figures:
 
 
 def replay(folder: Path, _plan: Plan) -> Figures:
-    """A backlog to ready messages that nobody needs to send."""
+    """Measure how fast a backlog is turned into ready messages, without sending them."""
     done = journal.replay(_fresh(folder / "replay"))
     return Figures(
         row="replay", read_points_per_s=done.points_per_s, points_per_s=done.points_per_s,
@@ -55,7 +57,7 @@ def replay(folder: Path, _plan: Plan) -> Figures:
 
 
 class Listener:
-    """Tells live values from stored ones by their epoch, and checks each."""
+    """An MQTT subscriber that distinguishes live from stored values by their epoch, and verifies each."""
 
     def __init__(self, port: int) -> None:
         self.live_from = 1 << 62  # the first epoch that is not backlog
@@ -71,22 +73,24 @@ class Listener:
 
     def _on_message(self, _client: object, _data: object, message: paho.MQTTMessage) -> None:
         now_s = time.monotonic()
-        said: dict[str, Any] = msgspec.json.decode(message.payload)
-        kind = "live" if said["e"] >= self.live_from else "stored"
+        payload: dict[str, Any] = msgspec.json.decode(message.payload)
+        kind = "live" if payload["e"] >= self.live_from else "stored"
         if kind == "live" and not self.first_live_s:
             self.first_live_s = now_s
         self.counts[kind] += 1
-        self.counts["wrong"] += not journal.is_true(list(said["v"].values()))
+        self.counts["wrong"] += not journal.is_true(list(payload["v"].values()))
 
     def close(self) -> None:
-        """Leave."""
+        """Disconnect from the broker."""
         self.client.disconnect()
-        with contextlib.suppress(AttributeError):  # paho's thread may end just then
+        with contextlib.suppress(AttributeError):  # paho's thread may be exiting at this moment
             self.client.loop_stop()
 
 
 def start_up(programs: Programs, folder: Path, plan: Plan) -> Figures:
-    """`gateway run` with a backlog on disk and live values first, until the subscriber has one of these."""
+    """Measure the time from `gateway run` to the first live value at a subscriber, with a backlog on disk and
+    `live_first`.
+    """
     folder = _fresh(folder / "start-up")
     size_bytes = BACKLOG_BYTES if plan.window_s > 10 else BACKLOG_BYTES_QUICK
     spec = SiteSpec(
@@ -104,7 +108,7 @@ def start_up(programs: Programs, folder: Path, plan: Plan) -> Figures:
         listener = Listener(middle.port)
         try:
             if not listener.subscribed.wait(10):
-                raise RigError("the listener of the row could not subscribe")
+                raise RigError("the benchmark's listener could not subscribe")
             listener.live_from = epoch + 1
             began_s = time.monotonic()
             command: list[str | Path] = [GATEWAY, "run", folder / "site", "--state", folder / "state"]
@@ -123,8 +127,8 @@ def start_up(programs: Programs, folder: Path, plan: Plan) -> Figures:
     stored = listener.counts["stored"]
     figures.lines.append(
         f"{size_bytes / 2**20:,.0f} MiB of backlog in {records:,} records: the first live value at the "
-        f"subscriber {seconds:.2f} s after `gateway run`, {cpu_s:.2f} s of CPU; {stored:,} "
-        f"stored ones came within {REPLAY_S:g} s"
+        f"subscriber {seconds:.2f} s after `gateway run`, {cpu_s:.2f} s of CPU; {stored:,} stored messages "
+        f"arrived within {REPLAY_S:g} s"
     )
     shutil.rmtree(folder / "state")
     return figures

@@ -1,7 +1,7 @@
-"""etcd's `Put` from a client as small as ours: gRPC over HTTP/2 with the few frames that it needs.
+"""A minimal etcd client for `Put`, as lightweight as the gateway's own: gRPC over a small subset of HTTP/2.
 
-Frames are RFC 9113 §6, header fields RFC 7541 (only literals without indexing, so that there is no state),
-messages those of etcd's rpc.proto.
+Frames follow RFC 9113 §6, header fields RFC 7541 (only literals without indexing, so there is no state), and
+messages etcd's rpc.proto.
 """
 
 from __future__ import annotations
@@ -22,38 +22,38 @@ WINDOW_BEGIN: Final = 65_535
 
 
 def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
-    """RFC 9113 §4.1."""
+    """Encode an HTTP/2 frame (RFC 9113 §4.1)."""
     return struct.pack(">I", len(payload))[1:] + bytes((kind, flags)) + struct.pack(">I", stream) + payload
 
 
 def literal(name: bytes, value: bytes) -> bytes:
-    """RFC 7541 §6.2.2, with a new name, and without Huffman coding."""
+    """Encode a literal header field with a new name and no Huffman coding (RFC 7541 §6.2.2)."""
     return b"\x00" + bytes((len(name),)) + name + bytes((len(value),)) + value
 
 
 def varint(number: int) -> bytes:
-    """As protobuf has them."""
-    found = bytearray()
+    """Encode a protobuf varint."""
+    encoded = bytearray()
     while number > 0x7F:
-        found.append(number & 0x7F | 0x80)
+        encoded.append(number & 0x7F | 0x80)
         number >>= 7
-    return bytes((*found, number))
+    return bytes((*encoded, number))
 
 
 def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """(number, value) of a protobuf message that has only numbers and bytes."""
+    """Yield (field number, value) for a protobuf message that has only varint and bytes fields."""
     at = 0
 
     def number() -> int:
         nonlocal at
-        found = shift = 0
+        value = shift = 0
         while True:
             byte = data[at]
             at += 1
-            found |= (byte & 0x7F) << shift
+            value |= (byte & 0x7F) << shift
             shift += 7
             if byte < 0x80:
-                return found
+                return value
 
     while at < len(data):
         key = number()
@@ -66,7 +66,7 @@ def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
 
 
 class EtcdClient(asyncio.Protocol):
-    """One connection, one call at a time."""
+    """A connection to etcd that makes one call at a time."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
@@ -78,35 +78,35 @@ class EtcdClient(asyncio.Protocol):
 
     @classmethod
     async def connect(cls, host: str, port: int, tls: ssl.SSLContext) -> EtcdClient:
-        """One that is ready."""
+        """Open a TLS connection and return the client."""
         _, client = await asyncio.get_running_loop().create_connection(
             cls, host, port, ssl=tls, server_hostname=host
         )
         return client
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Greet; what comes back is never held up by a window."""
-        self._transport = transport  # type: ignore[assignment]  # uvloop's transports only duck-type
+        """Send the preface, and enlarge the flow-control window so that responses are never held up."""
+        self._transport = transport  # type: ignore[assignment]  # uvloop's transports are duck-typed
         grow = frame(WINDOW_UPDATE, 0, 0, struct.pack(">I", WINDOW - WINDOW_BEGIN))
         transport.write(PREFACE + frame(SETTINGS, 0, 0, b"") + grow)  # type: ignore[attr-defined]  # as above
 
     async def put(self, key: bytes, value: bytes) -> None:
-        """`KV.Put`."""
+        """Write a value with `KV.Put`."""
         request = b"\x0a" + varint(len(key)) + key + b"\x12" + varint(len(value)) + value
         await self.call(b"/etcdserverpb.KV/Put", request)
 
     async def leads(self) -> bool:
-        """`Maintenance.Status`: whether this member is the leader."""
-        told = dict(fields(await self.call(b"/etcdserverpb.Maintenance/Status", b"")))
-        header = told[1]
+        """Return whether this member is the leader, according to `Maintenance.Status`."""
+        status = dict(fields(await self.call(b"/etcdserverpb.Maintenance/Status", b"")))
+        header = status[1]
         assert isinstance(header, bytes)
-        return dict(fields(header)).get(2) == told.get(4, 0)
+        return dict(fields(header)).get(2) == status.get(4, 0)
 
     async def call(self, path: bytes, request: bytes) -> bytes:
-        """The answer's message."""
+        """Make a unary call and return the response message."""
         head = self._heads.get(path)
         if head is None:
-            # :method POST and :scheme https stand in the static table, RFC 7541 appendix A.
+            # :method POST and :scheme https are in the static table (RFC 7541, appendix A).
             head = self._heads[path] = b"\x83\x87" + b"".join((
                 literal(b":path", path), literal(b":authority", b"etcd"), literal(b"te", b"trailers"),
                 literal(b"content-type", b"application/grpc"),
@@ -122,7 +122,7 @@ class EtcdClient(asyncio.Protocol):
         return await self._waiting
 
     def data_received(self, data: bytes) -> None:
-        """Frames, however they are cut."""
+        """Reassemble and handle frames."""
         buffer = self._buffer
         buffer += data
         while len(buffer) >= 9:
@@ -143,19 +143,19 @@ class EtcdClient(asyncio.Protocol):
         elif kind == GOAWAY or (kind in {HEADERS, RST_STREAM} and (flags & END_STREAM or kind == RST_STREAM)):
             self._finish(payload)
 
-    def _finish(self, said: bytes) -> None:
+    def _finish(self, trailers: bytes) -> None:
         if self._waiting is not None and not self._waiting.done():
-            if self._body:  # an error comes without one
+            if self._body:  # an error response has no body
                 self._waiting.set_result(self._body[5:])
             else:
-                self._waiting.set_exception(RigError(f"etcd refused: {said!r}"))
+                self._waiting.set_exception(RigError(f"etcd rejected the request: {trailers!r}"))
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Whoever waits is told."""
+        """Fail the pending call, if any."""
         if self._waiting is not None and not self._waiting.done():
             self._waiting.set_exception(RigError(f"etcd closed the connection: {exc}"))
 
     def close(self) -> None:
-        """At once."""
+        """Abort the connection."""
         if self._transport is not None:
             self._transport.abort()

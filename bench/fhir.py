@@ -1,4 +1,6 @@
-"""FHIR: resources validated beside `@medplum/core` and the official engine, and the memory that it takes."""
+"""Benchmark: FHIR validation time compared with `@medplum/core` and the official validator, and its memory
+use.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ from tests.drivers.fhir import verdict_cases
 from tests.drivers.fhir.hapi_peer.engine import ask, missing
 from tests.peers import PEERS
 
-ROUNDS: Final = 7  # of which the quickest counts
+ROUNDS: Final = 7  # the fastest round is reported
 VITAL_SIGNS: Final = "http://hl7.org/fhir/StructureDefinition/vitalsigns"
 TEXT: Final = {
     "status": "generated",
@@ -80,38 +82,39 @@ for one in json.load(sys.stdin):
     validator.examine(one)
 print(resident_mb() - before)
 """
-"""What a gateway with FHIR has more than one without: there nothing of it is loaded."""
+"""A script that prints the extra memory for FHIR validation. A gateway without FHIR loads none of it."""
 
 CASES: Final = {"Patient": (PATIENT, ""), "Observation": (OBSERVATION, VITAL_SIGNS)}
 
 
 def validation(plan: Plan) -> Figures:
-    """µs of CPU for each resource."""
+    """Measure the CPU time per resource, in µs."""
     peer = PEERS["fhir"].find()
     if peer is None:
         raise RigError("@medplum/core is missing: script/setup --test installs it, with node and npm")
     figures = Figures(row="fhir validation")
     count = 500 if plan.window_s > 10 else 100
-    asked = [
+    requests = [
         {"resource": resource, "profile": profile, "count": count, "rounds": ROUNDS}
         for resource, profile in CASES.values()
     ]
-    answered = subprocess.run(
+    medplum_run = subprocess.run(
         ["node", "medplum.js"],
         cwd=ROOT / peer,
-        input="\n".join(map(json.dumps, asked)),
+        input="\n".join(map(json.dumps, requests)),
         capture_output=True,
         text=True,
         check=True,
     )
-    theirs = dict(zip(CASES, map(float, answered.stdout.split()), strict=True))
+    medplum_us = dict(zip(CASES, map(float, medplum_run.stdout.split()), strict=True))
     validator = Validator()
     for name, (resource, _profile) in CASES.items():
         figures.wrong += len(validator.examine(resource).faults)
-        ours = min(_us(validator, resource, count) for _ in range(ROUNDS))
-        figures.extra[f"{name} x"] = ours / theirs[name]
+        gateway_us = min(_us(validator, resource, count) for _ in range(ROUNDS))
+        figures.extra[f"{name} x"] = gateway_us / medplum_us[name]
         figures.lines.append(
-            f"{name}: {ours:.0f} us, @medplum/core {theirs[name]:.0f} us ({ours / theirs[name]:.2f} x)"
+            f"{name}: {gateway_us:.0f} us, @medplum/core {medplum_us[name]:.0f} us "
+            f"({gateway_us / medplum_us[name]:.2f} x)"
         )
     added_mb = _memory_mb()
     figures.extra["memory mb"] = added_mb
@@ -132,35 +135,39 @@ def _memory_mb() -> float:
 
 
 def examples(folder: Path, plan: Plan) -> Figures:
-    """CPU for official examples, beside HAPI's validator that has read them before. Some in a short run."""
+    """Measure the CPU time for the official examples, against a warmed-up HAPI validator.
+
+    A short run uses a subset.
+    """
     figures = Figures(row="fhir examples")
     files = verdict_cases.examples()[:: 1 if plan.window_s > 10 else 8]
     if missing() or not files:
         figures.lines.append(f"not measured: {missing() or 'the official examples are not there'}")
         return figures
     folder.mkdir()
-    answers = ask(folder, [*files, *files])[len(files) :]
-    theirs = sum(one.cpu_ms for one in answers)
+    verdicts = ask(folder, [*files, *files])[len(files) :]
+    hapi_ms = sum(verdict.cpu_ms for verdict in verdicts)
     contents = [file.read_bytes() for file in files]
     for data in contents:
-        figures.wrong += any(not one.is_warning for one in validate(data).findings)
-    ours = min(_ms(contents) for _ in range(ROUNDS))
-    figures.extra["hapi x"] = ours / theirs
+        figures.wrong += any(not finding.is_warning for finding in validate(data).findings)
+    gateway_ms = min(_ms(contents) for _ in range(ROUNDS))
+    figures.extra["hapi x"] = gateway_ms / hapi_ms
     figures.lines.append(
-        f"{len(files)} examples: {ours:.0f} ms, HAPI's validator {theirs:.0f} ms ({ours / theirs:.2f} x)"
+        f"{len(files)} examples: {gateway_ms:.0f} ms, HAPI's validator {hapi_ms:.0f} ms "
+        f"({gateway_ms / hapi_ms:.2f} x)"
     )
     return figures
 
 
 def _ms(contents: list[bytes]) -> float:
-    began = time.thread_time()
+    started = time.thread_time()
     for data in contents:
         validate(data)
-    return (time.thread_time() - began) * 1e3
+    return (time.thread_time() - started) * 1e3
 
 
 def _us(validator: Validator, resource: dict[str, Any], count: int) -> float:
-    began = time.thread_time()
+    started = time.thread_time()
     for _ in range(count):
         validator.examine(resource)
-    return (time.thread_time() - began) * 1e6 / count
+    return (time.thread_time() - started) * 1e6 / count

@@ -1,7 +1,7 @@
-"""Bytes of an update of a real release, beside `rsync -z` and the whole release.
+"""Benchmark: the download size of an update of a real release, compared with `rsync -z` and the full release.
 
-A release is laid out as `script/package` does it: the libraries of locks/package.txt, our code, all compiled.
-It needs the repository's history, and pip's access to its index.
+A release is laid out as by `script/package`: the libraries of locks/package.txt and the project's code, all
+compiled. The benchmark needs the repository's history and pip's access to its index.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ OLDER_LIBRARIES = (
     "starlette==1.10.0",
     "urllib3==2.7.0",
 )
-# What a gateway runs before the update: our code, and the libraries that differ from the lock.
+# The release before each update: the commit of the code, and the libraries that differ from the lock file.
 UPDATES = {
     "ordinary": (f"{NEW_COMMIT}~100", OLDER_LIBRARIES),
     "small": (f"{NEW_COMMIT}~10", ()),
     "large": ("d5359e1d", OLDER_LIBRARIES),
 }
 SITE = "lib/python3/site-packages"
-# In a process of its own, to see its memory. VmHWM begins anew with the program, unlike getrusage.
+# Runs in a separate process to measure its memory. Unlike getrusage, VmHWM is reset for a new program.
 INSTALL = """
 import re, sys, time, msgspec
 from pathlib import Path
@@ -60,12 +60,12 @@ print(re.search(r"VmHWM:\\s*(\\d+)", Path("/proc/self/status").read_text())[1], 
 
 
 class Line(FolderSource):
-    """Counts all that a gateway asks for, and all that it gets."""
+    """A repository source that counts a gateway's requests and the bytes that it downloads."""
 
     requests = size_bytes = 0
 
     def read(self, path: str, bytes_max: int) -> bytes:
-        """As `Source.read`."""
+        """Read a file, counting the request and its size."""
         self.requests += 1
         data = super().read(path, bytes_max)
         self.size_bytes += len(data)
@@ -73,7 +73,9 @@ class Line(FolderSource):
 
 
 def fleet_bytes(folder: Path) -> Figures:
-    """Each update is fetched from a signed repository and installed; the result must be the new release."""
+    """Fetch and install each update from a signed repository, and check that the result is
+    the new release.
+    """
     libraries = _libraries(folder)
     new = _release(folder / "new", libraries, NEW_COMMIT, ())
     olds = {name: _release(folder / name, libraries, *update) for name, update in UPDATES.items()}
@@ -81,7 +83,11 @@ def fleet_bytes(folder: Path) -> Figures:
 
 
 def measure(folder: Path, olds: dict[str, Path], new: Path) -> Figures:
-    """The whole is a tar at zstd's level 19, as in the Debian package: smaller than our own whole."""
+    """Measure the update from each old release to `new`.
+
+    The full size is that of a tar at zstd level 19, as in the Debian package, which is smaller than the
+    fleet's own full download.
+    """
     repository = SignedRepository(folder / "repository")
     contents = {name: pack(old, repository.folder) for name, old in olds.items()}
     newest = pack(new, repository.folder, list(contents.values()))
@@ -90,22 +96,25 @@ def measure(folder: Path, olds: dict[str, Path], new: Path) -> Figures:
         begin_trust(folder / "gateways" / name / "trust", repository.root)
         _offer(repository, repository.source, folder / "gateways" / name)
     _publish(repository, "new", newest, list(olds))
-    whole = len(zstandard.compress(_run("tar", "-c", "--sort=name", "-C", str(new), "."), 19))
+    full_bytes = len(zstandard.compress(_run("tar", "-c", "--sort=name", "-C", str(new), "."), 19))
     figures = Figures(row="fleet bytes")
-    figures.lines.append(f"{newest.files:,} files of {newest.size_bytes:,} bytes, whole {whole:,} bytes")
+    figures.lines.append(
+        f"{newest.files:,} files of {newest.size_bytes:,} bytes, full release {full_bytes:,} bytes"
+    )
     for name, old in olds.items():
-        home, rsync = folder / "gateways" / name, _rsync_bytes(old, new, folder / "rsync")
-        FileStore(home / "store").adopt(old)
-        line = _fetch(repository, home)
-        said = _run(sys.executable, "-c", INSTALL, str(home), data=msgspec.json.encode(newest))
-        peak_kb, cpu_s = map(float, said.split())
-        figures.wrong += tree_of(home / "release") != tree_of(new)
+        gateway_dir, rsync = folder / "gateways" / name, _rsync_bytes(old, new, folder / "rsync")
+        FileStore(gateway_dir / "store").adopt(old)
+        counting_source = _fetch(repository, gateway_dir)
+        output = _run(sys.executable, "-c", INSTALL, str(gateway_dir), data=msgspec.json.encode(newest))
+        peak_kb, cpu_s = map(float, output.split())
+        figures.wrong += tree_of(gateway_dir / "release") != tree_of(new)
         figures.extra |= {
-            f"{name} rsync x": line.size_bytes / rsync,
-            f"{name} whole x": line.size_bytes / whole,
+            f"{name} rsync x": counting_source.size_bytes / rsync,
+            f"{name} whole x": counting_source.size_bytes / full_bytes,
         }
         figures.lines.append(
-            f"{name} update: {line.size_bytes:,} bytes in {line.requests} requests, rsync -z {rsync:,}; "
+            f"{name} update: {counting_source.size_bytes:,} bytes in {counting_source.requests} requests, "
+            f"rsync -z {rsync:,}; "
             f"written and verified with {peak_kb / 1000:.0f} MB of memory and {cpu_s:.1f} s of CPU"
         )
     return figures
@@ -116,23 +125,27 @@ def _publish(repository: SignedRepository, version: str, content: Content, group
     repository.publish("release", "edge-gateway", version, to=groups)
 
 
-def _offer(repository: SignedRepository, source: FolderSource, home: Path) -> Manifest:
+def _offer(repository: SignedRepository, source: FolderSource, gateway_dir: Path) -> Manifest:
     verified = verify(
-        source, home / "trust", group=home.name, machine="", python="", now_ms=repository.now_ms
+        source, gateway_dir / "trust", group=gateway_dir.name, machine="", python="", now_ms=repository.now_ms
     )
     assert verified.offers[0].manifest
     return verified.offers[0].manifest
 
 
-def _fetch(repository: SignedRepository, home: Path) -> Line:
-    line, inbox, store = Line(repository.folder), FolderSource(home / "inbox"), FileStore(home / "store")
-    manifest = _offer(repository, line, home)
+def _fetch(repository: SignedRepository, gateway_dir: Path) -> Line:
+    counting_source, inbox, store = (
+        Line(repository.folder),
+        FolderSource(gateway_dir / "inbox"),
+        FileStore(gateway_dir / "store"),
+    )
+    manifest = _offer(repository, counting_source, gateway_dir)
     while missing := [
-        one for one in needed_pieces(manifest, "one", store, inbox) if not has_piece(inbox, one)
+        needed for needed in needed_pieces(manifest, "one", store, inbox) if not has_piece(inbox, needed)
     ]:
-        for piece in missing:
-            write_piece(inbox.folder, read_piece(line, piece))
-    return line
+        for chunk in missing:
+            write_piece(inbox.folder, read_piece(counting_source, chunk))
+    return counting_source
 
 
 def _libraries(folder: Path) -> Path:
@@ -155,20 +168,22 @@ def _release(folder: Path, libraries: Path, commit: str, older: tuple[str, ...])
     code = _run("git", "-C", str(ROOT), "archive", commit, "gateway", "drivers", "firmware_bridge")
     _run("tar", "-x", "--no-same-permissions", "-C", str(site), data=code)
     _compile(site)
-    # The best case for rsync: equal files have equal times, so it need not look into them.
+    # The best case for rsync: identical files get identical times, so it need not compare their content.
     for entry in tree_of(folder).files:
         os.utime(folder / entry.path, (0, int(entry.sha256[:7], 16)))
     return folder
 
 
-def _pip(site: Path, *what: str) -> None:
+def _pip(site: Path, *arguments: str) -> None:
     options = ("--quiet", "--only-binary=:all:", "--no-compile", "--no-deps", "--target", str(site))
-    _run(sys.executable, "-m", "pip", "install", *options, *what)
-    shutil.rmtree(site / "bin", ignore_errors=True)  # commands of libraries
+    _run(sys.executable, "-m", "pip", "install", *options, *arguments)
+    shutil.rmtree(site / "bin", ignore_errors=True)  # scripts installed by the libraries
 
 
 def _compile(site: Path) -> None:
-    """Only what is not compiled yet, so that equal sources stay equal in every release."""
+    """Compile only the sources that have no bytecode yet, so that identical sources stay identical in every
+    release.
+    """
     sources = [
         str(path)
         for path in sorted(site.rglob("*.py"))
@@ -179,14 +194,17 @@ def _compile(site: Path) -> None:
 
 
 def _rsync_bytes(old: Path, new: Path, work: Path) -> int:
-    """Both ways. Between folders rsync sends whole files unless it is told not to."""
+    """Return the bytes that rsync transfers in both directions.
+
+    Between local folders it needs --no-whole-file to send deltas.
+    """
     shutil.copytree(old, work, symlinks=True)
     options = ("-az", "--no-whole-file", "--omit-dir-times", "--delete", "--stats", "--no-human-readable")
-    said = _run("rsync", *options, f"{new}/", f"{work}/").decode()
+    output = _run("rsync", *options, f"{new}/", f"{work}/").decode()
     if tree_of(work) != tree_of(new):
-        raise RigError("rsync did not make the new release")
+        raise RigError("rsync did not reproduce the new release")
     shutil.rmtree(work)
-    return sum(map(int, re.findall(r"Total bytes (?:sent|received): (\d+)", said)))
+    return sum(map(int, re.findall(r"Total bytes (?:sent|received): (\d+)", output)))
 
 
 def _run(*command: str, data: bytes = b"") -> bytes:

@@ -1,7 +1,8 @@
-"""CPU of the fleet server for 300 gateways, beside nginx with the same files and the same TLS.
+"""Benchmark: the fleet server's CPU for 300 gateways, compared with nginx serving the same files over the
+same TLS.
 
-Each question is a new connection with certificates on both sides, as an agent makes it. At the fleet server
-it is a check-in with a report; at nginx it is a GET of the timestamp, as at any plain web server.
+Each request uses a new connection with mutual TLS, as an agent does. For the fleet server it is a check-in
+with a report; for nginx it is a GET of the timestamp file, as with any static web server.
 """
 
 from __future__ import annotations
@@ -33,49 +34,49 @@ from tests.peers import PEERS
 
 GATEWAYS = 300
 ROUNDS = 3
-UPDATE_BYTES = 1_300_000  # of an ordinary update
+UPDATE_BYTES = 1_300_000  # size of a typical update
 IDLE_S = 20.0
 ASK_S = 900.0  # the default of `fleet: ask`
 TIMESTAMP = "/metadata/timestamp.json"
 
 
 class Gateway(msgspec.Struct, frozen=True):
-    """As far as a server sees it."""
+    """A simulated gateway: its TLS identity and its check-in report."""
 
     context: ssl.SSLContext
     report: bytes
 
 
 class Side(msgspec.Struct, frozen=True):
-    """One of the two servers."""
+    """One of the two servers under test."""
 
     process: Proc
     port: int
     takes_reports: bool
 
     def cpu_ms(self) -> float:
-        """Of all its threads. The ticks of /proc/PID/stat are too coarse."""
+        """Return the CPU time of all the server's threads. The ticks in /proc/PID/stat are too coarse."""
         threads = Path(f"/proc/{self.process.pid}/task").glob("*/schedstat")
-        return sum(int(one.read_text().split()[0]) for one in threads) / 1e6
+        return sum(int(schedstat.read_text().split()[0]) for schedstat in threads) / 1e6
 
     def visit(self, gateway: Gateway, files: dict[str, bytes]) -> None:
-        """One connection: the question, then these files."""
+        """Open one connection, check in, and download and verify `files`."""
         with closing(http.client.HTTPSConnection("127.0.0.1", self.port, context=gateway.context)) as link:
             if self.takes_reports:
                 link.request("POST", "/v1/check-in", gateway.report, {"Content-Type": "application/json"})
             else:
                 link.request("GET", TIMESTAMP)
-            answer = link.getresponse()
-            if (body := answer.read()) and answer.status != http.client.OK:
-                raise RigError(f"a question is answered with {answer.status}: {body!r}")
+            response = link.getresponse()
+            if (body := response.read()) and response.status != http.client.OK:
+                raise RigError(f"check-in failed with status {response.status}: {body!r}")
             for path, data in files.items():
                 link.request("GET", path)
                 if link.getresponse().read() != data:
-                    raise RigError(f"{path} has come with other bytes")
+                    raise RigError(f"{path} arrived with the wrong content")
 
 
 def fleet_server(folder: Path) -> Figures:
-    """The sides take turns, so that what else runs here weighs on both."""
+    """Measure both servers alternately, so that other load on the machine affects both."""
     folder.mkdir(parents=True)
     repository = SignedRepository(folder / "repository")
     before = set(repository.folder.rglob("*"))
@@ -85,34 +86,34 @@ def fleet_server(folder: Path) -> Figures:
     update = {
         path: data for path, data in update.items() if path.startswith(("/meta", "/targets", "/pieces"))
     }
-    with _ours(folder, repository.folder) as (ours, client):
+    with _ours(folder, repository.folder) as (fleet, client):
         gateways = [_gateway(client, f"gw-{number}") for number in range(GATEWAYS)]
         with _nginx(folder, repository.folder, client.locations.server) as nginx:
-            asking = _cpu_ms_each(ours, nginx, gateways, {})
-            updating = _cpu_ms_each(ours, nginx, gateways, update)
-            idle_ms = _cpu_ms_of(ours, lambda: time.sleep(IDLE_S)) / IDLE_S
-            rss_mb = ours.process.usage().rss_mb
+            check_in = _cpu_ms_each(fleet, nginx, gateways, {})
+            updating = _cpu_ms_each(fleet, nginx, gateways, update)
+            idle_ms = _cpu_ms_of(fleet, lambda: time.sleep(IDLE_S)) / IDLE_S
+            rss_mb = fleet.process.usage().rss_mb
     extra = {
-        "ask x": asking[0] / asking[1],
+        "ask x": check_in[0] / check_in[1],
         "update x": updating[0] / updating[1],
-        "with idle x": (asking[0] + idle_ms * ASK_S / GATEWAYS) / asking[1],
+        "with idle x": (check_in[0] + idle_ms * ASK_S / GATEWAYS) / check_in[1],
     }
     lines = [
-        f"CPU for a question {asking[0]:.2f} ms, nginx {asking[1]:.2f} ms",
+        f"CPU per check-in {check_in[0]:.2f} ms, nginx {check_in[1]:.2f} ms",
         f"with an update {updating[0]:.2f} ms, nginx {updating[1]:.2f} ms; idle {idle_ms:.2f} ms/s",
     ]
     return Figures(row="fleet server", rss_mb=rss_mb, extra=extra, lines=lines)
 
 
 def _cpu_ms_each(
-    ours: Side, nginx: Side, gateways: Sequence[Gateway], files: dict[str, bytes]
+    fleet: Side, nginx: Side, gateways: Sequence[Gateway], files: dict[str, bytes]
 ) -> list[float]:
-    """For one gateway at either side: the median of the rounds."""
+    """Return the CPU time per gateway for each server, as the median of the rounds."""
 
     def round_at(side: Side) -> float:
-        return _cpu_ms_of(side, lambda: [side.visit(one, files) for one in gateways]) / len(gateways)
+        return _cpu_ms_of(side, lambda: [side.visit(gateway, files) for gateway in gateways]) / len(gateways)
 
-    rounds = [(round_at(ours), round_at(nginx)) for _ in range(ROUNDS)]
+    rounds = [(round_at(fleet), round_at(nginx)) for _ in range(ROUNDS)]
     return [statistics.median(side) for side in zip(*rounds, strict=True)]
 
 

@@ -1,7 +1,8 @@
-"""Bytes over a site's line for one update: fifteen gateways that share, beside one gateway alone.
+"""Benchmark: the bytes on a site's network link for one update, for fifteen sharing gateways and for a single
+one.
 
-The fleet server and the agents are the real ones. A relay stands for the line, and counts both directions
-with TLS, metadata and check-ins. The installers are left out: their status is written for them.
+The fleet server and the agents are real. A relay represents the network link and counts both directions,
+including TLS, metadata and check-ins. The installers are not run: the benchmark writes their status.
 """
 
 from __future__ import annotations
@@ -22,13 +23,14 @@ from tests.fleet.server.servers import RunningServer
 from tests.system.waiting import LOOPBACK, Background, until
 
 GATEWAYS = 15
-UPDATE_BYTES = 1_300_000  # as an ordinary update of a release
-WATCH_CHECK_INS = round(Policy().watch_s / (0.875 * ASK_AGAIN_S_MAX))  # in the usual ten minutes of a trial
+UPDATE_BYTES = 1_300_000  # size of a typical release update
+# during the default ten minutes of probation
+WATCH_CHECK_INS = round(Policy().watch_s / (0.875 * ASK_AGAIN_S_MAX))
 PATIENCE_S = 300
 
 
 class Line:
-    """Passes connections on to the fleet server, and counts their bytes."""
+    """A TCP relay to the fleet server that counts the bytes in both directions."""
 
     def __init__(self, port: int) -> None:
         self.size_bytes = 0
@@ -36,13 +38,13 @@ class Line:
         self._port = port
 
     async def relay(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """One connection."""
+        """Relay one connection."""
         self._writers.append(writer)
         far_reader, far_writer = await asyncio.open_connection(LOOPBACK, self._port)
         await asyncio.gather(self._copy(reader, far_writer), self._copy(far_reader, writer))
 
     def hang_up(self) -> None:
-        """As the server does with connections that are idle."""
+        """Close all connections, as the server does with idle ones."""
         while self._writers:
             self._writers.pop().close()
 
@@ -55,23 +57,28 @@ class Line:
 
 
 def fleet_swarm(folder: Path) -> Figures:
-    """Each gateway must end with all pieces, and the server must have heard that each has kept the update."""
+    """Measure an update.
+
+    Every gateway must get all chunks, and the server must learn that each has kept the update.
+    """
     alone, site = site_bytes(folder / "alone", 1), site_bytes(folder / "site", GATEWAYS)
     figures = Figures(row="fleet swarm")
     figures.extra["one gateway x"] = site / alone
     figures.lines.append(
-        f"an update of {UPDATE_BYTES:,} bytes: {alone:,} over the line for one gateway, {site:,} for "
-        f"{GATEWAYS}; each further one takes {(site - alone) // (GATEWAYS - 1):,}"
+        f"an update of {UPDATE_BYTES:,} bytes: {alone:,} over the network link for one gateway, {site:,} "
+        f"for {GATEWAYS}; each additional gateway takes {(site - alone) // (GATEWAYS - 1):,}"
     )
     return figures
 
 
 def site_bytes(folder: Path, count: int) -> int:
-    """From the publication until the server knows that all have kept it."""
+    """Return the bytes transferred from publication until the server knows that all gateways have kept the
+    update.
+    """
     with contextlib.ExitStack() as stack:
         server = stack.enter_context(contextlib.closing(RunningServer(folder)))
-        background, line = stack.enter_context(contextlib.closing(Background())), Line(server.port)
-        relay = background.call(asyncio.start_server(line.relay, LOOPBACK, 0))
+        background, counter = stack.enter_context(contextlib.closing(Background())), Line(server.port)
+        relay = background.call(asyncio.start_server(counter.relay, LOOPBACK, 0))
         background.at_end.append(lambda: background.do(relay.close))
         url = f"https://{LOOPBACK}:{relay.sockets[0].getsockname()[1]}"
         gateways = [
@@ -82,39 +89,39 @@ def site_bytes(folder: Path, count: int) -> int:
         for gateway in gateways:
             gateway.installer_says(before, "kept")
             stack.enter_context(gateway.running()).ask("ask-now")
-        time.sleep(1)  # they report it
-        background.do(line.hang_up)
-        before_bytes = line.size_bytes
+        time.sleep(1)  # let the gateways report it
+        background.do(counter.hang_up)
+        before_bytes = counter.size_bytes
         files = {f"library-{number}": noise(UPDATE_BYTES // 10, number) for number in range(10)}
         rollout = server.repository.roll_out("firmware", "board", "2", files)
 
-        def kept() -> int | None:
-            known = server.ask("status", FleetView).rollouts
-            return next((one.kept for one in known if one.number == rollout.number), None)
+        def kept_count() -> int | None:
+            rollouts = server.ask("status", FleetView).rollouts
+            return next((view.kept for view in rollouts if view.number == rollout.number), None)
 
-        until(lambda: kept() is not None, "the server has the roll-out")
+        until(lambda: kept_count() is not None, "the server has the roll-out")
         for gateway in gateways:
             gateway.ask("notified")
         _install(gateways, rollout)
-        until(lambda: kept() == count, "all tell", within_s=PATIENCE_S)
-        return line.size_bytes - before_bytes
+        until(lambda: kept_count() == count, "all gateways have reported", within_s=PATIENCE_S)
+        return counter.size_bytes - before_bytes
 
 
 def _install(gateways: list[JoinedGateway], rollout: Rollout) -> None:
     waiting = list(gateways)
 
     def take_requests() -> bool:
-        for gateway in [one for one in waiting if one.locations.request.exists()]:
+        for gateway in [candidate for candidate in waiting if candidate.locations.request.exists()]:
             gateway.take_request()
             gateway.installer_says(rollout, "installing")
             waiting.remove(gateway)
         time.sleep(0.1)
         return not waiting
 
-    until(take_requests, "all ask their installer", within_s=PATIENCE_S)
+    until(take_requests, "all gateways have requested the installation", within_s=PATIENCE_S)
     for gateway in gateways:
         gateway.await_update(rollout, "installing")
-    time.sleep(1)  # it is reported
+    time.sleep(1)  # let the gateways report it
     for gateway in gateways:
         gateway.installer_says(rollout, "watching")
     for gateway in gateways:
@@ -123,6 +130,6 @@ def _install(gateways: list[JoinedGateway], rollout: Rollout) -> None:
     for _ in range(WATCH_CHECK_INS):
         for gateway in gateways:
             gateway.ask("ask-now")
-        time.sleep(0.1)  # the server takes twenty reports a second
+        time.sleep(0.1)  # the server accepts twenty reports per second
     for gateway in gateways:
         gateway.installer_says(rollout, "kept")

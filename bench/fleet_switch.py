@@ -1,7 +1,8 @@
-"""How long values stand still during a switch of the release, beside a plain restart, on a booted Debian.
+"""Benchmark: the gap in values during a release switch, compared with a plain restart, on a booted Debian
+system.
 
-It needs what `script/test-appliance` needs. The plant is read every 100 ms; the time is the longest
-without a value at a subscriber.
+It has the same requirements as `script/test-appliance`. The plant is polled every 100 ms; the result is the
+longest time without a value at a subscriber.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from tests.appliance import machine
 from tests.appliance.site import Site, running_site
 
 RUNS = 3
-# Prints the CPU time of the launcher's verification: with every file read, and as at later starts.
+# Prints the CPU time of the launcher's verification: first reading every file, then as at later starts.
 VERIFY = """
 import os, sys, time
 sys.path.insert(0, "/opt/edge-gateway")
@@ -32,9 +33,11 @@ for _ in range(2):
 
 
 def fleet_switch(folder: Path) -> Figures:
-    """Builds the Debian package first."""
+    """Build the Debian package, then run the measurement."""
     if os.geteuid() != 0 or machine.missing():
-        raise RigError(f"it needs root, and the packages {', '.join(sorted(set(machine.PROGRAMS.values())))}")
+        raise RigError(
+            f"this benchmark needs root and the packages {', '.join(sorted(set(machine.PROGRAMS.values())))}"
+        )
     subprocess.run([ROOT / "script/package", "--fast", "--output", folder], check=True, capture_output=True)
     try:
         return measure(next(folder.glob("*.deb")))
@@ -43,25 +46,25 @@ def fleet_switch(folder: Path) -> Figures:
 
 
 def measure(package: Path) -> Figures:
-    """Medians. Restarts and switches take turns."""
+    """Measure the median gaps, alternating between restarts and switches."""
     with running_site(package) as site:
-        # A container has a boot id of its own, which hardened units do not see: the launcher would take each
-        # start for the first one after a boot.
+        # A container has its own boot id, which hardened units do not see. The launcher would treat every
+        # start as the first after a boot.
         site.machine.run("umount", "/proc/sys/kernel/random/boot_id")
         site.install()
         alone_s = statistics.median(_restart_s(site) for _ in range(RUNS))
         site.pairs()
         site.add_release("")
         _restart_s(site)  # from here on all units run a release
-        turns = [(_switch_s(site, str(2 + run)), _restart_s(site)) for run in range(RUNS)]
-        whole_s, later_s = map(float, site.machine.run("python3", "-IB", "-c", VERIFY).split())
-    switch_s, restart_s = (statistics.median(times) for times in zip(*turns, strict=True))
+        rounds = [(_switch_s(site, str(2 + run)), _restart_s(site)) for run in range(RUNS)]
+        full_s, later_s = map(float, site.machine.run("python3", "-IB", "-c", VERIFY).split())
+    switch_s, restart_s = (statistics.median(times) for times in zip(*rounds, strict=True))
     figures = Figures(row="fleet switch")
     figures.extra |= {"restart x": switch_s / restart_s, "restart in no fleet x": switch_s / alone_s}
     figures.lines += [
         f"no value for {switch_s:.2f} s at a switch, {restart_s:.2f} s at a restart",
-        f"in no fleet, without the launcher: {alone_s:.2f} s at a restart",
-        f"the launcher's verification: {whole_s:.2f} s of CPU after a boot, {later_s:.3f} s later",
+        f"outside a fleet, without the launcher: {alone_s:.2f} s at a restart",
+        f"the launcher's verification: {full_s:.2f} s of CPU after a boot, {later_s:.3f} s later",
     ]
     return figures
 

@@ -1,16 +1,19 @@
-"""The values of the plant: each read has its own, so that every delivered value can be checked.
+"""The register values of the simulated plant.
 
-`SERIES` is a permutation of all 16-bit values, and a block of registers is a slice of it. From any value
-its place in the series is known, from the place which read it was, and a slice compares in C.
+Every read is distinct, so every delivered value can be verified.
 
-mode all    read k of unit u shows, from register 0 up, the slice at
-            (u * UNIT_STEP + k * READ_STEP) % MODULUS: every register changes with every read.
-mode tenth  registers r, r+10, r+20 … (r = 0 … 9) show the slice at
-            (u * UNIT_STEP + r * RESIDUE_STEP + n * READ_STEP) % MODULUS with version n = (k + 10 - r) // 10:
-            read k changes exactly those with r = k % 10.
+`SERIES` is a permutation of all 16-bit values, and a block of registers is a slice of it. A value gives its
+position in the series, the position identifies the read, and slices are compared at C speed.
 
-k counts the reads of a unit that began at address 0, from 1. Both are unique modulo MODULUS (a prime).
-`plant.c` has the same numbers.
+In mode `all`, read k of unit u returns, from register 0 up, the slice at
+`(u * UNIT_STEP + k * READ_STEP) % MODULUS`. Every register changes with every read.
+
+In mode `tenth`, registers r, r+10, r+20 … (r = 0 … 9) return the slice at
+`(u * UNIT_STEP + r * RESIDUE_STEP + n * READ_STEP) % MODULUS`, with version `n = (k + 10 - r) // 10`.
+Read k changes exactly the registers with r = k % 10.
+
+k counts, from 1, the reads of a unit that start at address 0. Reads and versions are unique modulo MODULUS (a
+prime). `plant.c` uses the same numbers.
 """
 
 from __future__ import annotations
@@ -28,45 +31,47 @@ WRITABLE_AT: Final = 1000
 WRITABLE: Final = 16
 
 SERIES: Final = tuple((x * 40503 + 12345) & 0xFFFF for x in range(65536))
-PLACE: Final = {value: place for place, value in enumerate(SERIES)}
+PLACE: Final = {value: position for position, value in enumerate(SERIES)}
 _UNDO_READ: Final = pow(READ_STEP, -1, MODULUS)
 
 
 class Mode(enum.Enum):
-    """How much of the plant changes from one read to the next."""
+    """The share of the plant's registers that changes from one read to the next."""
 
     ALL = "all"
     TENTH = "tenth"
 
 
-def version_at(place: int, *, unit: int, residue: int = 0) -> int:
-    """Which read (mode all) or version (mode tenth) has its slice at this place, modulo MODULUS."""
-    return (place - unit * UNIT_STEP - residue * RESIDUE_STEP) * _UNDO_READ % MODULUS
+def version_at(position: int, *, unit: int, residue: int = 0) -> int:
+    """Return the read (mode all) or version (mode tenth) whose slice starts at this position,
+    modulo MODULUS.
+    """
+    return (position - unit * UNIT_STEP - residue * RESIDUE_STEP) * _UNDO_READ % MODULUS
 
 
 def place_of(version: int, *, unit: int, residue: int = 0) -> int:
-    """Where in the series the slice of a read or version begins."""
+    """Return the position in the series at which the slice of a read or version starts."""
     return (unit * UNIT_STEP + residue * RESIDUE_STEP + version * READ_STEP) % MODULUS
 
 
 def version_of(read: int, residue: int) -> int:
-    """Mode tenth: the version of a residue that read k shows."""
+    """Return the version of a residue in the given read (mode tenth)."""
     return (read + RESIDUES - residue) // RESIDUES
 
 
 def read_of(version: int, residue: int) -> int:
-    """Mode tenth: the first read that shows this version of a residue."""
+    """Return the first read that has this version of a residue (mode tenth)."""
     return version * RESIDUES - RESIDUES + residue
 
 
 def registers_of(read: int, *, unit: int, count: int, mode: Mode) -> list[int]:
-    """What read k of a unit shows."""
+    """Return the register values of the given read of a unit."""
     if mode is Mode.ALL:
-        place = place_of(read, unit=unit)
-        return list(SERIES[place : place + count])
-    shown = [0] * count
+        position = place_of(read, unit=unit)
+        return list(SERIES[position : position + count])
+    registers = [0] * count
     for residue in range(min(RESIDUES, count)):
-        place = place_of(version_of(read, residue), unit=unit, residue=residue)
-        own = range(residue, count, RESIDUES)
-        shown[residue::RESIDUES] = SERIES[place : place + len(own)]
-    return shown
+        position = place_of(version_of(read, residue), unit=unit, residue=residue)
+        addresses = range(residue, count, RESIDUES)
+        registers[residue::RESIDUES] = SERIES[position : position + len(addresses)]
+    return registers

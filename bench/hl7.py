@@ -1,7 +1,7 @@
-"""HL7: reading a result message, and the source for MLLP, beside `hl7` (Python) and `@medplum/hl7` (node).
+"""Benchmarks: HL7 parsing and the MLLP source, compared with `hl7` (Python) and `@medplum/hl7` (node).
 
-The gateway stores each message on disk before it answers; the others answer and store nothing. The last row
-is about how evenly devices are read while messages come in.
+The gateway stores each message on disk before acknowledging it; the others store nothing. The last benchmark
+measures how evenly devices are polled while messages arrive.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from tests.drivers.hl7.peer_programs import PEER
 from tests.peers import PEERS
 
 READ: Final = ("MSH-10", "PID-3.1", "PID-5.1", "OBR-4.1", "OBX-5.1")
-ROUNDS: Final = 5  # of which the quickest counts
+ROUNDS: Final = 5  # the fastest round is reported
 SENDERS: Final = 50
 TURNS: Final = 5
 RESULTS: Final = (
@@ -41,7 +41,7 @@ RESULTS: Final = (
         for number in range(1, 21)
     )
 )
-"""A blood count."""
+"""The segments of a blood count result."""
 SITE: Final = """
 version: 1
 gateway: {name: bench}
@@ -60,26 +60,28 @@ scan: {{flat: SCAN}}
 
 
 def reading(plan: Plan) -> Figures:
-    """µs of CPU for a message from its bytes to five fields."""
+    """Measure the CPU time in µs to parse a message and extract five fields."""
     figures = Figures(row="hl7 reading")
     data = (HEAD % 1)[1:] + RESULTS
     text = data.decode()
-    selects = [KIND.select(place) for place in READ]
+    selects = [KIND.select(field_path) for field_path in READ]
 
-    def ours() -> list[str]:
+    def with_gateway() -> list[str]:
         (part,) = KIND.parts(data, "")
         return [str(select(part)) for select in selects]
 
-    def theirs() -> list[str]:
+    def with_hl7() -> list[str]:
         message = hl7.parse(text)
-        return [str(message[f"{one[:3]}.F{one[4:].replace('.', '.R1.C')}"]) for one in READ]
+        return [
+            str(message[f"{field_path[:3]}.F{field_path[4:].replace('.', '.R1.C')}"]) for field_path in READ
+        ]
 
-    figures.wrong = int(ours() != theirs())
+    figures.wrong = int(with_gateway() != with_hl7())
     count = 2000 if plan.window_s > 10 else 500
     our_us, their_us = float("inf"), float("inf")
-    for _ in range(ROUNDS):  # in turn: a busy machine slows both down
-        our_us = min(our_us, _us(ours, count))
-        their_us = min(their_us, _us(theirs, count // 50))
+    for _ in range(ROUNDS):  # alternate, so that a busy machine slows both equally
+        our_us = min(our_us, _us(with_gateway, count))
+        their_us = min(their_us, _us(with_hl7, count // 50))
     figures.extra = {"reading us": our_us, "reading x": their_us / our_us}
     figures.lines.append(
         f"{len(data):,} bytes, {len(READ)} fields: {our_us:.0f} us, hl7 {their_us:,.0f} us "
@@ -89,14 +91,14 @@ def reading(plan: Plan) -> Figures:
 
 
 def _us(work: Callable[[], object], count: int) -> float:
-    began = time.thread_time()
+    started = time.thread_time()
     for _ in range(count):
         work()
-    return (time.thread_time() - began) * 1e6 / count
+    return (time.thread_time() - started) * 1e6 / count
 
 
 def source(folder: Path, plan: Plan) -> Figures:
-    """Messages/s and CPU of each, with 50 senders that wait for their answers."""
+    """Measure messages/s and CPU per message, with 50 senders that each wait for the acknowledgement."""
     if PEERS["hl7-node"].find() is None:
         raise RigError("@medplum/hl7 is missing: script/setup --test installs it, with node and npm")
     shutil.rmtree(folder, ignore_errors=True)
@@ -109,50 +111,51 @@ def source(folder: Path, plan: Plan) -> Figures:
         "medplum": ["node", PEER / "receive.js", "medplum", str(ports["medplum"]), "silent"],
         "hl7": [sys.executable, PEER / "receive.py", "hl7", str(ports["hl7"]), "silent"],
     }
-    found: dict[str, list[tuple[float, float]]] = {name: [] for name in ports}
-    with ExitStack() as ends:
+    results: dict[str, list[tuple[float, float]]] = {name: [] for name in ports}
+    with ExitStack() as stack:
         servers = {
-            name: ends.enter_context(running(name, command, folder=folder))
+            name: stack.enter_context(running(name, command, folder=folder))
             for name, command in commands.items()
         }
         for name, server in servers.items():
             _await(ports[name], server)
-        for _ in range(TURNS):  # in turn: a busy machine slows all of them down
+        for _ in range(TURNS):  # alternate, so that a busy machine slows all equally
             for name, server in servers.items():
-                found[name].append(_answered(server, ports[name], folder, plan, figures))
-    rates = {name: median([rate for rate, _ in turns]) for name, turns in found.items()}
-    cpu_us = {name: median([us for _, us in turns]) for name, turns in found.items()}
+                results[name].append(_answered(server, ports[name], folder, plan, figures))
+    rates = {name: median([rate for rate, _ in turns]) for name, turns in results.items()}
+    cpu_us = {name: median([us for _, us in turns]) for name, turns in results.items()}
     ratios = [
-        ours / theirs for (ours, _), (theirs, _) in zip(found["gateway"], found["medplum"], strict=True)
+        gateway_rate / medplum_rate
+        for (gateway_rate, _), (medplum_rate, _) in zip(results["gateway"], results["medplum"], strict=True)
     ]
     figures.extra = {
         "cpu x": cpu_us["gateway"] / cpu_us["hl7"],
         "medplum x": median(ratios),
         "message us": cpu_us["gateway"],
     }
-    said = [f"{name} {rates[name]:,.0f}/s, {cpu_us[name]:.0f} us CPU each" for name in ports]
+    summaries = [f"{name} {rates[name]:,.0f}/s, {cpu_us[name]:.0f} us CPU each" for name in ports]
     figures.lines.append(
-        f"{said[0]}, on disk; stored nowhere: {said[1]}; {said[2]}; "
-        f"gateway beside medplum {min(ratios):.2f} to {max(ratios):.2f} x"
+        f"{summaries[0]}, on disk; without storing: {summaries[1]}; {summaries[2]}; gateway relative to "
+        f"medplum {min(ratios):.2f} to {max(ratios):.2f} x"
     )
     return figures
 
 
 def _await(port: int, server: Proc) -> None:
-    """Until it listens."""
-    ends = time.monotonic() + READY_S
-    while time.monotonic() < ends:
+    """Wait until the server is listening."""
+    deadline = time.monotonic() + READY_S
+    while time.monotonic() < deadline:
         server.check()
         with suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=5):
             return
         time.sleep(0.05)
-    raise RigError(f"{server.name} does not listen: {server.errors}")
+    raise RigError(f"{server.name} is not listening: {server.errors}")
 
 
 def _answered(server: Proc, port: int, folder: Path, plan: Plan, figures: Figures) -> tuple[float, float]:
-    """Messages/s, and µs of CPU of the server for each."""
-    senders_are: list[str | Path] = [sys.executable, "-m", "bench.hl7_senders", str(port), str(SENDERS)]
-    with running(f"{server.name}-senders", senders_are, folder=folder) as senders:
+    """Return the server's messages/s and its CPU time per message in µs."""
+    senders_command: list[str | Path] = [sys.executable, "-m", "bench.hl7_senders", str(port), str(SENDERS)]
+    with running(f"{server.name}-senders", senders_command, folder=folder) as senders:
         senders.json_line()
         time.sleep(min(plan.settle_s, 1.0))
         first, before = senders.json_line(), server.usage()
@@ -162,16 +165,16 @@ def _answered(server: Proc, port: int, folder: Path, plan: Plan, figures: Figure
     figures.wrong += last["wrong"]
     count = last["answered"] - first["answered"]
     if not count:
-        raise RigError(f"{server.name} answered nothing: {server.errors}")
+        raise RigError(f"{server.name} acknowledged no messages: {server.errors}")
     return count / (after.t_ns - before.t_ns) * 1e9, (after.cpu_s - before.cpu_s) * 1e6 / count
 
 
 def beside_devices(programs: Programs, folder: Path, plan: Plan) -> Figures:
-    """How evenly devices are read, with nothing else to do and while messages come in."""
+    """Measure how evenly devices are polled, when idle and while messages arrive."""
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     figures, port = Figures(row="hl7 beside modbus"), free_port()
-    senders_are: list[str | Path] = [
+    senders_command: list[str | Path] = [
         sys.executable, "-m", "bench.hl7_senders", str(port), "4", str(MESSAGES_PER_S)
     ]  # fmt: skip
     spans: dict[bool, list[Span]] = {False: [], True: []}
@@ -186,9 +189,9 @@ def beside_devices(programs: Programs, folder: Path, plan: Plan) -> Figures:
             _await(port, subject)
             wait_for("values", lambda: load.counters()["registers"] > 0, subject, load.proc)
             time.sleep(plan.settle_s)
-            for _ in range(TURNS):  # in turn: a busy machine slows both down
+            for _ in range(TURNS):  # alternate, so that a busy machine slows both equally
                 spans[False].append(_span(plan))
-                with running("senders", senders_are, folder=folder) as senders:
+                with running("senders", senders_command, folder=folder) as senders:
                     first = senders.json_line()
                     spans[True].append(span := _span(plan))
                     last = senders.json_line()
@@ -198,9 +201,7 @@ def beside_devices(programs: Programs, folder: Path, plan: Plan) -> Figures:
             load.counters()  # flushes its log
             alone, busy = (scan_periods(load.reads_log, spans[is_busy]) for is_busy in (False, True))
     figures.extra = busy.beside(alone)
-    figures.lines.append(
-        f"devices are read every {alone}; with {count / seconds:.0f} messages/s every {busy}"
-    )
+    figures.lines.append(f"scan period {alone}; with {count / seconds:.0f} messages/s: {busy}")
     return figures
 
 

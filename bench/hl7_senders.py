@@ -1,7 +1,7 @@
-"""Senders of HL7 messages, each on its own connection and with one message under way.
+"""HL7 load generator: each sender has its own connection and one message in flight.
 
-`python -m bench.hl7_senders PORT SENDERS [RATE]` prints as JSON what was answered so far, ten times a second.
-With RATE they send so many messages a second at most, all together.
+`python -m bench.hl7_senders PORT SENDERS [RATE]` prints the number of acknowledged messages as JSON ten times
+a second. RATE limits the total number of messages per second.
 """
 
 from __future__ import annotations
@@ -23,43 +23,43 @@ TELL_S = 0.1
 
 
 def main(port: int, count: int, rate: float = 0.0) -> None:
-    """Until it is ended. Raises `ConnectionError` where the server gives up."""
+    """Send messages until terminated. Raises `ConnectionError` if the server closes a connection."""
     senders = [socket.create_connection(("127.0.0.1", port)) for _ in range(count)]
     poll = select.epoll()
-    links = {one.fileno(): one for one in senders}
-    under_way: dict[int, int] = {}
+    links = {sender.fileno(): sender for sender in senders}
+    in_flight: dict[int, int] = {}
     received = dict.fromkeys(links, b"")
-    number = answered = wrong = 0
+    number = acknowledged = mismatches = 0
     for file, link in links.items():
         link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         poll.register(file, select.EPOLLIN)
         number += 1
-        under_way[file] = number
+        in_flight[file] = number
         link.sendall(HEAD % number + REST + END)
-    told = due = time.monotonic()
+    reported_at = due = time.monotonic()
     while True:
         for file, _ in poll.poll():
             link = links[file]
             data = link.recv(65_536)
             if not data:
                 raise ConnectionError("the server closed a connection")
-            answer = received[file] + data
-            if not answer.endswith(END):
-                received[file] = answer
+            response = received[file] + data
+            if not response.endswith(END):
+                received[file] = response
                 continue
             received[file] = b""
-            answered += 1
-            wrong += b"MSA|AA|%d" % under_way[file] not in answer
+            acknowledged += 1
+            mismatches += b"MSA|AA|%d" % in_flight[file] not in response
             number += 1
-            under_way[file] = number
+            in_flight[file] = number
             if rate:
                 due = max(due + 1 / rate, time.monotonic() - 0.1)
                 time.sleep(max(0.0, due - time.monotonic()))
             link.sendall(HEAD % number + REST + END)
         now = time.monotonic()
-        if now - told >= TELL_S:
-            told = now
-            print(json.dumps({"answered": answered, "wrong": wrong}), flush=True)
+        if now - reported_at >= TELL_S:
+            reported_at = now
+            print(json.dumps({"answered": acknowledged, "wrong": mismatches}), flush=True)
 
 
 if __name__ == "__main__":

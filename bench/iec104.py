@@ -1,4 +1,6 @@
-"""IEC 60870-5-104: spontaneous values that the gateway has on disk, beside those that c104 counts."""
+"""Benchmark: the rate at which the gateway stores spontaneous IEC 60870-5-104 values, compared with c104
+counting them.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +18,8 @@ from bench.rig import Proc, RigError, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
 
 POINTS: Final = 10_000
-FEW: Final = 100  # points with which c104 is at its best: it looks for each among all
-PACKED: Final = 30  # M_ME_NC_1 in one ASDU
+FEW: Final = 100  # c104 is fastest with few points, because it searches all of them for each value
+PACKED: Final = 30  # M_ME_NC_1 objects per ASDU
 SITE: Final = """
 version: 1
 gateway: {name: bench}
@@ -33,41 +35,40 @@ devices:
 
 
 class Load(msgspec.Struct, frozen=True):
-    """What the station sends."""
+    """The traffic pattern that the station sends."""
 
-    packed: int  # values in one ASDU
+    packed: int  # values per ASDU
     points: int
 
 
 class Received(msgspec.Struct, frozen=True):
-    """What one client took."""
+    """The value rate, CPU time and memory of one client."""
 
     values_per_s: float
-    cpu_us: float  # for each value
+    cpu_us: float  # per value
     rss_mb: float
 
 
 def client(folder: Path, plan: Plan) -> Figures:
-    """Values/s and the CPU of each against c104 with the same sender, and memory.
+    """Measure values/s, CPU per value and memory, against c104 with the same sender.
 
-    c104 acknowledges what it received. So does the gateway where it is told to; by itself it acknowledges
-    what is on disk, and then a station that sends 12 frames before it waits sets the pace.
+    c104 acknowledges on receipt, and the gateway can be configured to do the same. By default it acknowledges
+    only what is on disk, and the station's window of 12 frames then limits the rate.
     """
     figures = Figures(row="iec104 client")
     for name, packed, points in (("single", 1, FEW), ("single 10k", 1, POINTS), ("packed", PACKED, POINTS)):
         load = Load(packed, points)
-        theirs = _received(folder / f"c104-{name}", plan, load, _c104)
+        c104 = _received(folder / f"c104-{name}", plan, load, _c104)
         quick = _received(folder / f"received-{name}", plan, load, partial(_gateway, "received"))
         safe = _received(folder / f"committed-{name}", plan, load, partial(_gateway, "committed"))
-        figures.extra[f"{name} x"] = quick.values_per_s / theirs.values_per_s
-        figures.extra[f"{name} cpu x"] = theirs.cpu_us / quick.cpu_us
-        figures.extra[f"{name} safe x"] = safe.values_per_s / theirs.values_per_s
+        figures.extra[f"{name} x"] = quick.values_per_s / c104.values_per_s
+        figures.extra[f"{name} cpu x"] = c104.cpu_us / quick.cpu_us
+        figures.extra[f"{name} safe x"] = safe.values_per_s / c104.values_per_s
         figures.rss_mb = max(safe.rss_mb, figures.rss_mb or 0.0)
         figures.lines.append(
-            f"{packed} in an ASDU, {points:,} points: {quick.values_per_s:,.0f} values/s, "
-            f"{quick.cpu_us:.1f} us CPU; acknowledged once on disk {safe.values_per_s:,.0f}/s, "
-            f"{safe.cpu_us:.1f} us, {safe.rss_mb:.0f} MB; c104 {theirs.values_per_s:,.0f}/s in a callback, "
-            f"{theirs.cpu_us:.1f} us"
+            f"{packed} per ASDU, {points:,} points: {quick.values_per_s:,.0f} values/s, {quick.cpu_us:.1f} "
+            f"us CPU; acknowledged once on disk {safe.values_per_s:,.0f}/s, {safe.cpu_us:.1f} "
+            f"us, {safe.rss_mb:.0f} MB; c104 {c104.values_per_s:,.0f}/s in a callback, {c104.cpu_us:.1f} us"
         )
     return figures
 
@@ -95,7 +96,10 @@ def _received(
 
 
 def _counter(station: Proc, client: Proc, *, is_counting: bool) -> Callable[[], tuple[int, int]]:
-    """Values and when: c104 acknowledges before its callback ran, so it counts itself."""
+    """Return a function that gives the value count and its time.
+
+    c104 acknowledges before its callback has run, so its own count is used instead of the station's.
+    """
     if is_counting:
         return lambda: (client.json_line()["values"], client.json_line()["t_ns"])
     return lambda: (station.json_line()["acknowledged"], station.json_line()["t_ns"])

@@ -1,8 +1,10 @@
-"""c104 as a client that counts values in a callback, in a process of its own: it wraps a GPL library.
+"""A c104 client that counts values in a callback.
 
-python -m bench.iec104_c104 PORT
+It runs as a separate process because it wraps a GPL library.
 
-Annotations are real ones here, for c104 compares them.
+    python -m bench.iec104_c104 PORT
+
+Annotations are not postponed in this module, because c104 inspects them.
 """
 
 import json
@@ -17,11 +19,11 @@ SILENT_S = 3.0
 
 
 def on_value(
-    point: c104.Point,  # noqa: ARG001 - c104 wants these names
+    point: c104.Point,  # noqa: ARG001 - c104 requires these names
     previous_info: c104.Information,  # noqa: ARG001 - as above
     message: c104.IncomingMessage,  # noqa: ARG001 - as above
 ) -> c104.ResponseState:
-    """One more."""
+    """Count one value."""
     COUNT[0] += 1
     return c104.ResponseState.SUCCESS
 
@@ -32,19 +34,19 @@ def on_new_point(
     io_address: int,
     point_type: c104.Type,
 ) -> None:
-    """Take whatever comes."""
+    """Add any unknown point and count its values."""
     point = station.add_point(io_address=io_address, type=point_type)
     if point is not None:
         point.on_receive(callable=on_value)
 
 
 def main() -> None:
-    """Until ended."""
+    """Connect and print the value count until terminated."""
     client = c104.Client()
     client.on_new_point(callable=on_new_point)
     connection = client.add_connection(ip="127.0.0.1", port=int(sys.argv[1]), init=c104.Init.NONE)
     if connection is None:
-        raise SystemExit("c104 takes no such connection")
+        raise SystemExit("c104 rejected the connection settings")
     connection.add_station(common_address=47)
     client.start()
     began_s = time.monotonic()
@@ -52,7 +54,7 @@ def main() -> None:
         time.sleep(0.1)
         if (
             not COUNT[0] and time.monotonic() - began_s > SILENT_S
-        ):  # every other start it hears nothing at all
+        ):  # c104 receives nothing on about every second start, so restart it
             os.execv(sys.executable, [sys.executable, "-m", "bench.iec104_c104", *sys.argv[1:]])
         sys.stdout.write(json.dumps({"values": COUNT[0], "t_ns": time.monotonic_ns()}) + "\n")
         sys.stdout.flush()

@@ -1,6 +1,8 @@
-"""c104 as a server that tells of one value after another, in a process of its own: it wraps a GPL library.
+"""A c104 server that transmits values continuously.
 
-python -m bench.iec104_c104_server PORT
+It runs as a separate process because it wraps a GPL library.
+
+    python -m bench.iec104_c104_server PORT
 """
 
 import sys
@@ -8,18 +10,18 @@ import time
 
 import c104
 
-BURST = 200  # then its thread gets a moment: what does not fit its queue is dropped silently
+BURST = 200  # then pause for its thread: values that do not fit its queue are dropped silently
 
 
 def main() -> None:
-    """Until ended."""
+    """Transmit values until terminated."""
     server = c104.Server(ip="127.0.0.1", port=int(sys.argv[1]), tick_rate_ms=50)
     station = server.add_station(common_address=47)
     if station is None:
-        raise SystemExit("c104 takes no such station")
+        raise SystemExit("c104 could not add the station")
     point = station.add_point(io_address=1, type=c104.Type.M_ME_TF_1)
     if point is None:
-        raise SystemExit("c104 takes no such point")
+        raise SystemExit("c104 could not add the point")
     server.start()
     number = 0
     while True:

@@ -1,8 +1,8 @@
-"""A control centre that counts the objects it is told of and acknowledges them, and checks nothing but that.
+"""A minimal IEC 104 control centre that counts and acknowledges objects without checking their content.
 
-python -m bench.iec104_centre PORT
+    python -m bench.iec104_centre PORT
 
-Prints ten times a second how many came.
+It prints the number of objects received ten times a second.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ import msgspec
 
 from gateway.aio.loop import run
 
-W: Final = 8  # acknowledge after so many frames, as the standard proposes
+W: Final = 8  # acknowledge after this many frames, as the standard recommends
 EVERY_S: Final = 0.1
 STARTDT: Final = bytes((0x68, 4, 0x07, 0, 0, 0))
 _CONFIRMED: Final = {0x43: 0x83}  # TESTFR
 
 
 class Centre(asyncio.Protocol):
-    """One connection."""
+    """The control centre's side of one connection."""
 
     def __init__(self) -> None:
         self.values = 0
@@ -31,7 +31,7 @@ class Centre(asyncio.Protocol):
         self._frames = self._told = 0
 
     def connection_made(self, transport: Any) -> None:
-        """Ask for everything."""
+        """Start data transfer with STARTDT."""
         self._transport = transport
         transport.write(STARTDT)
 
@@ -53,7 +53,7 @@ class Centre(asyncio.Protocol):
 
 
 async def main() -> None:
-    """Until ended."""
+    """Connect and print the object count until terminated."""
     _, centre = await asyncio.get_running_loop().create_connection(Centre, "127.0.0.1", int(sys.argv[1]))
     while True:
         await asyncio.sleep(EVERY_S)

@@ -1,4 +1,6 @@
-"""The IEC 60870-5-104 server: events that one control centre is told of, beside those of c104's server."""
+"""Benchmark: the event rate of the gateway's IEC 60870-5-104 server to one control centre, compared with
+c104's.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ from bench.rig import Proc, Programs, plant, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
 from gateway.features.demo.ports import free_port
 
-REGISTERS: Final = 100  # of one device, all of them changing all the time
+REGISTERS: Final = 100  # per device; all change with every read
 POINTS: Final = 10_000
 CENTRE: Final = "bench.iec104_centre"
 SITE: Final = """
@@ -35,7 +37,7 @@ EXPOSE: Final = """\
 
 
 def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
-    """Events/s, CPU of each, and memory, with a control centre that only counts."""
+    """Measure events/s, CPU per event and memory, with a control centre that only counts."""
     figures = Figures(row="iec104 server")
     folder = folder / "iec104-server"
     shutil.rmtree(folder, ignore_errors=True)
@@ -44,7 +46,7 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
     with running(
         "c104", [sys.executable, "-m", "bench.iec104_c104_server", str(port)], folder=folder
     ) as subject:
-        theirs, their_cpu, _ = told(CENTRE, subject, port, folder, plan)
+        c104_rate, their_cpu, _ = told(CENTRE, subject, port, folder, plan)
     rates = {}
     for name, count, scan in (("gateway", REGISTERS, "continuous"), (f"{POINTS:,} points", POINTS, "5s")):
         with plant(
@@ -72,19 +74,23 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
             ]
             with running("subject", [*command, "--state", folder / name / "state"], folder=folder) as subject:
                 rates[name] = told(CENTRE, subject, port, folder, plan)
-    ours, our_cpu, _ = rates["gateway"]
+    gateway_rate, our_cpu, _ = rates["gateway"]
     figures.rss_mb = rates[f"{POINTS:,} points"][2]
-    figures.extra = {"server x": ours / theirs, "server us": our_cpu}
+    figures.extra = {"server x": gateway_rate / c104_rate, "server us": our_cpu}
     figures.lines.append(
-        f"gateway {ours:,.0f} events/s from registers through its journal, {our_cpu:.1f} us CPU each, "
-        f"{figures.rss_mb:.0f} MB with {POINTS:,} points; c104 {theirs:,.0f}/s from a loop, "
-        f"{their_cpu:.1f} us: {ours / theirs:.1f} x"
+        f"gateway {gateway_rate:,.0f} events/s from registers through its journal, {our_cpu:.1f} us "
+        "CPU each, "
+        f"{figures.rss_mb:.0f} MB with {POINTS:,} points; c104 {c104_rate:,.0f}/s from a loop, "
+        f"{their_cpu:.1f} us: {gateway_rate / c104_rate:.1f} x"
     )
     return figures
 
 
 def told(module: str, subject: Proc, port: int, folder: Path, plan: Plan) -> tuple[float, float, float]:
-    """(events/s, CPU of each in us, MB) of a server. `module`: the client that counts."""
+    """Return a server's events/s, CPU per event in µs, and RSS in MB.
+
+    `module` is the client that counts the events.
+    """
     wait_for("the server", lambda: _listens(port), subject)
     with running("centre", [sys.executable, "-m", module, str(port)], folder=folder) as centre:
         wait_for("the first events", lambda: centre.json_line()["values"] > 0, subject, centre)
@@ -104,7 +110,10 @@ def _listens(port: int) -> bool:
 
 
 def site_of(head: str, expose: str, folder: Path, *, plc: int, port: int, devices: int, scan: str) -> Path:
-    """A configuration with so many devices of `REGISTERS` each; `expose`: the entry, up to the points."""
+    """Write a configuration with `devices` devices of `REGISTERS` registers each.
+
+    `expose` is the body of its `expose` section.
+    """
     site = folder / "site"
     site.mkdir(parents=True)
     tags = "".join(

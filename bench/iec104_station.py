@@ -1,9 +1,9 @@
-"""A controlled station that sends M_ME_NC_1 as fast as it is acknowledged, and checks nothing but that.
+"""An IEC 104 controlled station that sends M_ME_NC_1 as fast as it is acknowledged, and checks nothing else.
 
     python -m bench.iec104_station POINTS PACKED
 
-PACKED: objects in one ASDU, 1 to 30. Answers interrogations with a confirmation and an end. Prints its port,
-then ten times a second how many values were acknowledged.
+PACKED is the number of objects per ASDU, 1 to 30. Interrogations get only a confirmation and a termination.
+The program prints its port, then the number of acknowledged values ten times a second.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import msgspec
 
 from gateway.aio.loop import run
 
-K: Final = 12  # frames without acknowledgement, as the standard proposes
+K: Final = 12  # maximum number of unacknowledged frames, as the standard recommends
 STATION: Final = 47
 _HEAD: Final = struct.Struct("<BBHH").pack
 EVERY_S: Final = 0.1
@@ -27,41 +27,44 @@ _CONFIRMED: Final = {0x07: 0x0B, 0x13: 0x23, 0x43: 0x83}  # STARTDT, STOPDT, TES
 
 
 class Counts(msgspec.Struct):
-    """So far."""
+    """The running totals that the station prints."""
 
     port: int = 0
-    acknowledged: int = 0  # values
+    acknowledged: int = 0  # number of acknowledged values
     connections: int = 0
     t_ns: int = 0
 
 
 def asdus(points: int, packed: int) -> list[bytes]:
-    """Made once, so that the sender is not what is measured: all points in turn, each with its address."""
-    found = []
+    """Build ASDUs that cover all points.
+
+    They are built in advance so that the sender is not the bottleneck.
+    """
+    encoded = []
     for first in range(1, points + 1, packed):
         rows = [struct.pack("<HBfB", at & 0xFFFF, at >> 16, at, 0) for at in range(first, first + packed)]
-        found.append(struct.pack("<BBBBH", 13, packed, 3, 0, STATION) + b"".join(rows))
-    return found
+        encoded.append(struct.pack("<BBBBH", 13, packed, 3, 0, STATION) + b"".join(rows))
+    return encoded
 
 
 class Station(asyncio.Protocol):
-    """One connection."""
+    """The station's side of one connection."""
 
     def __init__(self, counts: Counts, points: int, packed: int) -> None:
         self._counts, self._packed = counts, packed
         self._rest = b""
         self._sent = self._confirmed = self._received = 0
-        self._next = 0  # of the ASDUs, which come round
+        self._next = 0  # index of the next ASDU; wraps around
         self._asdus = asdus(points, packed)
         self._started = False
 
     def connection_made(self, transport: Any) -> None:
-        """Wait for STARTDT."""
+        """Count the connection. Nothing is sent until STARTDT arrives."""
         self._transport = transport
         self._counts.connections += 1
 
     def data_received(self, data: bytes) -> None:
-        """Frames of any kind."""
+        """Handle the received frames, then fill the send window."""
         data = self._rest + data
         while len(data) > 1 and len(data) >= 2 + data[1]:
             frame, data = data[: 2 + data[1]], data[2 + data[1] :]
@@ -110,7 +113,7 @@ class Station(asyncio.Protocol):
 
 
 async def serve(points: int, packed: int) -> None:
-    """Until ended."""
+    """Serve clients and print the totals until terminated."""
     counts = Counts()
     server = await asyncio.get_running_loop().create_server(
         lambda: Station(counts, points, packed), "127.0.0.1", 0

@@ -1,7 +1,9 @@
-"""What durability costs: commits beside the bare disk and SQLite, CPU of a record, replay to who takes all.
+"""Benchmark: the cost of durability.
 
-`python -m bench.journal [--directory DIR] [--seconds 2]` for a table of its own; the rows of `script/bench`
-use the same functions.
+Measures commits against the raw disk and SQLite, CPU per record, and replay.
+
+`python -m bench.journal [--directory DIR] [--seconds 2]` prints its own table; the rows of `script/bench` use
+the same functions.
 """
 
 from __future__ import annotations
@@ -43,40 +45,40 @@ from gateway.runtime.store import Store
 N = Priority.NORMAL
 UNITS = 100
 POINTS = 100
-READS = 400  # different ones; then they begin anew
-SLICE = 10  # groups one behind the other
+READS = 400  # number of distinct reads before they repeat
+SLICE = 10  # consecutive groups per pipelined sample
 Calls = queue.SimpleQueue[Callable[[], None]]
 
 
 class Took(msgspec.Struct, frozen=True):
-    """Microseconds of each commit of some batches, taken in turns on the same disk."""
+    """Commit latencies in µs for groups of `together` batches, measured alternately on the same disk."""
 
     together: int
-    bare: list[float]  # write and fdatasync of as many bytes
-    ours: list[float]  # first append until the owner knows that it is durable
-    sqlite: list[float]  # WAL, synchronous FULL, a row for each batch
-    stream_bare: list[float]  # a group, where one follows the other: mean of a slice of them
-    stream_ours: list[float]  # the next group is appended while one is on its way to the disk
+    bare: list[float]  # write and fdatasync of the same number of bytes
+    ours: list[float]  # journal: from the first append until the caller knows that it is durable
+    sqlite: list[float]  # WAL, synchronous FULL, one row per batch
+    stream_bare: list[float]  # raw disk with consecutive groups: mean time per group of each sample
+    stream_ours: list[float]  # journal, appending the next group while the previous one is being written
 
     @property
     def ratio(self) -> float:
-        """Ours to bare where groups follow each other: the median slice of each."""
+        """The median time of the journal divided by that of the raw disk, for consecutive groups."""
         return percentile(self.stream_ours, 0.5) / percentile(self.stream_bare, 0.5)
 
 
 class Cpu(msgspec.Struct, frozen=True):
-    """Microseconds of CPU for each batch of 100 points; `size` in bytes."""
+    """The CPU time in µs per batch of 100 points. `size` is the encoded size in bytes."""
 
     size: int
-    append: float  # the loop's thread
-    whole: float  # all threads, until it is durable
+    append: float  # on the event loop's thread
+    whole: float  # on all threads, until the batch is durable
     encode: float
     decode: float
     read: float
 
 
 class Replayed(msgspec.Struct, frozen=True):
-    """A backlog, from its segments to ready messages, every one taken at once and acknowledged."""
+    """The result of replaying a backlog from segments to ready messages, each acknowledged immediately."""
 
     points: int
     cpu_s: float
@@ -84,25 +86,25 @@ class Replayed(msgspec.Struct, frozen=True):
 
     @property
     def points_per_s(self) -> float:
-        """Of one core."""
+        """The replay rate on one core."""
         return self.points / self.cpu_s
 
 
 def percentile(samples: Sequence[float], share: float) -> float:
-    """Nearest rank."""
+    """Return a percentile by the nearest-rank method."""
     return sorted(samples)[min(len(samples) - 1, int(len(samples) * share))]
 
 
 def site(folder: Path, **changes: Any) -> Compiled:
-    """The site of the rows, compiled."""
+    """Write and compile the site configuration that the benchmarks use."""
     spec = SiteSpec(devices=UNITS, registers=POINTS, scan="continuous", topics=Topics.DEVICE, **changes)
     return compile_site(load(write_site(folder, spec, modbus_ports=[1502], mqtt_port=1883), kinds()))
 
 
 def scans(layouts: Sequence[Layout], epoch: int, count: int, *, first_seq: int = 1) -> Iterator[Batch]:
-    """Scans as the plant would have served them, one unit after the other."""
+    """Yield batches as the plant would have served them, one unit after another."""
     by_unit = {int(layout.device[3:]): layout for layout in layouts if layout.scan == "flat"}
-    shown = {
+    registers = {
         (unit, read): tuple(registers_of(read, unit=unit, count=POINTS, mode=Mode.ALL))
         for unit in by_unit
         for read in range(1, READS + 1)
@@ -111,42 +113,51 @@ def scans(layouts: Sequence[Layout], epoch: int, count: int, *, first_seq: int =
     for number in range(count):
         unit, read = units[number % len(units)], number // len(units) % READS + 1
         yield Batch(
-            layout=by_unit[unit], values=shown[unit, read], received_ns=time.time_ns(),
+            layout=by_unit[unit], values=registers[unit, read], received_ns=time.time_ns(),
             monotonic_ns=time.monotonic_ns(), epoch=epoch, seq=first_seq + number,
         )  # fmt: skip
 
 
 def is_true(values: Sequence[object]) -> bool:
-    """Whether they are what a unit shows at some read."""
-    place = PLACE.get(values[0]) if isinstance(values[0], int) else None
-    return place is not None and len(values) == POINTS and tuple(values) == SERIES[place : place + POINTS]
+    """Return whether `values` are the registers of some read of a unit."""
+    position = PLACE.get(values[0]) if isinstance(values[0], int) else None
+    return (
+        position is not None
+        and len(values) == POINTS
+        and tuple(values) == SERIES[position : position + POINTS]
+    )
 
 
 @contextmanager
 def opened(folder: Path, **settings: Any) -> Iterator[tuple[Journal, Cursor, Calls, Compiled]]:
-    """A journal by itself, with the cursor of the site's rule and the calls its threads ask for."""
+    """Open a standalone journal.
+
+    Yield it with the cursor of the site's rule, its callback queue and the compiled site.
+    """
     calls: Calls = queue.SimpleQueue()
     compiled = site(folder / "site")
     (rule,) = compiled.site.publish
-    made = Journal(
+    journal = Journal(
         folder / "journal", filesystem=RealFileSystem(), lanes=(N,), settings=JournalSettings(**settings),
         config_version="bench", notify=calls.put, clock=SystemClock(),
     )  # fmt: skip
-    made.register(compiled.layouts)
-    made.open()
+    journal.register(compiled.layouts)
+    journal.open()
     name = stream_name(rule)
-    cursor = made.cursor(
+    cursor = journal.cursor(
         name, lane=N, streams=frozenset({name}), keep_ns=1 << 62, max_bytes=1 << 40, full=OverflowPolicy.BLOCK
     )
     try:
-        yield made, cursor, calls, compiled
+        yield journal, cursor, calls, compiled
     finally:
-        made.close()
+        journal.close()
 
 
 def commits(folder: Path, *, together: int, seconds: float) -> Took:
-    """Taken in turns, because what else the disk does changes from second to second."""
-    took = Took(together, [], [], [], [], [])
+    """Measure commit latencies, alternating between the variants because other disk activity varies by the
+    second.
+    """
+    times = Took(together, [], [], [], [], [])
     with opened(folder, commit_interval_ms=0) as (store, cursor, calls, compiled):
         stream = cursor.name
         ready = list(scans(compiled.layouts, store.epoch, together))
@@ -162,7 +173,7 @@ def commits(folder: Path, *, together: int, seconds: float) -> Took:
             start = time.perf_counter()
             os.write(descriptor, data)
             os.fdatasync(descriptor)
-            took.bare.append((time.perf_counter() - start) * 1e6)
+            times.bare.append((time.perf_counter() - start) * 1e6)
             start = time.perf_counter()
             for batch in ready:
                 seq += 1
@@ -170,7 +181,7 @@ def commits(folder: Path, *, together: int, seconds: float) -> Took:
                 receipt = store.append(batch, lane=N, stream=stream)
             while not receipt.is_committed():
                 calls.get()()
-            took.ours.append((time.perf_counter() - start) * 1e6)
+            times.ours.append((time.perf_counter() - start) * 1e6)
             start = time.perf_counter()
             database.execute("BEGIN")
             database.executemany(
@@ -178,12 +189,12 @@ def commits(folder: Path, *, together: int, seconds: float) -> Took:
                 [(batch.received_ns, codec.encode_batch(batch, b"abcd")) for batch in ready],
             )
             database.execute("COMMIT")
-            took.sqlite.append((time.perf_counter() - start) * 1e6)
+            times.sqlite.append((time.perf_counter() - start) * 1e6)
             start = time.perf_counter()
             for _ in range(SLICE):
                 os.write(descriptor, data)
                 os.fdatasync(descriptor)
-            took.stream_bare.append((time.perf_counter() - start) * 1e6 / SLICE)
+            times.stream_bare.append((time.perf_counter() - start) * 1e6 / SLICE)
             start, before = time.perf_counter(), receipt
             for _ in range(SLICE):
                 for batch in ready:
@@ -195,23 +206,23 @@ def commits(folder: Path, *, together: int, seconds: float) -> Took:
                 before = receipt
             while not receipt.is_committed():
                 calls.get()()
-            took.stream_ours.append((time.perf_counter() - start) * 1e6 / SLICE)
+            times.stream_ours.append((time.perf_counter() - start) * 1e6 / SLICE)
         database.close()
         os.close(descriptor)
-    return took
+    return times
 
 
 def cpu(folder: Path, *, count: int = 20_000) -> Cpu:
-    """Append, encode, write, sync, report, read back."""
+    """Measure the CPU time to append, encode, write, sync, acknowledge and read back a batch."""
     with opened(folder, buffer_bytes_max=1 << 30) as (store, cursor, calls, compiled):
         batches = list(scans(compiled.layouts, store.epoch, count))
-        owner, whole = time.thread_time(), time.process_time()
+        owner, process_start = time.thread_time(), time.process_time()
         for batch in batches:
             receipt = store.append(batch, lane=N, stream=cursor.name)
         append_s = time.thread_time() - owner
         while not receipt.is_committed():
             calls.get()()
-        whole_s = time.process_time() - whole
+        whole_s = time.process_time() - process_start
         start = time.process_time()
         bodies = [codec.encode_batch(batch, b"abcd") for batch in batches]
         encode_s = time.process_time() - start
@@ -235,21 +246,23 @@ def cpu(folder: Path, *, count: int = 20_000) -> Cpu:
 
 
 class _Now:
-    """A worker that has done it already: everything on one core."""
+    """A worker that runs each job synchronously, so that everything uses one core."""
 
     def submit(
         self, work: Callable[[], Any], *, done: Callable[[Any], None], failed: Callable[[BaseException], None]
     ) -> None:
         try:
             result = work()
-        except Exception as error:  # noqa: BLE001 - handed on, as a thread does
+        except Exception as error:  # noqa: BLE001 - passed to `failed`, as a worker thread does
             failed(error)
         else:
             done(result)
 
 
 def replay(folder: Path, *, count: int = 20_000) -> Replayed:
-    """Journal, outbox, translation and cursor as shipped; in the uplink's place somebody who takes all."""
+    """Replay a backlog through the real journal, outbox, translation and cursor, acknowledging every entry
+    without an uplink.
+    """
     with opened(folder, buffer_bytes_max=1 << 30) as (store, cursor, calls, compiled):
         for batch in scans(compiled.layouts, store.epoch, count):
             receipt = store.append(batch, lane=N, stream=cursor.name)
@@ -263,19 +276,19 @@ def replay(folder: Path, *, count: int = 20_000) -> Replayed:
         )  # fmt: skip
         outbox.online()
         routes = RuleCompiler(compiled.site).routes
-        taken: list[bytes] = []
+        payloads: list[bytes] = []
         start = time.process_time()
         while outbox.is_behind:
             entry = outbox.take()
             if entry is None:
                 continue
             for route in routes(entry.stream, entry.batch.layout):
-                taken += [payload for _topic, payload in route.messages(entry.batch, historical=True)]
+                payloads += [payload for _topic, payload in route.messages(entry.batch, historical=True)]
             entry.acknowledge()
         cpu_s = time.process_time() - start
-        assert cursor.low >= end, "something was left behind"
-    wrong = sum(not is_true(list(msgspec.json.decode(payload)["v"].values())) for payload in taken)
-    return Replayed(POINTS * len(taken), cpu_s, wrong + abs(count - len(taken)))
+        assert cursor.low >= end, "some records were not replayed"
+    mismatches = sum(not is_true(list(msgspec.json.decode(payload)["v"].values())) for payload in payloads)
+    return Replayed(POINTS * len(payloads), cpu_s, mismatches + abs(count - len(payloads)))
 
 
 def _raise(error: BaseException) -> None:
@@ -283,9 +296,9 @@ def _raise(error: BaseException) -> None:
 
 
 def fill(config: Path, state: Path, *, size_bytes: int) -> tuple[int, int]:
-    """Leave so much backlog for the site in `config` as a gateway whose broker was away.
+    """Write a backlog of `size_bytes` for the site in `config`, as after a broker outage.
 
-    How many records, and their epoch.
+    Return the number of records and their epoch.
     """
     calls: Calls = queue.SimpleQueue()
     compiled = compile_site(load(config, kinds()))
@@ -319,29 +332,32 @@ def _size(store: Store) -> int:
     return sum(lane.size_bytes for lane in store.journal.stats().lanes)
 
 
-def lines(took: Took) -> list[str]:
-    """For people."""
-    said = []
+def lines(times: Took) -> list[str]:
+    """Format commit latencies as report lines."""
+    report = []
     for name, share in (("p50", 0.5), ("p99", 0.99)):
-        bare, ours, sqlite = (percentile(each, share) for each in (took.bare, took.ours, took.sqlite))
-        said.append(
-            f"{took.together:2} a commit, one at a time, {name} of {len(took.bare)}: bare {bare:,.0f} us, "
-            f"journal {ours:,.0f} us ({ours / bare:.2f} x), SQLite {sqlite:,.0f} us ({sqlite / bare:.2f} x)"
+        bare, journal_us, sqlite = (
+            percentile(samples, share) for samples in (times.bare, times.ours, times.sqlite)
         )
-    stream = percentile(took.stream_ours, 0.5)
-    said.append(
-        f"{took.together:2} a commit, in a row: bare {percentile(took.stream_bare, 0.5):,.0f} us, "
-        f"journal {stream:,.0f} us ({took.ratio:.2f} x), {stream / took.together:.1f} us a batch, "
-        f"{took.together / stream * 1e6:,.0f} batches/s"
+        report.append(
+            f"{times.together:2} per commit, one at a time, {name} of {len(times.bare)}: bare {bare:,.0f} "
+            f"us, journal {journal_us:,.0f} us ({journal_us / bare:.2f} x), SQLite {sqlite:,.0f} us "
+            f"({sqlite / bare:.2f} x)"
+        )
+    stream = percentile(times.stream_ours, 0.5)
+    report.append(
+        f"{times.together:2} per commit, pipelined: bare {percentile(times.stream_bare, 0.5):,.0f} us, "
+        f"journal {stream:,.0f} us ({times.ratio:.2f} x), {stream / times.together:.1f} us per "
+        f"batch, {times.together / stream * 1e6:,.0f} batches/s"
     )
-    return said
+    return report
 
 
 def main() -> None:
-    """All of it, on one disk."""
+    """Run all journal benchmarks on one disk and print the results."""
     parser = argparse.ArgumentParser(prog="python -m bench.journal", description=__doc__)
-    parser.add_argument("--directory", type=Path, default=None, help="on the disk to measure")
-    parser.add_argument("--seconds", type=float, default=2.0, help="for each figure")
+    parser.add_argument("--directory", type=Path, default=None, help="a directory on the disk to measure")
+    parser.add_argument("--seconds", type=float, default=2.0, help="duration of each measurement")
     options = parser.parse_args()
     folder = Path(tempfile.mkdtemp(prefix="gateway-bench-journal-", dir=options.directory))
     try:
@@ -352,12 +368,12 @@ def main() -> None:
             )
         used = cpu(folder / "cpu")
         print(
-            f"CPU of a batch of {POINTS} points, {used.size} bytes: append {used.append:.2f} us, "
-            f"with the writer's {used.whole:.2f} us (encode {used.encode:.2f}), read {used.read:.2f} us "
+            f"CPU for a batch of {POINTS} points, {used.size} bytes: append {used.append:.2f} us, including "
+            f"the writer thread {used.whole:.2f} us (encode {used.encode:.2f}), read {used.read:.2f} us "
             f"(decode {used.decode:.2f})"
         )
         done = replay(folder / "replay")
-        print(f"replay to ready messages: {done.points_per_s:,.0f} points/s of one core, {done.wrong} wrong")
+        print(f"replay to ready messages: {done.points_per_s:,.0f} points/s on one core, {done.wrong} wrong")
     finally:
         shutil.rmtree(folder)
 

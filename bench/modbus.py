@@ -1,4 +1,4 @@
-"""Rows about Modbus, by CPU time: client, decoding, server and RTU framing, beside pymodbus."""
+"""Modbus benchmarks by CPU time: client, decoding, server and RTU framing, compared with pymodbus."""
 
 from __future__ import annotations
 
@@ -35,37 +35,45 @@ from gateway.pipeline.flow.report import Reporter, ReportPolicy
 
 REGISTERS: Final = 120
 CLIENTS: Final = 16
-ROUNDS: Final = 3  # of which the best counts: others use the caches of this machine meanwhile
-CHUNK: Final = 4096  # bytes that a framer is fed at once
+ROUNDS: Final = 3  # the best round is reported, because other processes share the CPU caches
+CHUNK: Final = 4096  # bytes fed to the framer at once
 
 
 def client(programs: Programs, folder: Path, plan: Plan) -> Figures:
-    """CPU of a read of 120 registers: ours, a bare protocol's, pymodbus'."""
+    """Measure the CPU time per read of 120 registers for the gateway, a bare protocol and pymodbus."""
     reads = 20_000 if plan.window_s > 10 else 4_000
     used: dict[str, float] = {}
     figures = Figures(row="modbus client")
-    for who in ("raw", "gateway", "gateway-8", "pymodbus", "pymodbus-asyncio") * ROUNDS:
-        with plant(programs, _fresh(folder / who), mode=Mode.ALL, units=8, registers=REGISTERS, ports=1,
+    for client_name in ("raw", "gateway", "gateway-8", "pymodbus", "pymodbus-asyncio") * ROUNDS:
+        with plant(programs, _fresh(folder / client_name), mode=Mode.ALL, units=8, registers=REGISTERS, ports=1,
                    logs_reads=False) as load:  # fmt: skip
-            command = [sys.executable, "-m", "bench.modbus_client", who, load.ports[0], reads, REGISTERS]
+            command = [
+                sys.executable,
+                "-m",
+                "bench.modbus_client",
+                client_name,
+                load.ports[0],
+                reads,
+                REGISTERS,
+            ]
             done = subprocess.run(
                 list(map(str, command)), capture_output=True, text=True, check=False, cwd=ROOT, timeout=300
             )
         if done.returncode:
-            raise RigError(f"client {who}: {done.stderr[-2000:]}")
-        said = msgspec.json.decode(done.stdout)
-        used[who] = min(said["us"], used.get(who, said["us"]))
-        figures.wrong += said["wrong"]
+            raise RigError(f"client {client_name}: {done.stderr[-2000:]}")
+        result = msgspec.json.decode(done.stdout)
+        used[client_name] = min(result["us"], used.get(client_name, result["us"]))
+        figures.wrong += result["wrong"]
     figures.extra = {
         "client us": used["gateway"],
         "pymodbus x": used["pymodbus"] / used["gateway"],
         "pymodbus 8 x": used["pymodbus"] / used["gateway-8"],
     }
     figures.lines.append(
-        f"CPU of a read of {REGISTERS} registers, {reads:,} one by one: gateway {used['gateway']:.1f} us, "
-        f"bare protocol {used['raw']:.1f} us, pymodbus {used['pymodbus']:.1f} us "
+        f"CPU per read of {REGISTERS} registers, {reads:,} sequential reads: gateway {used['gateway']:.1f} "
+        f"us, bare protocol {used['raw']:.1f} us, pymodbus {used['pymodbus']:.1f} us "
         f"({figures.extra['pymodbus x']:.1f} x), on asyncio's loop {used['pymodbus-asyncio']:.1f} us; "
-        f"gateway with 8 devices behind a connection {used['gateway-8']:.1f} us "
+        f"gateway with 8 devices on one connection {used['gateway-8']:.1f} us "
         f"({figures.extra['pymodbus 8 x']:.1f} x)"
     )
     return figures
@@ -75,22 +83,24 @@ def client(programs: Programs, folder: Path, plan: Plan) -> Figures:
 
 
 def decoding(_folder: Path, plan: Plan) -> Figures:
-    """From an answer's bytes to what is reported: unchanged, and moving within the deadband after scaling."""
+    """Measure decoding from response bytes to reported values: unchanged, and scaled values that change
+    within the deadband.
+    """
     rounds = 20_000 if plan.window_s > 10 else 4_000
     figures = Figures(row="modbus decode")
     for name, key, scale, deadband, moves in (
         ("unchanged", "unchanged us", None, 0.0, False),
         ("all changing within their deadband, scaled", "scaled us", Scale.from_factor(0.1), 50.0, True),
     ):
-        took = [_decode(rounds, scale=scale, deadband=deadband, moves=moves) for _ in range(ROUNDS)]
-        us = figures.extra[key] = min(us for us, _ in took)
-        figures.wrong += sum(wrong for _, wrong in took)
-        figures.lines.append(f"{name}: {us:.3f} us a tag, {rounds:,} answers of {REGISTERS} tags")
+        results = [_decode(rounds, scale=scale, deadband=deadband, moves=moves) for _ in range(ROUNDS)]
+        us = figures.extra[key] = min(us for us, _ in results)
+        figures.wrong += sum(mismatches for _, mismatches in results)
+        figures.lines.append(f"{name}: {us:.3f} us per tag, {rounds:,} responses of {REGISTERS} tags")
     return figures
 
 
 def _decode(rounds: int, *, scale: Scale | None, deadband: float, moves: bool) -> tuple[float, int]:
-    """µs per tag, and wrong ones."""
+    """Return the CPU time per tag in µs, and the number of wrong results."""
     span = range(REGISTERS)
     fields = [Field(type=DataType.UINT16, start=at, scale=scale) for at in span]
     kind = ValueType.INT if scale is None else ValueType.FLOAT
@@ -103,27 +113,29 @@ def _decode(rounds: int, *, scale: Scale | None, deadband: float, moves: bool) -
     assembly.set_blocks([read], missing={})
     form = struct.Struct(f">{REGISTERS}H")
     base = [1000 + value % 60_000 for value in registers_of(1, unit=1, count=REGISTERS, mode=Mode.ALL)]
-    shown = [[value + number * moves for value in base] for number in range(100)]
-    answers = [form.pack(*words) for words in shown]
-    told, wrong = 0, 0
-    began = time.thread_time()
+    blocks = [[value + number * moves for value in base] for number in range(100)]
+    responses = [form.pack(*registers) for registers in blocks]
+    reported, mismatches = 0, 0
+    started = time.thread_time()
     for number in range(rounds):
-        read.take(bytes(memoryview(answers[number % 100])))  # bytes of its own, as from a socket
+        read.take(bytes(memoryview(responses[number % 100])))  # a fresh bytes object, as from a socket
         batch = assembly.batch(received_ns=number, monotonic_ns=number)
-        told += reporter.offer(batch, number) is not None
-    us = (time.thread_time() - began) / rounds / REGISTERS * 1e6
-    for words, answer in zip(shown, answers, strict=True):
-        read.take(answer)
-        expected = tuple(words) if scale is None else tuple(word / 10 for word in words)
-        wrong += read.values != expected or read.quality != 0
-    return us, wrong + abs(told - 1)
+        reported += reporter.offer(batch, number) is not None
+    us = (time.thread_time() - started) / rounds / REGISTERS * 1e6
+    for registers, response in zip(blocks, responses, strict=True):
+        read.take(response)
+        expected = tuple(registers) if scale is None else tuple(register / 10 for register in registers)
+        mismatches += read.values != expected or read.quality != 0
+    return us, mismatches + abs(reported - 1)
 
 
 # --- the server role ---------------------------------------------------------------------------------------
 
 
 def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
-    """Requests for a second of the server's CPU with 16 clients: ours as shipped, and pymodbus'."""
+    """Measure the requests per CPU second with 16 clients, for the gateway's server with default settings and
+    for pymodbus.
+    """
     figures = Figures(row="modbus server")
     rates: dict[str, float] = {}
     folder = _fresh(folder / "server")
@@ -146,7 +158,7 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
                 wait_for("a value in the first register", partial(_shows, port), subject, load.proc)
                 rates[name], moves = _asked(figures, name, port, subject, folder / scan, plan)
                 if (moves > CLIENTS) is not (scan != "1h"):
-                    raise RigError(f"{name}: {moves} answers showed other values than the one before")
+                    raise RigError(f"{name}: {moves} responses differed from the previous one")
     figures.extra = {
         "server x": rates["gateway"] / rates["pymodbus"],
         "server asyncio x": rates["gateway"] / rates["pymodbus-asyncio"],
@@ -158,7 +170,7 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
 def _asked(
     figures: Figures, name: str, port: int, subject: Proc, folder: Path, plan: Plan
 ) -> tuple[float, int]:
-    """Requests for a second of CPU, and how often values were seen to change."""
+    """Load a server with clients. Return its requests per CPU second, and how often the values changed."""
     command = [sys.executable, "-m", "bench.modbus_masters", *map(str, (port, CLIENTS, REGISTERS))]
     with running("masters", command, folder=folder) as masters:
         wait_for("answers", lambda: msgspec.convert(masters.json_line(), Counts).answers > 0, masters)
@@ -178,7 +190,10 @@ def _asked(
 
 
 def _shows(port: int) -> bool:
-    """Whether the first register is there: before the first scan reading it is an exception."""
+    """Return whether the first register is readable.
+
+    Before the first scan, reading it gives an exception response.
+    """
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=5) as link:
             link.sendall(struct.pack(">HHHBBHH", 1, 0, 6, 1, 3, 0, 1))
@@ -191,7 +206,9 @@ def _shows(port: int) -> bool:
 
 
 def framing(_folder: Path, plan: Plan) -> Figures:
-    """MB of a serial line for a second of CPU: frames alone, noise, and noise made to look like frames."""
+    """Measure the RTU framer in MB per CPU second, for valid frames, noise, and noise that
+    resembles frames.
+    """
     size = 1_000_000 if plan.window_s > 10 else 200_000
     generator = random.Random(1)
     reads = [
@@ -212,10 +229,12 @@ def framing(_folder: Path, plan: Plan) -> Figures:
     }  # fmt: skip
     figures = Figures(row="rtu framer")
     for name, (data, expected) in kinds.items():
-        rates = [max(_framed(figures, data, expected, hears) for _ in range(ROUNDS)) for hears in rtu.Hears]
+        rates = [
+            max(_framed(figures, data, expected, direction) for _ in range(ROUNDS)) for direction in rtu.Hears
+        ]
         figures.extra[f"rtu {name}"] = min(rates)
         figures.lines.append(
-            f"{name}: {rates[0]:.1f} MB/s as a client hears, {rates[1]:.1f} as a server hears"
+            f"{name}: {rates[0]:.1f} MB/s in the client role, {rates[1]:.1f} in the server role"
         )
     figures.extra["rtu worst"] = min(
         rate for name, rate in figures.extra.items() if name not in {"rtu frames", "rtu half the noise"}
@@ -224,18 +243,18 @@ def framing(_folder: Path, plan: Plan) -> Figures:
     return figures
 
 
-def _framed(figures: Figures, data: bytes, expected: list[rtu.Frame] | None, hears: rtu.Hears) -> float:
-    """MB for a second of CPU."""
-    counters, found = Counters(), list[rtu.Frame]()
-    framer = rtu.Framer(hears, counters)
-    began = time.thread_time()
+def _framed(figures: Figures, data: bytes, expected: list[rtu.Frame] | None, direction: rtu.Hears) -> float:
+    """Feed `data` to a framer, verify the result, and return MB per CPU second."""
+    counters, frames = Counters(), list[rtu.Frame]()
+    framer = rtu.Framer(direction, counters)
+    started = time.thread_time()
     for at in range(0, len(data), CHUNK):
-        framer.feed(data[at : at + CHUNK], found)
-    framer.silence(found)
-    rate = len(data) / (time.thread_time() - began) / 1e6
-    in_frames = sum(len(pdu) + rtu.OVERHEAD for _, pdu in found)
+        framer.feed(data[at : at + CHUNK], frames)
+    framer.silence(frames)
+    rate = len(data) / (time.thread_time() - started) / 1e6
+    in_frames = sum(len(pdu) + rtu.OVERHEAD for _, pdu in frames)
     figures.wrong += in_frames + counters.noise_bytes != len(data)
-    figures.wrong += expected is not None and found != expected
+    figures.wrong += expected is not None and frames != expected
     return rate
 
 

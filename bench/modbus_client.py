@@ -1,11 +1,16 @@
-"""A client reads a device as fast as it answers, one request at a time; values are checked afterwards.
+"""A Modbus client that reads a device as fast as it responds, one request at a time, and verifies the values
+afterwards.
 
     python -m bench.modbus_client WHO PORT READS REGISTERS
 
-WHO: `gateway` is the shipped driver from YAML, with planning, health, qualities and batches; `gateway-8` the
-same with 8 devices behind the connection and as many requests in flight as it has by itself; `raw` is a bare
-protocol with one struct; `pymodbus` its asyncio client on uvloop, `pymodbus-asyncio` on asyncio's own loop.
-Prints the CPU of the reads alone, from getrusage: no start, no check.
+WHO selects the client:
+
+- `gateway`: the real driver, configured from YAML, with planning, health, qualities and batches.
+- `gateway-8`: that driver with 8 devices on one connection, and one request in flight for each.
+- `raw`: a bare protocol with one struct.
+- `pymodbus`: the asyncio client of pymodbus on uvloop; `pymodbus-asyncio`: on asyncio's default loop.
+
+It prints the CPU time of the reads alone, from getrusage, excluding start-up and verification.
 """
 
 from __future__ import annotations
@@ -32,26 +37,26 @@ from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 
 UNIT: Final = 1
-WARM_UP: Final = 200  # reads before those that count
+WARM_UP: Final = 200  # reads before the measurement starts
 
 
 def cpu_s() -> float:
-    """Of this process so far."""
+    """Return the CPU time of this process so far."""
     used = resource.getrusage(resource.RUSAGE_SELF)
     return used.ru_utime + used.ru_stime
 
 
 class Taken:
-    """Keeps what was read, and says when it is enough."""
+    """Collects the blocks that were read, and measures the CPU time until there are enough."""
 
     def __init__(self, reads: int) -> None:
-        self.blocks: list[tuple[int, Sequence[Any]]] = []  # with their unit
+        self.blocks: list[tuple[int, Sequence[Any]]] = []  # (unit, values)
         self.cpu_s = 0.0
         self._reads = reads + WARM_UP
         self._done = asyncio.Event()
 
     def take(self, values: Sequence[Any], unit: int = 1) -> None:
-        """One more."""
+        """Record one block, and start or stop the CPU measurement when due."""
         blocks = self.blocks
         blocks.append((unit, values))
         if len(blocks) == WARM_UP:
@@ -61,7 +66,7 @@ class Taken:
             self._done.set()
 
     async def enough(self) -> None:
-        """Until there are so many."""
+        """Wait until all reads have been collected."""
         await self._done.wait()
 
 
@@ -74,10 +79,10 @@ class _Receipt:
 
 
 class _Sink:
-    """In the hub's place."""
+    """A stand-in for the hub that passes batches to the collector."""
 
-    def __init__(self, taken: Taken) -> None:
-        self._taken, self._receipt = taken, _Receipt()
+    def __init__(self, collector: Taken) -> None:
+        self._taken, self._receipt = collector, _Receipt()
 
     def put(self, batch: Batch) -> _Receipt:
         self._taken.take(batch.values if batch.quality == 0 else (), int(batch.layout.device[3:]))
@@ -91,7 +96,7 @@ class _Sink:
         return False
 
     def commit_soon(self) -> None:
-        raise AssertionError("a master polls: it waits for no disk")
+        raise AssertionError("a polling master does not wait for a commit")
 
     def is_hurried(self) -> bool:
         return False
@@ -100,8 +105,8 @@ class _Sink:
         return [0] * scans
 
 
-async def gateway(port: int, registers: int, taken: Taken, *, units: int = 1) -> None:
-    """The driver as it is shipped, made from YAML."""
+async def gateway(port: int, registers: int, collector: Taken, *, units: int = 1) -> None:
+    """Read with the real driver, configured from YAML."""
     spec = SiteSpec(
         devices=units, registers=registers, scan="continuous", topics=Topics.DEVICE, in_flight=units
     )  # fmt: skip
@@ -109,15 +114,15 @@ async def gateway(port: int, registers: int, taken: Taken, *, units: int = 1) ->
         site = load(write_site(Path(folder), spec, modbus_ports=[port], mqtt_port=1), kinds())
     (parts,) = compile_site(site).links.values()
     assert isinstance(parts, LinkParts)
-    driver = make_driver(parts, sink=_Sink(taken), clock=SystemClock())
+    driver = make_driver(parts, sink=_Sink(collector), clock=SystemClock())
     running = asyncio.create_task(driver.run())
-    await taken.enough()
+    await collector.enough()
     running.cancel()
 
 
 class _Raw(asyncio.Protocol):
-    def __init__(self, registers: int, taken: Taken) -> None:
-        self._unpack, self._taken = struct.Struct(f">{registers}H").unpack_from, taken
+    def __init__(self, registers: int, collector: Taken) -> None:
+        self._unpack, self._taken = struct.Struct(f">{registers}H").unpack_from, collector
         self._request = struct.pack(">HHHBBHH", 1, 0, 6, UNIT, 3, 0, registers)
         self._size, self._rest = 9 + 2 * registers, b""
 
@@ -135,28 +140,28 @@ class _Raw(asyncio.Protocol):
         self._taken.take(self._unpack(data, 9))
 
 
-async def raw(port: int, registers: int, taken: Taken) -> None:
-    """What remains when everything that makes a client is left out."""
+async def raw(port: int, registers: int, collector: Taken) -> None:
+    """Read with a bare protocol that has none of a real client's features."""
     loop = asyncio.get_running_loop()
-    transport, _ = await loop.create_connection(lambda: _Raw(registers, taken), "127.0.0.1", port)
-    await taken.enough()
+    transport, _ = await loop.create_connection(lambda: _Raw(registers, collector), "127.0.0.1", port)
+    await collector.enough()
     transport.close()
 
 
-async def pymodbus(port: int, registers: int, taken: Taken) -> None:
-    """As its manual says."""
+async def pymodbus(port: int, registers: int, collector: Taken) -> None:
+    """Read with pymodbus, as its manual recommends."""
     from pymodbus.client import AsyncModbusTcpClient
 
     client = AsyncModbusTcpClient("127.0.0.1", port=port)
     await client.connect()
-    while not taken.cpu_s > 0:
+    while not collector.cpu_s > 0:
         result = await client.read_holding_registers(0, count=registers, device_id=UNIT)
-        taken.take(result.registers)
+        collector.take(result.registers)
     client.close()
 
 
 def wrong_blocks(blocks: Sequence[Sequence[Any]], registers: int, *, unit: int) -> int:
-    """How many are not what the plant showed next."""
+    """Return the number of blocks that do not match the plant's consecutive reads."""
     if not blocks or not blocks[0]:
         return max(1, len(blocks))
     first = version_at(PLACE[blocks[0][0]], unit=unit)
@@ -176,22 +181,22 @@ CLIENTS: Final[dict[str, Callable[[int, int, Taken], Awaitable[None]]]] = {
 
 
 def main() -> None:
-    """Read, check, print."""
-    who, (port, reads, registers) = sys.argv[1], map(int, sys.argv[2:])
+    """Run the selected client, verify the values and print the result as JSON."""
+    client_name, (port, reads, registers) = sys.argv[1], map(int, sys.argv[2:])
 
     async def measure() -> Taken:
-        taken = Taken(reads)
-        await CLIENTS[who](port, registers, taken)
-        return taken
+        collector = Taken(reads)
+        await CLIENTS[client_name](port, registers, collector)
+        return collector
 
-    factory = asyncio.new_event_loop if who == "pymodbus-asyncio" else loop_factory()
+    factory = asyncio.new_event_loop if client_name == "pymodbus-asyncio" else loop_factory()
     with asyncio.Runner(loop_factory=factory) as runner:
-        taken = runner.run(measure())
-    wrong = sum(
-        wrong_blocks([block for of, block in taken.blocks if of == unit], registers, unit=unit)
-        for unit in {unit for unit, _ in taken.blocks}
+        collector = runner.run(measure())
+    mismatches = sum(
+        wrong_blocks([block for of, block in collector.blocks if of == unit], registers, unit=unit)
+        for unit in {unit for unit, _ in collector.blocks}
     )
-    print(json.dumps({"us": taken.cpu_s / reads * 1e6, "wrong": wrong}), flush=True)
+    print(json.dumps({"us": collector.cpu_s / reads * 1e6, "wrong": mismatches}), flush=True)
 
 
 if __name__ == "__main__":

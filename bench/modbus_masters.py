@@ -1,12 +1,15 @@
-"""Clients of a server role: each asks again as soon as it was answered, and every answer is checked.
+"""Load generator for a Modbus server: each client sends its next request on response, and verifies every
+response.
 
     python -m bench.modbus_masters PORT CLIENTS REGISTERS
 
-Registers must be a slice of the series, as the plant shows it. Prints counts ten times a second until ended.
+The registers must be a slice of the plant's series. The counts are printed ten times a second until
+terminated.
 
     python -m bench.modbus_masters pymodbus|pymodbus-asyncio REGISTERS
 
-is pymodbus' server with those registers, on uvloop or on asyncio's own loop; prints its port.
+This form runs a pymodbus server with those registers, on uvloop or asyncio's default loop, and prints its
+port.
 """
 
 from __future__ import annotations
@@ -29,17 +32,17 @@ _SERIES_BYTES: Final = struct.pack(f">{len(SERIES)}H", *SERIES)
 
 
 class Counts(msgspec.Struct):
-    """Of all clients together."""
+    """The totals across all clients."""
 
     answers: int = 0
-    wrong: int = 0  # exceptions, too
-    moves: int = 0  # answers that showed other values than the one before
-    lost: int = 0  # connections
+    wrong: int = 0  # including exception responses
+    moves: int = 0  # responses whose values differed from the previous one
+    lost: int = 0  # lost connections
     t_ns: int = 0
 
 
 class Master(asyncio.Protocol):
-    """One connection, one request under way."""
+    """One client connection with one request in flight."""
 
     def __init__(self, counts: Counts, registers: int) -> None:
         self._counts, self._rest, self._last = counts, b"", b""
@@ -48,12 +51,12 @@ class Master(asyncio.Protocol):
         self._head = struct.pack(">HHHBBB", 7, 0, 3 + 2 * registers, UNIT, 3, 2 * registers)
 
     def connection_made(self, transport: Any) -> None:
-        """Ask."""
+        """Send the first request."""
         self._transport = transport
         transport.write(self._request)
 
     def data_received(self, data: bytes) -> None:
-        """Check and ask again."""
+        """Verify a response and send the next request."""
         data = self._rest + data
         if len(data) < self._size and data[7:8] in {b"", b"\x03"}:
             self._rest = data
@@ -66,16 +69,16 @@ class Master(asyncio.Protocol):
             return
         self._last = data
         counts.moves += 1
-        place = 2 * PLACE[data[9] << 8 | data[10]] if len(data) > 10 else 0
-        counts.wrong += data != self._head + _SERIES_BYTES[place : place + self._size - 9]
+        position = 2 * PLACE[data[9] << 8 | data[10]] if len(data) > 10 else 0
+        counts.wrong += data != self._head + _SERIES_BYTES[position : position + self._size - 9]
 
     def connection_lost(self, _error: Exception | None) -> None:
-        """Nobody closes it but the other side."""
+        """Count the loss. Only the server ever closes the connection."""
         self._counts.lost += 1
 
 
 async def ask(port: int, clients: int, registers: int) -> None:
-    """Until ended."""
+    """Run the clients and print the totals until terminated."""
     counts = Counts()
     loop = asyncio.get_running_loop()
     for _ in range(clients):
@@ -87,14 +90,14 @@ async def ask(port: int, clients: int, registers: int) -> None:
 
 
 async def pymodbus_server(registers: int) -> None:
-    """Its server with one unit, until ended."""
+    """Run a pymodbus server with one unit until terminated."""
     from pymodbus.server import ModbusTcpServer
     from pymodbus.simulator import DataType, SimData, SimDevice
 
-    words = registers_of(0, unit=1, count=registers, mode=Mode.ALL)
+    values = registers_of(0, unit=1, count=registers, mode=Mode.ALL)
     bits = [SimData(0, values=[False] * 16, datatype=DataType.BITS)]
-    shown = [SimData(0, values=list(words), datatype=DataType.REGISTERS)]
-    device = SimDevice(id=1, simdata=(bits, bits, shown, shown))
+    register_data = [SimData(0, values=list(values), datatype=DataType.REGISTERS)]
+    device = SimDevice(id=1, simdata=(bits, bits, register_data, register_data))
     server: Any = ModbusTcpServer(device, address=("127.0.0.1", 0))
     await server.listen()
     print(json.dumps({"port": server.transport.sockets[0].getsockname()[1]}), flush=True)
@@ -102,7 +105,7 @@ async def pymodbus_server(registers: int) -> None:
 
 
 def main() -> None:
-    """Either."""
+    """Run the clients or the pymodbus server, depending on the arguments."""
     if sys.argv[1].startswith("pymodbus"):
         start = asyncio.run if sys.argv[1] == "pymodbus-asyncio" else run
         start(pymodbus_server(int(sys.argv[2])))

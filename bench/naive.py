@@ -1,9 +1,11 @@
-"""The script people write first: pymodbus and paho, one loop, everything in turn.
+"""The baseline: a typical first script with pymodbus and paho, which does everything sequentially in one
+loop.
 
     python -m bench.naive MODBUS_PORT MQTT_PORT DEVICES REGISTERS
 
-Reads each device's holding registers, makes a dict, dumps it as JSON, publishes it with QoS 1. No report by
-exception, no journal, nothing is kept when the broker is away. Here to be compared with, in the same run.
+It reads each device's holding registers and publishes them as JSON with QoS 1. There is no report by
+exception and no journal, so data is lost while the broker is down. The gateway is compared with it in the
+same run.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ import paho.mqtt.client as mqtt
 from paho.mqtt.enums import CallbackAPIVersion
 from pymodbus.client import ModbusTcpClient
 
-QUEUED_MAX = 1000  # so that paho's queue does not grow without end where the broker is slower
+QUEUED_MAX = 1000  # bounds paho's queue if the broker is slower
 
 
 def main() -> None:

@@ -1,4 +1,6 @@
-"""Objects of the storage platform: what an upload costs beside a bare stream, and what devices notice."""
+"""Benchmark: the cost of an object upload compared with a bare gRPC stream, and its effect on
+device polling.
+"""
 
 from __future__ import annotations
 
@@ -26,9 +28,9 @@ from gateway.features.demo.ports import free_port
 
 TURNS: Final = 5
 DEVICES: Final = 10
-MB_PER_S: Final = 10  # a camera with a picture of 2 MB five times a second
-AS_SERVICE: Final = ("nice", "-n", "7")  # a fifth of the weight, which is `CPUWeight=20` of the unit
-ELSEWHERE: Final = ("nice", "-n", "19")  # cameras are other machines
+MB_PER_S: Final = 10  # a camera that sends five 2 MB pictures per second
+AS_SERVICE: Final = ("nice", "-n", "7")  # a fifth of the normal CPU weight, like `CPUWeight=20` in the unit
+ELSEWHERE: Final = ("nice", "-n", "19")  # lowest priority, because real cameras are other machines
 SITE: Final = """
 version: 1
 gateway: {name: bench}
@@ -42,29 +44,33 @@ scan: {flat: SCAN}
 
 
 def objects(programs: Programs, folder: Path, plan: Plan) -> Figures:
-    """CPU of the process for a megabyte, its memory, and the scan periods of the gateway beside it."""
+    """Measure the storage process's CPU per megabyte and its memory, and the gateway's scan periods during an
+    upload.
+    """
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     figures = Figures(row="objects")
-    with ExitStack() as ends:
-        load = ends.enter_context(
+    with ExitStack() as stack:
+        load = stack.enter_context(
             plant(programs, folder, mode=Mode.ALL, units=DEVICES, registers=100, ports=1, logs_reads=True)
         )
         site = site_of(SITE, "", folder, plc=load.ports[0], port=free_port(), devices=DEVICES, scan="100ms")
         state = folder / "state"
         subprocess.run([GATEWAY, "cluster", "init", site, "--state", state], check=True, capture_output=True)
-        gateway = ends.enter_context(
+        gateway = stack.enter_context(
             running("gateway", [GATEWAY, "run", site, "--state", state], folder=folder)
         )
         wait_for("values", lambda: load.counters()["registers"] > 0, gateway, load.proc)
-        storage = ends.enter_context(
+        storage = stack.enter_context(
             running("storage", [*AS_SERVICE, GATEWAY, "storage", "--state", state], folder=folder)
         )
-        bare = ends.enter_context(running("bare", [sys.executable, "-m", "bench.bare_stream"], folder=folder))
+        bare = stack.enter_context(
+            running("bare", [sys.executable, "-m", "bench.bare_stream"], folder=folder)
+        )
         address, secret = _address(storage), _secret(state)
         _cost(figures, storage, (address, secret), bare, folder, plan)
         spans: dict[bool, list[Span]] = {False: [], True: []}
-        for _ in range(TURNS):  # in turn: what else the machine does meets both
+        for _ in range(TURNS):  # alternate, so that other load on the machine affects both
             spans[False].append(_span(plan))
             count = int(MB_PER_S * (plan.window_s / TURNS + 10))
             with _sender(address, count, folder, str(MB_PER_S), secret):
@@ -72,25 +78,25 @@ def objects(programs: Programs, folder: Path, plan: Plan) -> Figures:
         load.counters()  # flushes its log
         alone, busy = (scan_periods(load.reads_log, spans[is_busy]) for is_busy in (False, True))
     figures.extra |= busy.beside(alone)
-    figures.lines.append(f"devices are read every {alone}; with an upload of {MB_PER_S} MB/s every {busy}")
+    figures.lines.append(f"scan period {alone}; with an upload of {MB_PER_S} MB/s: {busy}")
     return figures
 
 
 def _cost(
-    figures: Figures, storage: Proc, way: tuple[str, str], bare: Proc, folder: Path, plan: Plan
+    figures: Figures, storage: Proc, endpoint: tuple[str, str], bare: Proc, folder: Path, plan: Plan
 ) -> None:
-    address, secret = way
-    count = int(max(32, 4 * plan.window_s))  # megabytes in a turn
+    address, secret = endpoint
+    count = int(max(32, 4 * plan.window_s))  # megabytes per repetition
     bare_address = f"127.0.0.1:{bare.json_line()['port']}"
     _upload(storage, address, count, folder, "commit", secret)
     _upload(bare, bare_address, count, folder)
     before = storage.usage()
-    found: dict[str, list[float]] = {name: [] for name in ("upload", "stream", "disk")}
+    samples: dict[str, list[float]] = {name: [] for name in ("upload", "stream", "disk")}
     for _ in range(TURNS):
-        found["upload"].append(_upload(storage, address, count, folder, "commit", secret))
-        found["stream"].append(_upload(bare, bare_address, count, folder))
-        found["disk"].append(_keep(folder / "chunks", count))
-    ms = {name: median(turns) for name, turns in found.items()}
+        samples["upload"].append(_upload(storage, address, count, folder, "commit", secret))
+        samples["stream"].append(_upload(bare, bare_address, count, folder))
+        samples["disk"].append(_keep(folder / "chunks", count))
+    ms = {name: median(turns) for name, turns in samples.items()}
     memory_mb = storage.usage().peak_mb - before.rss_mb
     figures.extra = {
         "cpu x": (ms["upload"] - ms["disk"]) / ms["stream"],
@@ -98,39 +104,40 @@ def _cost(
         "memory mb": memory_mb,
     }
     figures.lines.append(
-        f"{count} MB: {ms['upload']:.1f} ms of CPU for a megabyte, with commit; a bare stream"
-        f" {ms['stream']:.1f}, hashing and synced writing {ms['disk']:.1f}; {memory_mb:.0f} MB more memory"
+        f"{count} MB: {ms['upload']:.1f} ms of CPU per megabyte, with commit; a bare "
+        f"stream {ms['stream']:.1f}, hashing and synced writing {ms['disk']:.1f}; {memory_mb:.0f} MB "
+        "more memory"
     )
 
 
 def _address(storage: Proc) -> str:
-    said: list[str] = []
+    addresses: list[str] = []
 
-    def look() -> bool:
-        said[:] = re.findall(r"storage platform listens.*?address=\"?([^\s\"]+)", storage.errors)
-        return bool(said)
+    def is_listening() -> bool:
+        addresses[:] = re.findall(r"storage platform listens.*?address=\"?([^\s\"]+)", storage.errors)
+        return bool(addresses)
 
-    wait_for("the storage platform", look, storage)
-    return said[0]
+    wait_for("the storage platform", is_listening, storage)
+    return addresses[0]
 
 
 def _secret(state: Path) -> str:
-    """As senders take it, of an application that was not there."""
+    """Add the application `bench` and return its secret as an argument for `object_sender`."""
     command = [GATEWAY, "app", "add", "bench", "--may", "read,write *", "--state", state]
-    said = subprocess.run(command, check=True, capture_output=True, text=True).stdout
-    found = re.search(r"secret: (\S+)", said)
-    assert found is not None, said
-    return f"secret={found[1]}"
+    output = subprocess.run(command, check=True, capture_output=True, text=True).stdout
+    match = re.search(r"secret: (\S+)", output)
+    assert match is not None, output
+    return f"secret={match[1]}"
 
 
-def _sender(address: str, count: int, folder: Path, *words: str) -> AbstractContextManager[Proc]:
-    command = [*ELSEWHERE, sys.executable, "-m", "bench.object_sender", address, str(count), *words]
+def _sender(address: str, count: int, folder: Path, *arguments: str) -> AbstractContextManager[Proc]:
+    command = [*ELSEWHERE, sys.executable, "-m", "bench.object_sender", address, str(count), *arguments]
     return running("sender", command, folder=folder)
 
 
-def _upload(server: Proc, address: str, count: int, folder: Path, *words: str) -> float:
-    """ms of CPU of the server for a megabyte."""
-    with _sender(address, count, folder, *words) as sender:
+def _upload(server: Proc, address: str, count: int, folder: Path, *arguments: str) -> float:
+    """Run an upload and return the server's CPU time per megabyte, in ms."""
+    with _sender(address, count, folder, *arguments) as sender:
         sender.json_line()
         before = server.usage()
         wait_for("the end of the upload", lambda: "seconds" in sender.json_line(), server)
@@ -139,15 +146,17 @@ def _upload(server: Proc, address: str, count: int, folder: Path, *words: str) -
 
 
 def _keep(folder: Path, count: int) -> float:
-    """ms of CPU for a megabyte: hashed as a chunk and as a part of the whole, and durable in a file."""
-    files, body, whole = ChunkFiles(folder, RealFileSystem()), os.urandom(CHUNK_BYTES), hashlib.sha256()
+    """Return the CPU time in ms to hash a megabyte (as a chunk and as part of the object) and write it
+    durably.
+    """
+    files, body, digest = ChunkFiles(folder, RealFileSystem()), os.urandom(CHUNK_BYTES), hashlib.sha256()
     spent = 0.0
     for _ in range(count):
         data = os.urandom(16) + body[16:]
-        began = time.process_time()
-        whole.update(data)
+        started = time.process_time()
+        digest.update(data)
         files.keep(digest_of(data), data)
-        spent += time.process_time() - began
+        spent += time.process_time() - started
     shutil.rmtree(folder)
     return spent * 1000 / count
 

@@ -1,4 +1,6 @@
-"""What a value costs the gateway that reads an OPC UA server, beside asyncua's own handler."""
+"""Benchmark: the gateway's CPU time per value received from an OPC UA server, compared with asyncua's own
+handler.
+"""
 
 from __future__ import annotations
 
@@ -7,11 +9,11 @@ from tests.drivers.opcua.client_costs import POINTS, measure_clients
 
 
 def client(plan: Plan) -> Figures:
-    """Both at one server, in one run."""
+    """Measure both clients against the same server in one run."""
     ours_us, theirs_us = measure_clients(min(plan.window_s, 5.0))
     figures = Figures(row="opcua client")
     figures.extra["notification x"] = ours_us / theirs_us
     figures.lines.append(
-        f"CPU for a value, {POINTS:,} items each 100 ms: {ours_us:.1f} us; asyncua {theirs_us:.0f} us"
+        f"CPU per value, {POINTS:,} items every 100 ms: {ours_us:.1f} us; asyncua {theirs_us:.0f} us"
     )
     return figures

@@ -1,8 +1,10 @@
-"""What notifications cost the OPC UA server, beside asyncua's: few and many items, one client and ten.
+"""Benchmark: the OPC UA server's CPU per notification compared with asyncua's, for varying numbers of items
+and clients.
 
-Both servers hold the same points, and the same clients count what they are told. Ours changes all points each
-100 ms. asyncua may need longer than that for one change: it is told how many to make, and measured until the
-last notification of them has come. All cases take up to ten minutes, mostly until asyncua has 100,000 items.
+Both servers hold the same points, and the same clients count the notifications. The gateway changes all
+points every 100 ms. asyncua may need longer than that for one change, so it is given a number of changes to
+make and is measured until the last notification has arrived. All cases together take up to ten minutes,
+mostly for asyncua to create 100,000 items.
 """
 
 from __future__ import annotations
@@ -28,46 +30,46 @@ from tests.drivers.opcua.scripted_client import ScriptedClient, der
 
 ITEMS: Final = (1000, 10_000)
 CLIENTS: Final = (1, 10)
-CHANGES_MAX: Final = 20  # of asyncua's points in one measurement
-NOTIFICATIONS: Final = 20_000  # and about so many in all
-CALM_S: Final = 0.3  # without CPU time: everything was sent
+CHANGES_MAX: Final = 20  # changes of asyncua's points per measurement
+NOTIFICATIONS: Final = 20_000  # approximate number of notifications per asyncua measurement
+CALM_S: Final = 0.3  # a server that uses no CPU for this long has sent everything
 
 
 class Case(NamedTuple):
-    """Who asks for what."""
+    """One benchmark case: the numbers of items and clients, and whether the channel is encrypted."""
 
     items: int
     clients: int
     is_encrypted: bool
 
     def __str__(self) -> str:
-        who = "1 client" if self.clients == 1 else f"{self.clients} clients"
-        return f"{self.items:,} items, {who}, {'encrypted' if self.is_encrypted else 'policy None'}"
+        clients_text = "1 client" if self.clients == 1 else f"{self.clients} clients"
+        return f"{self.items:,} items, {clients_text}, {'encrypted' if self.is_encrypted else 'policy None'}"
 
 
 class Cost(NamedTuple):
-    """What a server made of one case."""
+    """One server's result for one case."""
 
-    us: float  # CPU for a notification
-    share: float  # of the notifications that there should be, if each item changes every 100 ms
+    us: float  # CPU time per notification
+    share: float  # fraction delivered of the notifications expected if each item changes every 100 ms
 
 
-CASES: Final = [Case(*one) for one in product(ITEMS, CLIENTS, (False, True))]
+CASES: Final = [Case(*parameters) for parameters in product(ITEMS, CLIENTS, (False, True))]
 
 
 def notifications(plan: Plan, cases: Sequence[Case] = CASES) -> Figures:
-    """Each case on both servers."""
+    """Measure each case on both servers."""
     try:
-        ours, theirs = _ours(cases, min(plan.window_s, 3.0)), _asyncua(cases)
-    except OSError as error:  # a server that cannot keep up may cut its clients off
-        raise RigError(f"a client lost its server: {error}") from error
+        gateway_costs, asyncua_costs = _ours(cases, min(plan.window_s, 3.0)), _asyncua(cases)
+    except OSError as error:  # a server that cannot keep up may disconnect its clients
+        raise RigError(f"a client lost its connection to the server: {error}") from error
     figures = Figures(row="opcua notifications")
-    figures.extra["notification x"] = max(ours[case].us / theirs[case].us for case in cases)
+    figures.extra["notification x"] = max(gateway_costs[case].us / asyncua_costs[case].us for case in cases)
     for case in cases:
-        one, other = ours[case], theirs[case]
+        cost, other = gateway_costs[case], asyncua_costs[case]
         figures.lines.append(
-            f"{case}: {one.us:.2f} us of CPU for a notification, {one.share:.0%} of them in time; "
-            f"asyncua {other.us:.0f} us, {other.share:.0%}; {one.us / other.us:.3f} x"
+            f"{case}: {cost.us:.2f} us of CPU per notification, {cost.share:.0%} delivered in time; "
+            f"asyncua {other.us:.0f} us, {other.share:.0%}; {cost.us / other.us:.3f} x"
         )
     return figures
 
@@ -78,17 +80,17 @@ def _subscribed(port: int, space: int, case: Case, folder: Path) -> Iterator[lis
     certificate = x509.load_der_x509_certificate(path.read_bytes()) if case.is_encrypted else None
     names = [f"plant/t{n}" for n in range(case.items)]
     clients = [Subscriber(port, space, names, certificate, is_begun=False) for _ in range(case.clients)]
-    for one in clients:  # it takes so long to make them all that the first would be dropped
-        one.begin()
+    for client in clients:  # start only now: creating all clients takes so long that the first would time out
+        client.begin()
     try:
         yield clients
     finally:
-        for one in clients:
-            one.close()
+        for client in clients:
+            client.close()
 
 
 def _ours(cases: Sequence[Case], window_s: float) -> dict[Case, Cost]:
-    found: dict[Case, Cost] = {}
+    costs: dict[Case, Cost] = {}
     with TemporaryDirectory() as name, running("ours", max(ITEMS), name) as (process, port):
         folder = Path(name)
         (folder / "pki/trusted/bench.der").write_bytes(der(ScriptedClient().certificate))
@@ -99,13 +101,13 @@ def _ours(cases: Sequence[Case], window_s: float) -> dict[Case, Cost]:
                 before = _count(clients)
                 busy_s = cpu_while(process, window_s, clients)
                 count = _count(clients) - before
-            wanted = case.items * case.clients * window_s / PERIOD_S
-            found[case] = Cost((busy_s - idle_s) / count * 1e6, min(count / wanted, 1.0))
-    return found
+            expected = case.items * case.clients * window_s / PERIOD_S
+            costs[case] = Cost((busy_s - idle_s) / count * 1e6, min(count / expected, 1.0))
+    return costs
 
 
 def _asyncua(cases: Sequence[Case]) -> dict[Case, Cost]:
-    found: dict[Case, Cost] = {}
+    costs: dict[Case, Cost] = {}
     with TemporaryDirectory() as name:
         folder = Path(name)
         command = [sys.executable, "-m", "bench.opcua_notifications", name]
@@ -121,18 +123,18 @@ def _asyncua(cases: Sequence[Case]) -> dict[Case, Cost]:
                         before = _count(clients)
                         busy_s, took_s = _changes(process, case.items, changes, clients)
                         count = _count(clients) - before
-                    wanted = case.items * case.clients * max(took_s / PERIOD_S, changes)
+                    expected = case.items * case.clients * max(took_s / PERIOD_S, changes)
                     cost_s = busy_s - changes * write_s[case.items]
-                    found[case] = Cost(cost_s / count * 1e6, min(count / wanted, 1.0))
+                    costs[case] = Cost(cost_s / count * 1e6, min(count / expected, 1.0))
             finally:
                 process.kill()
-    return found
+    return costs
 
 
 def _changes(
     process: Popen[str], items: int, changes: int, clients: Sequence[Subscriber]
 ) -> tuple[float, float]:
-    """Have points changed, until all notifications are there: (seconds of CPU, seconds)."""
+    """Have asyncua change its points and wait for all notifications. Return the CPU and elapsed seconds."""
     assert process.stdin is not None
     before_s, begin_s = cpu_s(process.pid), time.monotonic()
     process.stdin.write(f"{items} {changes}\n")
@@ -142,11 +144,11 @@ def _changes(
 
 
 def _settle(process: Popen[str], clients: Sequence[Subscriber]) -> float:
-    """When the server had nothing left to do."""
+    """Drain the clients until the server is idle, and return the time at which it became idle."""
     used_s, since_s = cpu_s(process.pid), time.monotonic()
     while time.monotonic() < since_s + CALM_S:
-        for one in clients:
-            one.take()
+        for client in clients:
+            client.take()
         time.sleep(0.002)
         if (now_s := cpu_s(process.pid)) > used_s + 0.01:
             used_s, since_s = now_s, time.monotonic()
@@ -159,11 +161,11 @@ def _line(process: Popen[str]) -> str:
 
 
 def _count(clients: Sequence[Subscriber]) -> int:
-    return sum(one.count for one in clients)
+    return sum(client.count for client in clients)
 
 
 async def serve(folder: Path) -> None:
-    """asyncua's server. A line `ITEMS CHANGES` on its input changes so many points so many times."""
+    """Run an asyncua server. An input line `ITEMS CHANGES` changes ITEMS points CHANGES times."""
     from asyncua import Server, ua
 
     CertificateFolder(folder / "pki").open_identity("urn:bench", ["localhost"], time.time_ns())
@@ -179,7 +181,7 @@ async def serve(folder: Path) -> None:
     space = await server.register_namespace("urn:bench")
     nodes = []
     for n in range(max(ITEMS)):
-        if n % 100 == 0:  # with all in one folder it would need minutes
+        if n % 100 == 0:  # adding all nodes to one folder would take minutes
             part = await server.nodes.objects.add_object(space, f"part {n // 100}")
         nodes.append((await part.add_variable(ua.NodeId(f"plant/t{n}", space), f"t{n}", 0.0)).nodeid)
     loop, value = asyncio.get_running_loop(), 0

@@ -1,4 +1,4 @@
-"""The OPC UA server beside asyncua's, and what its clients cost the devices that are read."""
+"""Benchmark: the OPC UA server compared with asyncua's, and the effect of its clients on device polling."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ from gateway.features.demo.ports import free_port
 from tests.drivers.opcua.costs import ConnectedClient, Subscriber
 
 TAGS: Final = 10_000
-MANY_TAGS: Final = 50_000  # for what each further one needs: so many that the noise of a process is small
+MANY_TAGS: Final = 50_000  # for the memory per additional tag: large enough that process noise is small
 DEVICES: Final = 100
-REGISTERS: Final = 100  # of each device; where it has more tags, several show the same one
+REGISTERS: Final = 100  # per device; if it has more tags, several read the same register
 READ_AT_ONCE: Final = 1000
 READS: Final = 20
-STARTS: Final = 5  # finding the primes of the server's key takes from 0.02 to 0.12 s of CPU
+STARTS: Final = 5  # repeated because generating the server's key takes from 0.02 to 0.12 s of CPU
 CLIENTS: Final = 10
-ELSEWHERE: Final = 19  # as `nice` has it
-SCAN_MS: Final = 100  # where clients must not disturb it
+ELSEWHERE: Final = 19  # nice value of the clients
+SCAN_MS: Final = 100  # scan period that clients must not disturb
 SITE: Final = """
 version: 1
 gateway: {name: bench}
@@ -54,7 +54,7 @@ expose:
 
 
 class Start(NamedTuple):
-    """What a server with so many tags needed until a client had read them all."""
+    """The CPU time and memory that a server needed until a client had read all its tags."""
 
     cpu_s: float
     rss_mb: float
@@ -62,7 +62,7 @@ class Start(NamedTuple):
 
 
 def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
-    """All of it; each comparison has both sides in this run."""
+    """Run all OPC UA server measurements, with both sides of each comparison in the same run."""
     folder = folder / "opcua-server"
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
@@ -73,35 +73,36 @@ def server(programs: Programs, folder: Path, plan: Plan) -> Figures:
 
 
 def _many_tags(figures: Figures, programs: Programs, folder: Path, plan: Plan) -> None:
-    """The same gateway without the server and with it; both again with many more tags."""
+    """Compare the gateway with and without the server, at `TAGS` and at `MANY_TAGS` tags."""
     pairs = [_pair(programs, folder / f"{number}", plan, tags=TAGS) for number in range(STARTS)]
     many_alone, many = _pair(programs, folder / "many", plan, tags=MANY_TAGS)
-    theirs = _asyncua(folder, plan)
-    ours = pairs[0][1]
+    baseline = _asyncua(folder, plan)
+    with_server = pairs[0][1]
     cpu_s, rss_mb = (
-        max(median([getattr(served, what) - getattr(alone, what) for alone, served in pairs]), 0.0)
-        for what in ("cpu_s", "rss_mb")
+        max(median([getattr(served, field) - getattr(alone, field) for alone, served in pairs]), 0.0)
+        for field in ("cpu_s", "rss_mb")
     )
     tag_bytes = max(many.rss_mb - many_alone.rss_mb - rss_mb, 0.0) * 2**20 / (MANY_TAGS - TAGS)
-    figures.rss_mb = ours.rss_mb
+    figures.rss_mb = with_server.rss_mb
     figures.extra |= {
-        "start x": cpu_s / theirs.cpu_s,
-        "memory x": rss_mb / theirs.rss_mb,
+        "start x": cpu_s / baseline.cpu_s,
+        "memory x": rss_mb / baseline.rss_mb,
         "tag bytes": tag_bytes,
-        "read x": ours.read_ms / theirs.read_ms,
+        "read x": with_server.read_ms / baseline.read_ms,
     }
     figures.lines.append(
-        f"{TAGS:,} tags read by a client: {cpu_s:.2f} s of CPU and {rss_mb:.0f} MB more than without it; "
-        f"asyncua {theirs.cpu_s:.1f} s and {theirs.rss_mb:.0f} MB"
+        f"{TAGS:,} tags read by a client: {cpu_s:.2f} s of CPU and {rss_mb:.0f} MB more than without the "
+        f"server; asyncua {baseline.cpu_s:.1f} s and {baseline.rss_mb:.0f} MB"
     )
     figures.lines += [
-        f"each further tag, up to {MANY_TAGS:,}: {tag_bytes:.0f} bytes more than without it",
-        f"a read of {READ_AT_ONCE:,} values: {ours.read_ms:.1f} ms of CPU; asyncua {theirs.read_ms:.0f} ms",
+        f"each additional tag, up to {MANY_TAGS:,}: {tag_bytes:.0f} bytes more than without the server",
+        f"a read of {READ_AT_ONCE:,} values: {with_server.read_ms:.1f} ms of CPU; "
+        f"asyncua {baseline.read_ms:.0f} ms",
     ]
 
 
 def _pair(programs: Programs, folder: Path, plan: Plan, *, tags: int) -> tuple[Start, Start]:
-    """Without the server, and with it."""
+    """Measure the gateway without the server and with it."""
     alone, served = (
         _gateway(programs, folder / f"{is_served}", plan, tags=tags, is_served=is_served)
         for is_served in (False, True)
@@ -113,7 +114,10 @@ def _pair(programs: Programs, folder: Path, plan: Plan, *, tags: int) -> tuple[S
 def _running(
     programs: Programs, folder: Path, *, devices: int, tags: int, scan: str, is_served: bool
 ) -> Iterator[tuple[Proc, int, Plant]]:
-    """(gateway, its port for clients, its devices). `tags` of each device."""
+    """Run a gateway with `tags` tags per device.
+
+    Yield its process, its OPC UA port and the simulated plant.
+    """
     folder.mkdir(parents=True)
     port = free_port()
     with plant(
@@ -137,8 +141,8 @@ def _running(
         (folder / "gateway.yaml").write_text(text)
         command: list[str | Path] = [GATEWAY, "run", folder, "--state", folder / "state"]
         with running("subject", command, folder=folder) as subject:
-            wanted = devices * REGISTERS
-            wait_for("all values", lambda: load.counters()["registers"] >= wanted, subject, load.proc)
+            expected = devices * REGISTERS
+            wait_for("all values", lambda: load.counters()["registers"] >= expected, subject, load.proc)
             yield subject, port, load
 
 
@@ -147,24 +151,28 @@ def _names(devices: int, tags: int) -> list[str]:
 
 
 def _gateway(programs: Programs, folder: Path, plan: Plan, *, tags: int, is_served: bool) -> Start:
-    each = tags // DEVICES
-    with _running(programs, folder, devices=DEVICES, tags=each, scan="1h", is_served=is_served) as (
+    tags_per_device = tags // DEVICES
+    with _running(
+        programs, folder, devices=DEVICES, tags=tags_per_device, scan="1h", is_served=is_served
+    ) as (
         subject,
         port,
         _,
     ):
         client = _client(port, 1, subject) if is_served else None
         if client is not None:
-            _read_all(client, _names(DEVICES, each))
+            _read_all(client, _names(DEVICES, tags_per_device))
         time.sleep(plan.settle_s)
         started = subject.usage()
         if client is None:
             return Start(started.cpu_s, started.rss_mb)
-        return Start(started.cpu_s, started.rss_mb, _read_ms(client, _names(DEVICES, each), subject))
+        return Start(
+            started.cpu_s, started.rss_mb, _read_ms(client, _names(DEVICES, tags_per_device), subject)
+        )
 
 
 def _asyncua(folder: Path, plan: Plan) -> Start:
-    """A process of its own; what an interpreter needs that does nothing is not counted."""
+    """Measure asyncua in a separate process, subtracting the cost of an idle interpreter."""
     command = [sys.executable, "-c", "import asyncio; asyncio.run(asyncio.sleep(60))"]
     with running("nothing", command, folder=folder) as nothing:
         time.sleep(plan.settle_s)
@@ -182,23 +190,23 @@ def _asyncua(folder: Path, plan: Plan) -> Start:
 
 
 def _client(port: int, space: int, subject: Proc) -> ConnectedClient:
-    found: list[ConnectedClient] = []
+    clients: list[ConnectedClient] = []
 
     def connects() -> bool:
         try:
-            found.append(ConnectedClient(port, space))
+            clients.append(ConnectedClient(port, space))
         except OSError:
             return False
         return True
 
     wait_for("the server", connects, subject)
-    return found[0]
+    return clients[0]
 
 
 def _read_all(client: ConnectedClient, names: list[str]) -> None:
     for first in range(0, len(names), READ_AT_ONCE):
-        found = client.read(names[first : first + READ_AT_ONCE])
-        assert not any(one.status for one in found), "a value is not good"
+        values = client.read(names[first : first + READ_AT_ONCE])
+        assert not any(value.status for value in values), "a value is not good"
 
 
 def _read_ms(client: ConnectedClient, names: list[str], subject: Proc) -> float:
@@ -209,7 +217,7 @@ def _read_ms(client: ConnectedClient, names: list[str], subject: Proc) -> float:
 
 
 def _field(figures: Figures, programs: Programs, folder: Path, plan: Plan) -> None:
-    """When devices are read without clients, and with ten that monitor everything."""
+    """Measure the scan periods without clients, and with ten clients that monitor every tag."""
     window_s, devices = min(plan.window_s, 10.0), 10
     with _running(
         programs, folder / "field", devices=devices, tags=REGISTERS, scan=f"{SCAN_MS}ms", is_served=True
@@ -219,20 +227,20 @@ def _field(figures: Figures, programs: Programs, folder: Path, plan: Plan) -> No
         _client(port, 1, subject).socket.close()
         clients = [Subscriber(port, 1, _names(devices, REGISTERS)) for _ in range(CLIENTS)]
         watched = _periods(load, window_s, clients)
-        told = sum(one.count for one in clients) / window_s
+        values_per_s = sum(client.count for client in clients) / window_s
     figures.extra |= {"field x": watched.mean_ms / alone.mean_ms, "field percent": watched.off_percent}
     figures.lines += [
-        f"devices are read every {SCAN_MS} ms; without clients {alone}",
-        f"with {CLIENTS} clients, which are told {told:,.0f} values/s, {watched}",
+        f"scan class {SCAN_MS} ms; period without clients: {alone}",
+        f"period with {CLIENTS} clients that receive {values_per_s:,.0f} values/s: {watched}",
     ]
 
 
 class Periods(NamedTuple):
-    """Between two reads of the same device."""
+    """Statistics of the time between two reads of the same device."""
 
     mean_ms: float
-    off_percent: float  # how far from their scan class; 95 of 100 are nearer
-    is_near: float  # the part of them that is within 5 %
+    off_percent: float  # 95th percentile of the deviation from the scan class
+    is_near: float  # fraction of periods within 5 % of the scan class
 
     def __str__(self) -> str:
         return (
@@ -242,30 +250,30 @@ class Periods(NamedTuple):
 
 
 def _take_values(clients: list[Subscriber], until_s: float) -> None:
-    """With the least priority: clients are other machines."""
+    """Drain the clients' notifications at the lowest priority, because real clients run on other machines."""
     os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), ELSEWHERE)
     while time.monotonic() < until_s:
-        for one in clients:
-            one.take()
+        for client in clients:
+            client.take()
         time.sleep(0.01)
 
 
 def _periods(load: Plant, window_s: float, clients: list[Subscriber]) -> Periods:
     since_ns = time.monotonic_ns()
-    elsewhere = threading.Thread(target=_take_values, args=(clients, time.monotonic() + window_s))
-    elsewhere.start()
-    elsewhere.join()
+    client_thread = threading.Thread(target=_take_values, args=(clients, time.monotonic() + window_s))
+    client_thread.start()
+    client_thread.join()
     load.counters()  # flushes its log
-    record = struct.Struct("<HHIQ")  # unit, register, number, when
+    record = struct.Struct("<HHIQ")  # unit, register, read number, time
     data = load.reads_log.read_bytes()
     at_ns: dict[int, list[int]] = {}
     for unit, _, _, when_ns in record.iter_unpack(data[: len(data) // record.size * record.size]):
         if when_ns >= since_ns:
             at_ns.setdefault(unit, []).append(when_ns)
     found_ms = [(b - a) / 1e6 for times in at_ns.values() for a, b in pairwise(times)]
-    off = sorted(abs(one / SCAN_MS - 1) * 100 for one in found_ms)
+    off = sorted(abs(period_ms / SCAN_MS - 1) * 100 for period_ms in found_ms)
     return Periods(
         mean_ms=fmean(found_ms),
         off_percent=off[len(off) * 95 // 100],
-        is_near=sum(one <= 5 for one in off) / len(off),
+        is_near=sum(deviation <= 5 for deviation in off) / len(off),
     )

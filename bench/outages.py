@@ -1,4 +1,6 @@
-"""What goes over the line after an outage, beside `etcdctl make-mirror` started anew, which copies all."""
+"""Benchmark: the bytes sent between sites after an outage, compared with restarting `etcdctl make-mirror`,
+which copies all.
+"""
 
 from __future__ import annotations
 
@@ -34,15 +36,17 @@ from tests.system.waiting import LOOPBACK, Background
 
 KEYS: Final = 10_000
 CHANGED: Final = KEYS // 100
-AT_ONCE: Final = 100  # keys in a transaction
-QUIET_S: Final = 3.0  # without a byte more than a word now and then: all has arrived
+AT_ONCE: Final = 100  # keys per transaction
+QUIET_S: Final = 3.0  # extra wait so that all remaining traffic is counted
 WITHIN_S: Final = 300.0
 SITES: Final = ("north", "south")
 RULE: Final = SiteRule.model_validate({"match": "*", "at": list(SITES)})
 
 
 def outages(folder: Path) -> Figures:
-    """Bytes after the outage: where streams go on, where they must be compared, and those of the mirror."""
+    """Measure the bytes after an outage: when streams resume, when the sites must be compared, and for the
+    mirror.
+    """
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     background = Background()
@@ -51,59 +55,68 @@ def outages(folder: Path) -> Figures:
         follows, compares = asyncio.run(_sites(folder, background))
     finally:
         background.close()
-    said = (
-        f"{CHANGED} of {KEYS:,} keys changed: {follows / 1000:.0f} kB; {compares / 1000:.0f} kB where sites "
-        f"have to be compared; `etcdctl make-mirror` anew: {mirror / 1000:.0f} kB"
+    summary = (
+        f"{CHANGED} of {KEYS:,} keys changed: {follows / 1000:.0f} kB; {compares / 1000:.0f} kB if the sites "
+        f"must be compared; restarting `etcdctl make-mirror`: {mirror / 1000:.0f} kB"
     )
     return Figures(
         row="outages",
         extra={"of a mirror": follows / mirror, "of a mirror, compared": compares / mirror},
-        lines=[said],
+        lines=[summary],
     )
 
 
 def _contents() -> dict[bytes, bytes]:
-    chance = random.Random(1)
-    return {b"recipes/%05d" % number: _value(chance) for number in range(KEYS)}
+    rng = random.Random(1)
+    return {b"recipes/%05d" % number: _value(rng) for number in range(KEYS)}
 
 
-def _value(chance: random.Random) -> bytes:
-    """A recipe, without blanks and quotes: `etcdctl` takes values apart there."""
-    steps = [f"{name}={chance.uniform(0, 300):.1f}" for name in ("heat", "hold", "cool", "speed", "flow")]
-    return ";".join([f"product={chance.getrandbits(32):08x}", *steps]).encode()
+def _value(rng: random.Random) -> bytes:
+    """Return a random recipe without spaces or quotes, at which `etcdctl` would split the value."""
+    steps = [f"{name}={rng.uniform(0, 300):.1f}" for name in ("heat", "hold", "cool", "speed", "flow")]
+    return ";".join([f"product={rng.getrandbits(32):08x}", *steps]).encode()
 
 
 # etcd
 
 
 def _mirror(folder: Path, background: Background) -> int:
-    """The cheaper way: run where the keys come from, or where they go to."""
+    """Return the bytes that `make-mirror` transfers, running at the source or the destination, whichever is
+    less.
+    """
     program = shutil.which("etcdctl")
     if program is None:
         raise RigError("etcdctl is missing: apt-get install etcd-client")
-    with ExitStack() as ends:
-        source, *targets = [ends.enter_context(_etcd(folder / f"etcd{number}")) for number in range(3)]
+    with ExitStack() as stack:
+        source, *targets = [stack.enter_context(_etcd(folder / f"etcd{number}")) for number in range(3)]
         _fill(program, source)
-        found = []
+        byte_counts = []
         for reads_far, target in zip((True, False), targets, strict=True):
-            far = FarLine(source if reads_far else target, background, delay_s=0)
-            here = far.address if reads_far else f"{LOOPBACK}:{source}"
-            there = f"{LOOPBACK}:{target}" if reads_far else far.address
-            words = [program, f"--endpoints={here}", "make-mirror", "--dest-insecure-transport", there]
-            with subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as mirror:
+            relay = FarLine(source if reads_far else target, background, delay_s=0)
+            source_address = relay.address if reads_far else f"{LOOPBACK}:{source}"
+            target_address = f"{LOOPBACK}:{target}" if reads_far else relay.address
+            command = [
+                program,
+                f"--endpoints={source_address}",
+                "make-mirror",
+                "--dest-insecure-transport",
+                target_address,
+            ]
+            with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as mirror:
                 try:
-                    _wait(lambda target=target: _count(program, target) == KEYS)  # type: ignore[misc]  # a default
+                    # a default
+                    _wait(lambda target=target: _count(program, target) == KEYS)  # type: ignore[misc]
                 finally:
                     mirror.kill()
-            found.append(far.passed)
-    return min(found)
+            byte_counts.append(relay.passed)
+    return min(byte_counts)
 
 
 @contextmanager
 def _etcd(folder: Path) -> Iterator[int]:
     port, peers = free_port(), free_port()
     client, peer = f"http://{LOOPBACK}:{port}", f"http://{LOOPBACK}:{peers}"
-    words = [
+    command = [
         "etcd",
         "--data-dir",
         str(folder),
@@ -112,9 +125,9 @@ def _etcd(folder: Path) -> Iterator[int]:
         "--advertise-client-urls",
         client,
     ]
-    words += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]
-    words += ["--initial-cluster", f"default={peer}"]
-    with subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as proc:
+    command += ["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer]
+    command += ["--initial-cluster", f"default={peer}"]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as proc:
         try:
             yield port
         finally:
@@ -126,13 +139,13 @@ def _fill(program: str, port: int) -> None:
     _wait(lambda: _count(program, port) == 0)
     for at in range(0, KEYS, AT_ONCE):
         puts = "\n".join(f"put {key.decode()} {value.decode()}" for key, value in pairs[at : at + AT_ONCE])
-        words = [program, f"--endpoints={LOOPBACK}:{port}", "txn"]
-        subprocess.run(words, input=f"\n{puts}\n\n\n".encode(), check=True, capture_output=True)
+        command = [program, f"--endpoints={LOOPBACK}:{port}", "txn"]
+        subprocess.run(command, input=f"\n{puts}\n\n\n".encode(), check=True, capture_output=True)
 
 
 def _count(program: str, port: int) -> int:
-    """Keys that it has; -1 while it does not answer."""
-    words = [
+    """Return the number of keys in etcd, or -1 while it does not respond."""
+    command = [
         program,
         f"--endpoints={LOOPBACK}:{port}",
         "get",
@@ -141,23 +154,23 @@ def _count(program: str, port: int) -> int:
         "--limit=1",
         "--write-out=json",
     ]
-    said = subprocess.run(words, check=False, capture_output=True, text=True).stdout
-    return int(json.loads(said).get("count", 0)) if said else -1
+    output = subprocess.run(command, check=False, capture_output=True, text=True).stdout
+    return int(json.loads(output).get("count", 0)) if output else -1
 
 
 def _wait(is_done: Callable[[], bool]) -> None:
     ends_s = time.monotonic() + WITHIN_S
     while not is_done():
         if time.monotonic() > ends_s:
-            raise RigError("the mirror is not done")
+            raise RigError("the mirror did not finish in time")
         time.sleep(0.5)
 
 
-# Ours
+# Gateway sites
 
 
 class _Site:
-    """A store in memory, and lines as they ship."""
+    """A site with an in-memory store and the real inter-site connections."""
 
     def __init__(self, name: str, files: TlsFiles) -> None:
         self.name: Final = name
@@ -168,49 +181,50 @@ class _Site:
         self.tasks: list[asyncio.Task[None]] = []
 
     async def listen(self) -> int:
-        """The port."""
+        """Start listening and return the port."""
         listener = Listener(
-            "sites", LOOPBACK, 0, accept=lambda one: self.lines.accept(one) if self.lines else "it starts",
+            "sites", LOOPBACK, 0, accept=lambda connection: self.lines.accept(connection) if self.lines else "it "
+            "starts",
             clock=SystemClock(), over=Medium.TLS, tls=self.server,
         )  # fmt: skip
-        asyncio.create_task(self.copy.run())  # noqa: RUF006 - until the loop ends
+        asyncio.create_task(self.copy.run())  # noqa: RUF006 - runs until the loop ends
         asyncio.create_task(listener.serve())  # noqa: RUF006 - as above
-        while not listener.bound:  # noqa: ASYNC110 - nobody tells
+        while not listener.bound:  # noqa: ASYNC110 - no event to wait for
             await asyncio.sleep(0.01)
         return listener.bound[1]
 
     async def speak(self, other: str, address: str) -> None:
-        """Begin to tell the other site."""
-        taken = await self.engine.change(Put(AGENT, b"1"))
-        await self.copy.reach(taken.revision)
-        store = AgentStore(self.engine, self.copy, term=taken.revision)
+        """Start replicating to the other site."""
+        result = await self.engine.change(Put(AGENT, b"1"))
+        await self.copy.reach(result.revision)
+        store = AgentStore(self.engine, self.copy, term=result.revision)
         host, _, port = address.rpartition(":")
         self.lines = Lines(
             self.name, {other: [Way("line", ((host, int(port)),))]}, clock=SystemClock(), tls=self.client
         )
         changes = Changes(store, self.lines, [RULE], clock=SystemClock())
         self.lines.handlers = changes.handlers
-        self.tasks = [asyncio.create_task(one.run()) for one in (self.lines, changes)]
+        self.tasks = [asyncio.create_task(component.run()) for component in (self.lines, changes)]
 
     async def stop(self) -> None:
-        """The agent ends."""
+        """Stop the site's replication tasks."""
         for task in self.tasks:
             task.cancel()
         await asyncio.gather(*self.tasks, return_exceptions=True)
 
     async def write(self, pairs: Sequence[tuple[bytes, bytes]]) -> None:
-        """Some keys at once."""
+        """Write the keys in transactions of `AT_ONCE`."""
         for at in range(0, len(pairs), AT_ONCE):
             puts = tuple([Put(*pair) for pair in pairs[at : at + AT_ONCE]])
             await self.engine.change(Transaction((), puts))
 
     def held(self) -> dict[bytes, bytes]:
-        """What it has."""
+        """Return the site's keys and values."""
         return {key: item.value for key, item in self.copy.range(b"\x01")}
 
 
 async def _sites(folder: Path, background: Background) -> tuple[int, int]:
-    """Bytes where both know up to where they were, and where they do not."""
+    """Return the bytes transferred when both sites know their last positions, and when they do not."""
     authority = Authority(folder, "sites")
     sites = []
     for name in SITES:
@@ -222,8 +236,8 @@ async def _sites(folder: Path, background: Background) -> tuple[int, int]:
         for site in (north, south)
     ]
 
-    async def meet() -> int:
-        """Bytes until both have the same."""
+    async def synchronise() -> int:
+        """Connect the sites and return the bytes transferred until their contents are equal."""
         before = sum(line.passed for line in lines)
         await north.speak("south", lines[1].address)
         await south.speak("north", lines[0].address)
@@ -231,24 +245,24 @@ async def _sites(folder: Path, background: Background) -> tuple[int, int]:
         await asyncio.sleep(QUIET_S)
         return sum(line.passed for line in lines) - before
 
-    chance, contents = random.Random(2), list(_contents().items())
+    rng, contents = random.Random(2), list(_contents().items())
     await north.write(contents)
-    await meet()
-    found = []
+    await synchronise()
+    byte_counts = []
     for forgets in (False, True):
         for site in sites:
             await site.stop()
             if forgets:
                 other = SITES[site.name == SITES[0]].encode()
                 await site.engine.change(Put(HEARD + other, b"\x93\xa0\x80\x80"))
-        await north.write([(key, _value(chance)) for key, _ in chance.sample(contents, CHANGED)])
-        found.append(await meet())
+        await north.write([(key, _value(rng)) for key, _ in rng.sample(contents, CHANGED)])
+        byte_counts.append(await synchronise())
     for site in sites:
         await site.stop()
-    return found[0], found[1]
+    return byte_counts[0], byte_counts[1]
 
 
 async def _until(is_done: Callable[[], bool]) -> None:
     async with asyncio.timeout(WITHIN_S):
-        while not is_done():  # noqa: ASYNC110 - it is looked at from outside
+        while not is_done():  # noqa: ASYNC110 - no event to wait for
             await asyncio.sleep(0.2)

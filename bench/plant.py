@@ -1,6 +1,7 @@
-"""The plant in Python, for a machine without a C compiler: same arguments, ports, logs and values as plant.c.
+"""The simulated plant in Python, for machines without a C compiler.
 
-It is several times slower: figures taken with it may be the plant's, and the report says so.
+It has the same arguments, ports, logs and values as plant.c, but is several times slower. It can therefore be
+the bottleneck, and the report points this out.
 """
 
 from __future__ import annotations
@@ -16,12 +17,12 @@ from typing import BinaryIO
 
 from bench.formula import REGISTERS_MAX, WRITABLE, WRITABLE_AT, Mode, registers_of
 
-HEAD = struct.Struct(">HHHBB")  # MBAP (Modbus Messaging on TCP/IP §3.1.3) and function
+HEAD = struct.Struct(">HHHBB")  # MBAP header (Modbus Messaging on TCP/IP §3.1.3) and function code
 INPUT_MAX = 65536
 
 
 class Plant:
-    """All units and what was counted."""
+    """The registers of all units, and the request counters."""
 
     def __init__(
         self,
@@ -40,7 +41,7 @@ class Plant:
         self.counts = dict.fromkeys(("reads", "registers", "writes", "refused"), 0)
 
     def answer(self, unit: int, pdu: bytes) -> bytes:
-        """One request PDU, one reply PDU."""
+        """Return the response PDU for a request PDU."""
         function = pdu[0]
         if unit not in self.reads:
             return self._refuse(function, 11)
@@ -94,18 +95,18 @@ class Plant:
 
 
 class Connection(asyncio.Protocol):
-    """One client."""
+    """The connection to one Modbus client."""
 
     def __init__(self, plant: Plant) -> None:
         self._plant, self._buffer = plant, b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Keep the way back."""
+        """Store the transport for sending responses."""
         assert isinstance(transport, asyncio.Transport) or hasattr(transport, "write")
         self._transport = transport
 
     def data_received(self, data: bytes) -> None:
-        """Answer every complete request in one write."""
+        """Respond to all complete requests with a single write."""
         data = self._buffer + data
         at, replies = 0, []
         while len(data) - at >= HEAD.size:
@@ -123,7 +124,7 @@ class Connection(asyncio.Protocol):
 
 
 def _log(path: str) -> BinaryIO | None:
-    return None if path == "-" else Path(path).open("wb")  # open as long as the process
+    return None if path == "-" else Path(path).open("wb")  # stays open for the life of the process
 
 
 async def main(mode: str, units: int, registers: int, ports: int, reads_log: str, writes_log: str) -> None:
@@ -133,7 +134,7 @@ async def main(mode: str, units: int, registers: int, ports: int, reads_log: str
     logs = [_log(path) for path in (reads_log, writes_log)]
     plant = Plant(Mode(mode), units=units, registers=registers, reads_log=logs[0], writes_log=logs[1])
 
-    async def tell(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def send_counters(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         used = resource.getrusage(resource.RUSAGE_SELF)
         cpu_us = round((used.ru_utime + used.ru_stime) * 1e6)
         counters = {**plant.counts, "cpu_us": cpu_us, "t_ns": time.monotonic_ns()}
@@ -145,7 +146,7 @@ async def main(mode: str, units: int, registers: int, ports: int, reads_log: str
 
     loop = asyncio.get_running_loop()
     servers = [await loop.create_server(lambda: Connection(plant), "127.0.0.1", 0) for _ in range(ports)]
-    control = await asyncio.start_server(tell, "127.0.0.1", 0)
+    control = await asyncio.start_server(send_counters, "127.0.0.1", 0)
     numbers = [server.sockets[0].getsockname()[1] for server in servers]
     print(json.dumps({"control": control.sockets[0].getsockname()[1], "ports": numbers}), flush=True)
     await loop.create_future()

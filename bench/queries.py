@@ -1,4 +1,4 @@
-"""Queries of the storage platform among 100,000 entries with labels, as a vision station leaves them."""
+"""Benchmark: label queries over 100,000 entries, like those that a vision station stores."""
 
 from __future__ import annotations
 
@@ -18,35 +18,40 @@ from gateway.cluster.storage.index import EntryIndex
 from gateway.cluster.storage.queries import Query
 from gateway.cluster.wire.changes import Item
 
-COUNT: Final = 100_000  # pictures, one a second
-ROUNDS: Final = 5  # of which the quickest counts
+COUNT: Final = 100_000  # pictures, one per second
+ROUNDS: Final = 5  # the fastest round is reported
 NOW_S: Final = 1_800_000_000
 
 
 def queries(folder: Path) -> Figures:
-    """CPU for "failed, line 3, the last 10,000 s, newest first", and for the comparison at a start."""
+    """Measure the CPU for the query "failed, line 3, last 10,000 s, newest first", and for the index check at
+    start-up.
+    """
     shutil.rmtree(folder, ignore_errors=True)
     items, index = _pictures(), EntryIndex(folder / "labels.sqlite")
     index.begin(COUNT, items)
     again_s = _spent_s(lambda: index.begin(COUNT, items))
     reader, query = index.reader(), Query(_wanted())
-    found = len(query.run(reader, may_read=lambda _: True).entries)
+    match_count = len(query.run(reader, may_read=lambda _: True).entries)
     ms = 1000 * min(_spent_s(lambda: query.run(reader, may_read=lambda _: True)) for _ in range(ROUNDS))
     reader.close()
     index.close()
     return Figures(
         row="queries",
-        wrong=int(not found),
+        wrong=int(not match_count),
         extra={"query ms": ms},
-        lines=[f"{found} of {COUNT:,} entries in {ms:.0f} ms; comparing all at a start: {again_s:.1f} s"],
+        lines=[
+            f"{match_count} of {COUNT:,} entries in {ms:.0f} ms; checking the index at "
+            f"start-up: {again_s:.1f} s"
+        ],
     )
 
 
 def _pictures() -> dict[bytes, Item]:
-    chance, items = random.Random(1), dict[bytes, Item]()
+    rng, items = random.Random(1), dict[bytes, Item]()
     for number in range(COUNT):
-        labels = {"result": "failed" if chance.random() < 0.02 else "passed", "line": chance.randrange(10)}
-        manifest = Manifest(2 << 20, bytes(32), chance.randbytes(64))
+        labels = {"result": "failed" if rng.random() < 0.02 else "passed", "line": rng.randrange(10)}
+        manifest = Manifest(2 << 20, bytes(32), rng.randbytes(64))
         written_ms = (NOW_S - COUNT + number) * 1000
         details = Details("image/png", labels, written_ms, "camera", manifest)
         key = b"pictures/%08d" % number
@@ -65,7 +70,7 @@ def _wanted() -> schema.QueryRequest:
         request.filter.all.filters.add().label.MergeFrom(
             schema.LabelCondition(label=label, comparison=comparison)
         )
-    result, line, since = (one.label.value for one in request.filter.all.filters)
+    result, line, since = (condition.label.value for condition in request.filter.all.filters)
     result.text, line.integer, since.time.seconds = "failed", 3, NOW_S - 10_000
     request.sort.add(label="@written_at", descending=True)
     return request

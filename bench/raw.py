@@ -1,9 +1,10 @@
-"""The bare path: Modbus to MQTT in one uvloop process with no model, no quality, no journal, no errors.
+"""The bare path: Modbus to MQTT in one uvloop process, without a data model, quality, journal or error
+handling.
 
     python -m bench.raw MQTT_PORT DEVICES REGISTERS DEPTH MODBUS_PORT...
 
-What remains when everything that makes a gateway is left out: one struct and one JSON text per block, QoS 1
-with a window. The gateway's figures stand beside it to show what its features cost.
+It does one struct unpack and one JSON encode per block, and publishes with QoS 1 and a window. Comparing the
+gateway with it shows what the gateway's features cost.
 """
 
 from __future__ import annotations
@@ -17,12 +18,12 @@ from typing import Any
 
 import msgspec
 
-WINDOW = 4000  # PUBLISH packets not acknowledged
+WINDOW = 4000  # maximum number of unacknowledged PUBLISH packets
 encode = msgspec.json.Encoder().encode
 
 
 class Broker(asyncio.Protocol):
-    """Publishes QoS 1 and counts acknowledgements."""
+    """The MQTT connection, which publishes with QoS 1 and counts acknowledgements."""
 
     def __init__(self) -> None:
         self.ready = asyncio.get_running_loop().create_future()
@@ -32,12 +33,12 @@ class Broker(asyncio.Protocol):
         self.rest = b""
 
     def connection_made(self, transport: Any) -> None:
-        """Say CONNECT."""
+        """Send CONNECT."""
         self.transport = transport
         transport.write(b"\x10\x0f\0\4MQTT\4\2\0\0\0\3raw")
 
     def data_received(self, data: bytes) -> None:
-        """CONNACK first, then only PUBACKs of 4 bytes."""
+        """Handle the CONNACK, and after it only 4-byte PUBACKs."""
         data = self.rest + data
         if not self.ready.done():
             self.ready.set_result(None)
@@ -58,13 +59,13 @@ class Broker(asyncio.Protocol):
         self.in_flight += 1
 
     def flush(self) -> None:
-        """Write what was queued, in one piece."""
+        """Write all queued messages in one call."""
         self.transport.write(b"".join(self.parts))
         self.parts.clear()
 
 
 class Plant(asyncio.Protocol):
-    """Reads its units in turn, DEPTH requests in flight."""
+    """A Modbus connection that reads its units in rotation, with DEPTH requests in flight."""
 
     def __init__(self, broker: Broker, units: list[int], registers: int, depth: int) -> None:
         self.broker, self.depth, self.owed, self.at, self.buffer, self.count = broker, depth, 0, 0, b"", 0
@@ -77,7 +78,7 @@ class Plant(asyncio.Protocol):
         self.topics = {unit: len(topic).to_bytes(2) + topic for unit, topic in topics.items()}
 
     def connection_made(self, transport: Any) -> None:
-        """Fill the pipe."""
+        """Send the first requests to fill the pipeline."""
         self.transport = transport
         self.ask(self.depth)
 
@@ -89,25 +90,25 @@ class Plant(asyncio.Protocol):
         self.at = (self.at + count) % n
 
     def data_received(self, data: bytes) -> None:
-        """One message for each complete reply."""
+        """Publish one message for each complete response."""
         data = self.buffer + data if self.buffer else data
         size, at, end, broker = self.size, 0, len(data), self.broker
         now = time.time_ns() // 1_000_000
-        whole = end // size
-        for at in range(0, whole * size, size):
+        complete = end // size
+        for at in range(0, complete * size, size):
             self.count += 1
             text = encode(self.values(*self.unpack(data, at + 9)))
             payload = b'{"t":%d,"e":1,"n":%d,"v":%b}' % (now, self.count, text)
             broker.publish(self.topics[data[at + 6]], payload)
-        self.buffer = data[whole * size :]
-        if whole:
+        self.buffer = data[complete * size :]
+        if complete:
             broker.flush()
             if broker.in_flight < WINDOW:
-                self.ask(whole + self.owed)
+                self.ask(complete + self.owed)
             else:
                 if not self.owed:
                     broker.waiting.append(self)
-                self.owed += whole
+                self.owed += complete
 
 
 def _same(plant: Plant) -> Plant:
@@ -131,5 +132,5 @@ if __name__ == "__main__":
     try:
         from uvloop import run
     except ImportError:
-        from asyncio import run  # type: ignore[assignment]  # the same call, slower
+        from asyncio import run  # type: ignore[assignment]  # same API, slower
     run(main(mqtt_port, devices, registers, depth, ports))

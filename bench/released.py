@@ -1,6 +1,7 @@
-"""A Modbus site pays nothing for what came since the first release: both programs on the same site.
+"""Benchmark: checks that features added since the first release cost a plain Modbus site nothing.
 
-The release comes from the repository's history, and runs with today's interpreter and libraries.
+Both versions run the same site. The release comes from the repository's history, and runs with the current
+interpreter and libraries.
 """
 
 from __future__ import annotations
@@ -20,11 +21,11 @@ from bench.sites import SiteSpec, Topics, write_site
 
 RELEASE = "d5359e1"
 ROUNDS = 6
-SITES = (5, 100)  # devices
+SITES = (5, 100)  # number of devices of each site
 
 
 def unpack_release(folder: Path) -> Path:
-    """Its modules, compiled as an installation has them."""
+    """Extract the first release into `folder`, and compile it as an installation would."""
     folder.mkdir(parents=True)
     command = ["git", "archive", RELEASE, "gateway", "drivers", "translation_maps"]
     archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
@@ -38,7 +39,10 @@ def unpack_release(folder: Path) -> Path:
 def _start(
     stack: ExitStack, code: str, programs: Programs, folder: Path, spec: SiteSpec, plan: Plan
 ) -> tuple[Proc, CheckerProc, float]:
-    """A gateway with its own plant, broker and checker, and its CPU time until it has read each device."""
+    """Start a gateway with its own plant, broker and checker.
+
+    Return the gateway, the checker, and the CPU time used until every device was read.
+    """
     folder.mkdir()
     port = stack.enter_context(broker(folder)).port
     load = stack.enter_context(
@@ -57,7 +61,7 @@ def _start(
 
 
 def beside_release(programs: Programs, folder: Path, plan: Plan) -> Figures:
-    """Both run at the same time, with the settings as shipped, and take turns to start first."""
+    """Run both versions at the same time with default settings, alternating which starts first."""
     release = unpack_release(folder / "release")
     codes = {
         "now": "from gateway.cli.main import main; main()",
@@ -68,32 +72,33 @@ def beside_release(programs: Programs, folder: Path, plan: Plan) -> Figures:
         spec = SiteSpec(
             devices=devices, registers=plan.registers, scan="1s", topics=Topics.DEVICE, in_flight=1
         )
-        found: dict[str, list[tuple[float, float, float]]] = {name: [] for name in codes}
-        for turn in range(ROUNDS):
+        samples: dict[str, list[tuple[float, float, float]]] = {name: [] for name in codes}
+        for round_number in range(ROUNDS):
             with ExitStack() as stack:
-                both = {
+                gateways = {
                     name: _start(
-                        stack, codes[name], programs, folder / f"{devices}-{turn}-{name}", spec, plan
+                        stack, codes[name], programs, folder / f"{devices}-{round_number}-{name}", spec, plan
                     )
-                    for name in sorted(codes, reverse=bool(turn % 2))
+                    for name in sorted(codes, reverse=bool(round_number % 2))
                 }
                 time.sleep(plan.settle_s)
-                before = {name: gateway.usage() for name, (gateway, _, _) in both.items()}
+                before = {name: gateway.usage() for name, (gateway, _, _) in gateways.items()}
                 time.sleep(plan.window_s)
-                for name, (gateway, check, start_s) in both.items():
+                for name, (gateway, check, start_s) in gateways.items():
                     usage, counted = gateway.usage(), check.counters()
                     share = (usage.cpu_s - before[name].cpu_s) / (usage.t_ns - before[name].t_ns) * 1e11
-                    found[name].append((usage.rss_mb, start_s, share))
+                    samples[name].append((usage.rss_mb, start_s, share))
                     figures.wrong += counted.wrong + counted.missing
         tags = devices * plan.registers
-        for place, (what, unit) in enumerate(
+        for index, (metric, unit) in enumerate(
             (("memory", "MB"), ("start", "s of CPU"), ("CPU", "% of a core"))
         ):
-            now, then = ([one[place] for one in found[name]] for name in codes)
-            ratio = statistics.median(one / other for one, other in zip(now, then, strict=True))
-            figures.extra[f"{what} x"] = max(ratio, figures.extra.get(f"{what} x", 0))
+            now, released = ([sample[index] for sample in samples[name]] for name in codes)
+            ratio = statistics.median(current / other for current, other in zip(now, released, strict=True))
+            figures.extra[f"{metric} x"] = max(ratio, figures.extra.get(f"{metric} x", 0))
             figures.lines.append(
-                f"{tags:,} tags each second, {what}: {statistics.median(now):.3g} {unit}, "
-                f"{RELEASE} {statistics.median(then):.3g}; {ratio:.2f} x"
+                f"{tags:,} tags per "
+                f"second, {metric}: {statistics.median(now):.3g} {unit}, {RELEASE} {statistics.median(released):.3g}; {ratio:.2f} "
+                "x"
             )
     return figures

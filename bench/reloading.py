@@ -1,4 +1,6 @@
-"""What a reload costs a gateway with very many tags, where nothing changed and where one tag did."""
+"""Benchmark: the cost of a reload for a gateway with very many tags, with no change and with
+one tag changed.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,7 @@ publish: [{uplink: up, match: "*/*", topic: "{device}/{tag}"}]
 
 
 class _Answers(threading.Thread):
-    """Asks for the health all the time, and remembers the slowest answer."""
+    """A thread that polls `/healthz` continuously and records the slowest response."""
 
     def __init__(self, port: int) -> None:
         super().__init__(daemon=True)
@@ -55,7 +57,10 @@ class _Answers(threading.Thread):
 
 
 def reload(folder: Path, plan: Plan) -> Figures:
-    """CPU time and slowest answer of reloads; the gateway has no device and no broker."""
+    """Measure the CPU time and slowest HTTP response during reloads.
+
+    The gateway's devices and broker are unreachable.
+    """
     tags = TAGS if plan.window_s > 10 else TAGS_QUICK
     site = folder / "large"
     with nobody() as port:
@@ -67,66 +72,67 @@ def _measure(site: Path, changing: Path, tags: int, folder: Path, plan: Plan) ->
     with running("large", command, folder=folder) as subject:
         log = folder / "large.err"
 
-        def said(what: str) -> int:
-            return log.read_text(errors="replace").count(what)
+        def count_in_log(message: str) -> int:
+            return log.read_text(errors="replace").count(message)
 
-        wait_for("the start", lambda: said("gateway runs") > 0, subject, within_s=300)
+        wait_for("the start", lambda: count_in_log("gateway runs") > 0, subject, within_s=300)
         start_s = subject.usage().cpu_s
-        found = re.search(r"status=http://127\.0\.0\.1:(\d+)", log.read_text())
-        if found is None:
-            raise RigError("the gateway does not say where its status is")
+        match = re.search(r"status=http://127\.0\.0\.1:(\d+)", log.read_text())
+        if match is None:
+            raise RigError("the gateway did not log its status address")
         time.sleep(plan.settle_s)
-        answers = _Answers(int(found[1]))
+        poller = _Answers(int(match[1]))
         before_mb = subject.usage().rss_mb
-        same_s, same_slowest_s = _reload(subject, answers, lambda: said("configuration is unchanged"))
+        same_s, same_slowest_s = _reload(subject, poller, lambda: count_in_log("configuration unchanged"))
         spent, slowest = [], 0.0
         for number in range(ROUNDS):
             text = changing.read_text()
             old, new = ("uint16", "int16") if number % 2 == 0 else ("int16", "uint16")
             changing.write_text(text.replace(f"type: {old}", f"type: {new}", 1))
-            cpu_s, slowest_s = _reload(subject, answers, lambda: said("configuration is taken over"))
+            cpu_s, slowest_s = _reload(subject, poller, lambda: count_in_log("configuration applied"))
             spent.append(cpu_s)
             slowest = max(slowest, slowest_s)
-        answers.is_over = True
-        answers.join()
+        poller.is_over = True
+        poller.join()
         usage = subject.usage()
-    one_s = sorted(spent)[ROUNDS // 2]
-    cost = (
-        f"a start takes {start_s:.1f} s of CPU; a reload {same_s:.2f} s where nothing changed, {one_s:.2f} s"
-    )
+    changed_s = sorted(spent)[ROUNDS // 2]
+    cost = f"a start takes {start_s:.1f} s of CPU; a reload {same_s:.2f} s with no change, {changed_s:.2f} s"
     answers_ms = f"{1000 * same_slowest_s:.0f} and {1000 * slowest:.0f} ms"
     return Figures(
         row="reload",
         rss_mb=usage.rss_mb,
         peak_mb=usage.peak_mb,
-        extra={"reload x": one_s / start_s, "reload slowest ms": 1000 * slowest},
+        extra={"reload x": changed_s / start_s, "reload slowest ms": 1000 * slowest},
         lines=[
-            f"{tags:,} tags: {cost} where a tag did",
-            f"slowest answers meanwhile: {answers_ms}; {before_mb:.0f} MB, then {usage.rss_mb:.0f} MB",
+            f"{tags:,} tags: {cost} with one tag changed",
+            f"slowest responses during the reloads: {answers_ms}; {before_mb:.0f} MB, "
+            f"then {usage.rss_mb:.0f} MB",
         ],
     )
 
 
-def _reload(subject: Proc, answers: _Answers, count: Callable[[], int]) -> tuple[float, float]:
-    """CPU time, and the slowest answer, in seconds."""
+def _reload(subject: Proc, poller: _Answers, count: Callable[[], int]) -> tuple[float, float]:
+    """Trigger a reload. Return its CPU time and the slowest response, in seconds."""
     done, before_s = count(), subject.usage().cpu_s
-    answers.slowest_s = 0.0
+    poller.slowest_s = 0.0
     subject.signal(signal.SIGHUP)
     wait_for("the reload", lambda: count() > done, subject, within_s=120)
-    time.sleep(1.0)  # it tidies up afterwards
-    return subject.usage().cpu_s - before_s, answers.slowest_s
+    time.sleep(1.0)  # include the clean-up after the reload
+    return subject.usage().cpu_s - before_s, poller.slowest_s
 
 
 @contextmanager
 def nobody() -> Iterator[int]:
-    """A port of ours where nobody listens, on every loopback address."""
+    """Reserve and yield a port that refuses connections on every loopback address."""
     with socket.socket() as bound:
         bound.bind(("0.0.0.0", 0))
         yield bound.getsockname()[1]
 
 
 def _write(site: Path, tags: int, port: int) -> Path:
-    """The configuration, whose devices and broker are at a port where nobody listens; one of its files."""
+    """Write a configuration whose devices and broker use the closed `port`, and return one of its device
+    files.
+    """
     (site / "devices").mkdir(parents=True)
     links = "".join(f"  l{n}: {{driver: modbus, host: '127.0.0.{n + 1}:{port}'}}\n" for n in range(LINKS))
     (site / "gateway.yaml").write_text(f"{SITE % port}links:\n{links}")

@@ -1,4 +1,4 @@
-"""Goals, ratios and the table."""
+"""The benchmark goals, their evaluation, and the report table."""
 
 from __future__ import annotations
 
@@ -12,12 +12,15 @@ Rows = Mapping[str, Figures]
 
 
 class Goal(msgspec.Struct, kw_only=True):
-    """One figure with its goal. `is_gate`: a ratio of one run, which may fail it; the others only inform."""
+    """One result with its goal.
+
+    If `is_gate`, it is a ratio within one run and missing it fails the run; otherwise it is informational.
+    """
 
     name: str
     goal: str
     found: str
-    is_met: bool | None  # None where it was not measured
+    is_met: bool | None  # None if it was not measured
     is_gate: bool = False
 
 
@@ -36,13 +39,13 @@ def _of(row: str, read: Callable[[Figures], float | None]) -> Callable[[Rows], f
 
 
 def _ratio(above: str, below: str, read: Callable[[Figures], float | None]) -> Callable[[Rows], float | None]:
-    def found(rows: Rows) -> float | None:
+    def compute(rows: Rows) -> float | None:
         if above not in rows or below not in rows:
             return None
-        one, other = read(rows[above]), read(rows[below])
-        return one / other if one is not None and other else None
+        numerator, other = read(rows[above]), read(rows[below])
+        return numerator / other if numerator is not None and other else None
 
-    return found
+    return compute
 
 
 def _points(figures: Figures) -> float | None:
@@ -74,7 +77,9 @@ def _extra(name: str) -> Callable[[Figures], float | None]:
 
 
 def _command_p99(figures: Figures) -> float | None:
-    """Beyond one fdatasync, which the command's id needs before it is sent."""
+    """Return the p99 command latency minus one fdatasync, which is needed to persist the command's id before
+    sending.
+    """
     if not figures.command_ms:
         return None
     return figures.command_ms["p99"] - (figures.fdatasync_ms or {}).get("p50", 0.0)
@@ -84,100 +89,102 @@ def _refused(figures: Figures) -> float | None:
     return None if figures.commands is None else figures.commands.answers.get("rejected", 0)
 
 
-# Gates are ratios to the naive script of the same run, so that a slow or busy machine moves both sides.
-# They leave room above what is measured: to catch a gateway that got slower, not a noisy minute.
+# Gates are ratios to a baseline in the same run, so that a slow or busy machine affects both sides. Their
+# limits leave a margin above the measured values, to catch a slower gateway rather than a noisy minute.
 RULES = (
-    _Rule("points/s, all change, vs naive", "device all",
+    _Rule("points/s, all values change, vs naive script", "device all",
           _ratio("device all", "naive", _points), 3.0, "x", is_at_most=False, is_gate=True),
-    _Rule("CPU per point, all change, vs naive", "device all",
+    _Rule("CPU per point, all values change, vs naive script", "device all",
           _ratio("device all", "naive", _cpu), 0.38, "x", is_gate=True),
-    _Rule("CPU per point, tenth changes, vs naive", "device tenth",
+    _Rule("CPU per point, 10 % change, vs naive script", "device tenth",
           _ratio("device tenth", "naive", _cpu), 0.3, "x", is_gate=True),
-    _Rule("CPU per message, tag topics, vs naive block", "tag topics",
+    _Rule("CPU per message, topic per tag, vs naive script's block message", "tag topics",
           _ratio("tag topics", "naive", _cpu_message), 0.08, "x", is_gate=True),
-    _Rule("points/s, all change, vs the floor in C", "device all",
+    _Rule("points/s, all values change, vs minimal C program", "device all",
           _ratio("device all", "floor", _points), 0.9, "x", is_at_most=False),
-    _Rule("CPU per point, all change, vs the floor in C", "device all",
+    _Rule("CPU per point, all values change, vs minimal C program", "device all",
           _ratio("device all", "floor", _cpu), 1.5, "x"),
-    _Rule("CPU, 10,000 tags at 1 s, vs the floor in C", "10k tags 1s",
+    _Rule("CPU, 10,000 tags at 1 s, vs minimal C program", "10k tags 1s",
           _ratio("10k tags 1s", "floor 1s", _cpu_percent), 2.0, "x"),
-    _Rule("memory, 10,000 tags at 1 s, vs the floor in C", "10k tags 1s",
+    _Rule("memory, 10,000 tags at 1 s, vs minimal C program", "10k tags 1s",
           _ratio("10k tags 1s", "floor 1s", _memory), float("inf"), "x"),
-    _Rule("CPU per point, all change, vs Telegraf", "device all",
+    _Rule("CPU per point, all values change, vs Telegraf", "device all",
           _ratio("device all", "telegraf", _cpu), 1.0, "x", is_gate=True),
     _Rule("CPU, 10,000 tags at 1 s, vs Telegraf", "10k tags 1s",
           _ratio("10k tags 1s", "telegraf 1s", _cpu_percent), 1.0, "x"),
     _Rule("memory, 10,000 tags at 1 s, vs Telegraf", "10k tags 1s",
           _ratio("10k tags 1s", "telegraf 1s", _memory), 1.0, "x"),
-    _Rule("a Modbus site, memory vs the first release", "first release",
+    _Rule("Modbus site, memory vs the first release", "first release",
           _of("first release", _extra("memory x")), 1.05, "x", is_gate=True),
-    _Rule("the same, start", "first release", _of("first release", _extra("start x")), 1.05, "x"),
-    _Rule("the same, CPU", "first release", _of("first release", _extra("CPU x")), 1.05, "x"),
-    _Rule("CPU per point, all change", "device all", _of("device all", _cpu), 1.5, "us"),
-    _Rule("CPU per point, tenth changes", "device tenth", _of("device tenth", _cpu), 0.6, "us"),
-    _Rule("CPU per message, tag topics", "tag topics", _of("tag topics", _cpu_message), 15.0, "us"),
+    _Rule("Modbus site, start-up CPU vs the "
+    "first release", "first release", _of("first release", _extra("start x")), 1.05, "x"),
+    _Rule("Modbus site, CPU vs the "
+    "first release", "first release", _of("first release", _extra("CPU x")), 1.05, "x"),
+    _Rule("CPU per point, all values change", "device all", _of("device all", _cpu), 1.5, "us"),
+    _Rule("CPU per point, 10 % change", "device tenth", _of("device tenth", _cpu), 0.6, "us"),
+    _Rule("CPU per message, topic per tag", "tag topics", _of("tag topics", _cpu_message), 15.0, "us"),
     _Rule("CPU, 10,000 tags at 1 s", "10k tags 1s", _of("10k tags 1s", _cpu_percent), 3.0, "%"),
     _Rule("RSS, 10,000 tags at 1 s", "10k tags 1s", _of("10k tags 1s", _memory), 65.0, "MB"),
-    _Rule("end to end p99, 10,000 tags at 1 s", "10k tags 1s", _of("10k tags 1s", _p99), 5.0, "ms"),
-    _Rule("command to write p99, less one fdatasync", "commands", _of("commands", _command_p99), 4.0, "ms"),
-    _Rule("the same, set-points that were refused", "commands", _of("commands", _refused), 0.0, ""),
-    _Rule("ten meters at 9,600 baud, one dead, scan period vs what the line allows", "serial line",
+    _Rule("end-to-end p99, 10,000 tags at 1 s", "10k tags 1s", _of("10k tags 1s", _p99), 5.0, "ms"),
+    _Rule("command to write p99, minus one fdatasync", "commands", _of("commands", _command_p99), 4.0, "ms"),
+    _Rule("set-point commands rejected under load", "commands", _of("commands", _refused), 0.0, ""),
+    _Rule("serial line, 9,600 baud, ten meters, one dead, scan period vs minimum", "serial line",
           _of("serial line", _extra("period x")), 1.1, "x"),
-    _Rule("the same, requests that begin between a command and its write", "serial line",
+    _Rule("serial line, requests started between a command and its write", "serial line",
           _of("serial line", _extra("requests between")), 1.0, ""),
-    _Rule("console, gateway's CPU with 50 browsers vs one", "console",
+    _Rule("console, gateway CPU with 50 browsers vs one", "console",
           _of("console", _extra("fifty x")), 1.2, "x"),
-    _Rule("console, one browser vs a program that polls", "console",
+    _Rule("console, gateway CPU for one browser vs a polling program", "console",
           _of("console", _extra("poller x")), 0.3, "x"),
     _Rule("console, p99 to the broker with 50 browsers vs none", "console",
           _of("console", _extra("p99 x")), 1.2, "x"),
-    _Rule("console, bytes for a changed tag", "console", _of("console", _extra("bytes")), 24.0, ""),
+    _Rule("console, bytes per changed tag", "console", _of("console", _extra("bytes")), 24.0, ""),
     _Rule("console, memory with 50 browsers", "console", _of("console", _extra("console mb")), 60.0, "MB"),
-    _Rule("console, its end with all of them open", "console", _of("console", _extra("stop s")), 5.0, "s"),
+    _Rule("console, stop time, 50 browsers", "console", _of("console", _extra("stop s")), 5.0, "s"),
     _Rule("console, first page, compressed", "console", _of("console", _extra("first kb")), 60.0, "kB"),
     _Rule("console, first paint with 10,000 tags vs 28", "console pages",
           _of("console pages", _extra("paint x")), 1.5, "x"),
-    _Rule("console, rows of 10,000 tags in the document", "console pages",
+    _Rule("console, table rows rendered for 10,000 tags", "console pages",
           _of("console pages", _extra("rows")), 200.0, ""),
-    _Rule("console, page with the editor, compressed", "console pages",
+    _Rule("console, editor page, compressed", "console pages",
           _of("console pages", _extra("editor kb")), 220.0, "kB"),
-    _Rule("console, the largest trend", "console pages",
+    _Rule("console, largest trend response", "console pages",
           _of("console pages", _extra("trend kb")), 60.0, "kB"),
     _Rule("Modbus client, CPU per read of 120 registers", "modbus client",
           _of("modbus client", _extra("client us")), 45.0, "us"),
-    _Rule("Modbus client, pymodbus' CPU against ours, one by one", "modbus client",
+    _Rule("Modbus client, sequential reads, pymodbus CPU vs gateway", "modbus client",
           _of("modbus client", _extra("pymodbus x")), 4.0, "x", is_at_most=False),
-    _Rule("Modbus client, the same with 8 devices", "modbus client",
+    _Rule("Modbus client, 8 devices, pymodbus CPU vs gateway", "modbus client",
           _of("modbus client", _extra("pymodbus 8 x")), 4.0, "x", is_at_most=False),
     _Rule("Modbus decoding, unchanged, per tag", "modbus decode",
           _of("modbus decode", _extra("unchanged us")), 0.1, "us"),
     _Rule("Modbus decoding, scaling and deadband, per tag", "modbus decode",
           _of("modbus decode", _extra("scaled us")), 0.3, "us"),
-    _Rule("Modbus server, requests/CPU s, vs pymodbus", "modbus server",
+    _Rule("Modbus server, requests per CPU second, vs pymodbus", "modbus server",
           _of("modbus server", _extra("server x")), 5.0, "x", is_at_most=False),
-    _Rule("Modbus server, the same, pymodbus on asyncio's loop", "modbus server",
+    _Rule("Modbus server, requests per CPU second, vs pymodbus on asyncio's loop", "modbus server",
           _of("modbus server", _extra("server asyncio x")), 5.0, "x", is_at_most=False),
-    _Rule("Modbus server, values changing, vs pymodbus", "modbus server",
+    _Rule("Modbus server, requests per CPU second, changing values, vs pymodbus", "modbus server",
           _of("modbus server", _extra("server moving x")), 5.0, "x", is_at_most=False),
-    _Rule("RTU framer, frames", "rtu framer",
+    _Rule("RTU framer, valid frames", "rtu framer",
           _of("rtu framer", _extra("rtu frames")), 2.0, "MB/s", is_at_most=False),
-    _Rule("RTU framer, the worst noise", "rtu framer",
+    _Rule("RTU framer, worst-case noise", "rtu framer",
           _of("rtu framer", _extra("rtu worst")), 2.0, "MB/s", is_at_most=False),
-    _Rule("RTU framer, rate on half as much noise", "rtu framer",
+    _Rule("RTU framer, rate on half the noise vs all of it", "rtu framer",
           _of("rtu framer", _extra("rtu linear")), 1.3, "x"),
-    _Rule("IEC 104, single values/s, vs c104, 100 points", "iec104 client",
+    _Rule("IEC 104 client, values/s, 1 per ASDU, 100 points, vs c104", "iec104 client",
           _of("iec104 client", _extra("single x")), 2.0, "x", is_at_most=False),
-    _Rule("IEC 104, the same, 10,000 points", "iec104 client",
+    _Rule("IEC 104 client, values/s, 1 per ASDU, 10,000 points, vs c104", "iec104 client",
           _of("iec104 client", _extra("single 10k x")), 2.0, "x", is_at_most=False),
-    _Rule("IEC 104, the same, 30 in one ASDU", "iec104 client",
+    _Rule("IEC 104 client, values/s, 30 per ASDU, vs c104", "iec104 client",
           _of("iec104 client", _extra("packed x")), 5.0, "x", is_at_most=False),
-    _Rule("IEC 104, the same, acknowledged once on disk", "iec104 client",
+    _Rule("IEC 104 client, values/s, 30 per ASDU, acknowledged on disk, vs c104", "iec104 client",
           _of("iec104 client", _extra("packed safe x")), 5.0, "x", is_at_most=False),
-    _Rule("IEC 104 server, events/s, vs c104's", "iec104 server",
+    _Rule("IEC 104 server, events/s, vs c104", "iec104 server",
           _of("iec104 server", _extra("server x")), 5.0, "x", is_at_most=False),
     _Rule("DNP3 master, events/s, vs opendnp3 (C++)", "dnp3 master",
           _of("dnp3 master", _extra("opendnp3 x")), 0.5, "x", is_at_most=False),
-    _Rule("DNP3 master, the same, vs dnp3py", "dnp3 master",
+    _Rule("DNP3 master, events/s, vs dnp3py", "dnp3 master",
           _of("dnp3 master", _extra("dnp3py x")), 5.0, "x", is_at_most=False),
     _Rule("DNP3 outstation, events/s, vs opendnp3 (C++)", "dnp3 outstation",
           _of("dnp3 outstation", _extra("server x")), 1.0, "x", is_at_most=False),
@@ -189,110 +196,115 @@ RULES = (
           _of("opcua server", _extra("start x")), 0.1, "x"),
     _Rule("OPC UA server, memory for 10,000 tags, vs asyncua", "opcua server",
           _of("opcua server", _extra("memory x")), 0.2, "x"),
-    _Rule("OPC UA server, memory for each further tag", "opcua server",
+    _Rule("OPC UA server, memory per additional tag", "opcua server",
           _of("opcua server", _extra("tag bytes")), 100.0, "bytes"),
-    _Rule("OPC UA server, CPU of a read of 1,000 values, vs asyncua", "opcua server",
+    _Rule("OPC UA server, CPU per read of 1,000 values, vs asyncua", "opcua server",
           _of("opcua server", _extra("read x")), 1 / 3, "x"),
-    _Rule("period of Modbus scans, ten OPC UA clients vs none", "opcua server",
+    _Rule("Modbus scan period, mean, with ten OPC UA clients vs none", "opcua server",
           _of("opcua server", _extra("field x")), 1.05, "x"),
-    _Rule("the same, 95 of 100 periods, off their scan class by", "opcua server",
+    _Rule("Modbus scan period, p95 deviation, with ten OPC UA clients", "opcua server",
           _of("opcua server", _extra("field percent")), 5.0, "%"),
-    _Rule("DICOM, CPU of an object of 512 KB on disk, vs pynetdicom", "dicom",
+    _Rule("DICOM, CPU to store a 512 KB object, vs pynetdicom", "dicom",
           _of("dicom", _extra("store x")), 1.3, "x"),
-    _Rule("DICOM, threads for 60 silent callers", "dicom", _of("dicom", _extra("silent threads")), 0.0, ""),
-    _Rule("DICOM, CPU for 60 silent callers", "dicom", _of("dicom", _extra("silent percent")), 0.5, "%"),
+    _Rule("DICOM, threads for 60 idle callers", "dicom", _of("dicom", _extra("silent threads")), 0.0, ""),
+    _Rule("DICOM, CPU for 60 idle callers", "dicom", _of("dicom", _extra("silent percent")), 0.5, "%"),
     _Rule("DICOM, threads for 20 open associations", "dicom", _of("dicom", _extra("open threads")), 0.0, ""),
     _Rule("DICOM, CPU for 20 open associations", "dicom", _of("dicom", _extra("open percent")), 1.0, "%"),
-    _Rule("period of Modbus scans, p50, with 500 images and HL7 vs none", "dicom",
+    _Rule("Modbus scan period, p50, with 500 images and HL7 vs none", "dicom",
           _of("dicom", _extra("period p50 x")), 1.05, "x"),
-    _Rule("the same, p95", "dicom", _of("dicom", _extra("period p95 x")), 1.05, "x"),
-    _Rule("tags over time, ten of each tag, CPU vs an object for each", "windows",
+    _Rule("Modbus scan period, p95, with 500 images and "
+    "HL7 vs none", "dicom", _of("dicom", _extra("period p95 x")), 1.05, "x"),
+    _Rule("time-window tags, ten per tag, CPU vs one object per window", "windows",
           _of("windows", _extra("objects x")), 1 / 6, "x", is_gate=True),
-    _Rule("an ordinary update of a release, bytes vs rsync -z", "fleet bytes",
+    _Rule("typical release update, bytes vs rsync -z", "fleet bytes",
           _of("fleet bytes", _extra("ordinary rsync x")), 0.6, "x", is_gate=True),
-    _Rule("the same, vs the whole release", "fleet bytes",
+    _Rule("typical release update, bytes vs the full release", "fleet bytes",
           _of("fleet bytes", _extra("ordinary whole x")), 0.1, "x", is_gate=True),
-    _Rule("a shadow after an outage, 1,000 changes of 50 paths, bytes vs pycrdt", "shadows",
+    _Rule("shadow after an outage, 1,000 changes of 50 paths, bytes vs pycrdt", "shadows",
           _of("shadows", _extra("pycrdt x")), 1 / 2, "x", is_gate=True),
-    _Rule("300 gateways ask, CPU of the fleet server vs nginx", "fleet server",
+    _Rule("fleet server, 300 gateways check in, CPU vs nginx", "fleet server",
           _of("fleet server", _extra("ask x")), 2.0, "x", is_gate=True),
-    _Rule("the same, with what it uses between their questions", "fleet server",
+    _Rule("fleet server, 300 gateways check in, CPU including idle time vs nginx", "fleet server",
           _of("fleet server", _extra("with idle x")), 2.0, "x"),
-    _Rule("300 gateways fetch an update, CPU of the fleet server vs nginx", "fleet server",
+    _Rule("fleet server, 300 gateways fetch an update, CPU vs nginx", "fleet server",
           _of("fleet server", _extra("update x")), 2.0, "x"),
-    _Rule("an update for 15 gateways of a site, bytes over the line vs one", "fleet swarm",
+    _Rule("update for 15 gateways of a site, bytes downloaded vs one gateway", "fleet swarm",
           _of("fleet swarm", _extra("one gateway x")), 1.2, "x", is_gate=True),
-    _Rule("values stand still at a switch of the release, vs a restart", "fleet switch",
+    _Rule("gap in values during a release switch vs a restart", "fleet switch",
           _of("fleet switch", _extra("restart x")), 1.2, "x"),
-    _Rule("10,000 tags, ten tags over time for each device, CPU vs none", "windows site",
+    _Rule("10,000 tags, ten time-window tags per device, CPU vs none", "windows site",
           _of("windows site", _extra("cpu x")), 1.2, "x"),
-    _Rule("the same, memory", "windows site", _of("windows site", _extra("memory x")), 1.15, "x"),
-    _Rule("10,000 tags, ten tags over time for each, CPU vs none", "windows on all tags",
+    _Rule("10,000 tags, ten time-window tags per device, "
+    "memory vs none", "windows site", _of("windows site", _extra("memory x")), 1.15, "x"),
+    _Rule("10,000 tags, ten time-window tags per tag, CPU vs none", "windows on all tags",
           _of("windows on all tags", _extra("cpu x")), 1.2, "x"),
-    _Rule("the same, memory", "windows on all tags", _of("windows on all tags", _extra("memory x")),
+    _Rule("10,000 tags, ten time-window tags per tag, "
+    "memory vs none", "windows on all tags", _of("windows on all tags", _extra("memory x")),
           1.15, "x"),
-    _Rule("what a line carries, 2G to LTE, vs what a full backlog gets, off by", "slow lines",
+    _Rule("slow links, 2G to LTE, error of the bandwidth estimate", "slow lines",
           _of("slow lines", _extra("bandwidth percent")), 15.0, "%"),
-    _Rule("shares of a line, 80% of small and 20% of large messages, off by", "slow lines",
+    _Rule("slow links, error of an 80/20 split between small and large messages", "slow lines",
           _of("slow lines", _extra("share percent")), 2.0, "%"),
     _Rule("CAN decoding, every frame changed, frames/s, vs cantools", "can decoding",
           _of("can decoding", _extra("every frame changed x")), 3.0, "x", is_at_most=False, is_gate=True),
     _Rule("CAN decoding, one in ten changed, frames/s, vs cantools", "can decoding",
           _of("can decoding", _extra("one in ten changed x")), 15.0, "x", is_at_most=False, is_gate=True),
-    _Rule("CAN bus, 4,000 frames/s to the journal, sampled each second", "can bus",
+    _Rule("CAN bus, CPU for 4,000 frames/s to the journal, sampled each second", "can bus",
           _of("can bus", _extra("normal percent")), 10.0, "%"),
     _Rule("CAN, serial adapter, CPU per frame vs python-can's Notifier", "can adapter",
           _of("can adapter", _extra("slcan x")), 0.7, "x", is_gate=True),
     _Rule("CAN, multicast, CPU per frame vs python-can's Notifier", "can adapter",
           _of("can adapter", _extra("udp_multicast x")), 0.7, "x"),
-    _Rule("CAN, new value to MQTT, median, vs Modbus", "can latency",
+    _Rule("CAN, median latency to MQTT, vs Modbus", "can latency",
           _of("can latency", _extra("modbus x")), 1.0, "x"),
-    _Rule("FHIR, a Patient validated, CPU vs @medplum/core", "fhir validation",
+    _Rule("FHIR, Patient validation, CPU vs @medplum/core", "fhir validation",
           _of("fhir validation", _extra("Patient x")), 0.5, "x", is_gate=True),
-    _Rule("FHIR, an Observation with the slices of its profile, the same", "fhir validation",
+    _Rule("FHIR, Observation validation with profile slices, CPU vs @medplum/core", "fhir validation",
           _of("fhir validation", _extra("Observation x")), 0.5, "x", is_gate=True),
     _Rule("FHIR, memory for validation with its definitions", "fhir validation",
           _of("fhir validation", _extra("memory mb")), 15.0, "MB"),
     _Rule("FHIR, 400 official examples, CPU vs HAPI's validator, warm", "fhir examples",
           _of("fhir examples", _extra("hapi x")), 0.25, "x", is_gate=True),
-    _Rule("HL7, a result message with five fields read, vs hl7", "hl7 reading",
+    _Rule("HL7, parsing five fields of a result message, speed vs hl7", "hl7 reading",
           _of("hl7 reading", _extra("reading x")), 50.0, "x", is_at_most=False, is_gate=True),
-    _Rule("HL7 source, CPU per message on disk, vs hl7's server", "hl7 source",
+    _Rule("HL7 source, CPU per stored message, vs hl7's server", "hl7 source",
           _of("hl7 source", _extra("cpu x")), 0.25, "x"),
     _Rule("HL7 source, 50 senders, messages/s, vs @medplum/hl7", "hl7 source",
           _of("hl7 source", _extra("medplum x")), 1.0, "x", is_at_most=False),
-    _Rule("period of Modbus scans, p50, with 100 HL7 messages/s vs none", "hl7 beside modbus",
+    _Rule("Modbus scan period, p50, with 100 HL7 messages/s vs none", "hl7 beside modbus",
           _of("hl7 beside modbus", _extra("period p50 x")), 1.05, "x"),
-    _Rule("the same, p95", "hl7 beside modbus", _of("hl7 beside modbus", _extra("period p95 x")), 1.05, "x"),
-    _Rule("storage, CPU of a read that may be old, vs a bare gRPC server", "storage",
+    _Rule("Modbus scan period, p95, with 100 HL7 "
+    "messages/s vs none", "hl7 beside modbus", _of("hl7 beside modbus", _extra("period p95 x")), 1.05, "x"),
+    _Rule("storage, CPU per stale-tolerant read, vs a bare gRPC server", "storage",
           _of("storage", _extra("read x")), 1.2, "x"),
-    _Rule("the same, each of 100 in a call, vs one alone", "storage",
+    _Rule("storage, CPU per read in a batch of 100, vs a single read", "storage",
           _of("storage", _extra("read many x")), 1 / 30, "x"),
-    _Rule("sites, writes/s of keys that go to two others, vs of keys that stay", "sites",
+    _Rule("sites, writes/s of keys replicated to two sites, vs local keys", "sites",
           _of("sites", _extra("attached x")), 0.95, "x", is_at_most=False),
-    _Rule("storage, writes/s by 64 tasks of a program, vs the native client", "storage",
+    _Rule("storage, writes/s by 64 tasks of one program, vs the native client", "storage",
           _of("storage", _extra("write x, 64 tasks")), 0.8, "x", is_at_most=False),
-    _Rule("the same, by 64 programs", "storage",
+    _Rule("storage, writes/s by 64 programs, vs the native client", "storage",
           _of("storage", _extra("write x, 64 programs")), 0.8, "x", is_at_most=False),
-    _Rule("objects, CPU of an upload without hashing and writing, vs a bare gRPC stream", "objects",
+    _Rule("objects, upload CPU excluding hashing and writing, vs a bare gRPC stream", "objects",
           _of("objects", _extra("cpu x")), 1.3, "x"),
-    _Rule("objects, memory that an upload takes", "objects", _of("objects", _extra("memory mb")), 16.0, "MB"),
-    _Rule("period of Modbus scans, p50, during an upload vs none", "objects",
+    _Rule("objects, memory for an upload", "objects", _of("objects", _extra("memory mb")), 16.0, "MB"),
+    _Rule("Modbus scan period, p50, during an upload vs none", "objects",
           _of("objects", _extra("period p50 x")), 1.05, "x"),
-    _Rule("the same, p95", "objects", _of("objects", _extra("period p95 x")), 1.05, "x"),
-    _Rule("boards, CPU per request, vs smpclient", "rtos client",
+    _Rule("Modbus scan period, p95, during an "
+    "upload vs none", "objects", _of("objects", _extra("period p95 x")), 1.05, "x"),
+    _Rule("RTOS boards, CPU per request, vs smpclient", "rtos client",
           _of("rtos client", _extra("request x")), 0.5, "x", is_gate=True),
-    _Rule("boards, memory of the first one, vs smpclient", "rtos client",
+    _Rule("RTOS boards, memory for the first board, vs smpclient", "rtos client",
           _of("rtos client", _extra("memory x")), 0.2, "x"),
-    _Rule("boards, time of an upload, vs smpclient", "rtos client",
+    _Rule("RTOS boards, upload time, vs smpclient", "rtos client",
           _of("rtos client", _extra("upload x")), 1.0, "x"),
-    _Rule("boards, bytes for 5 of 100 points, vs all", "rtos client",
+    _Rule("RTOS boards, bytes for 5 changed of 100 points, vs all 100", "rtos client",
           _of("rtos client", _extra("octets x")), 0.2, "x", is_gate=True),
-    _Rule("boards' agent on a Cortex-M3, flash memory", "rtos agent",
+    _Rule("RTOS agent on a Cortex-M3, flash memory", "rtos agent",
           _of("rtos agent", _extra("flash kb")), 10.0, "KB", is_gate=True),
-    _Rule("the same, RAM without its stack", "rtos agent",
+    _Rule("RTOS agent on a Cortex-M3, RAM excluding its stack", "rtos agent",
           _of("rtos agent", _extra("memory kb")), 4.0, "KB", is_gate=True),
-    _Rule("the same, more 10 ms deadlines missed, asked 10 times/s", "rtos agent",
+    _Rule("RTOS agent on a Cortex-M3, extra missed 10 ms deadlines at 10 requests/s", "rtos agent",
           _of("rtos agent", _extra("late")), 0.0, ""),
     _Rule("Sparkplug DATA, per metric, floats", "sparkplug data",
           _of("sparkplug data", _extra("floats us")), 0.6, "us"),
@@ -300,54 +312,55 @@ RULES = (
           _of("sparkplug data", _extra("mixed us")), 0.6, "us"),
     _Rule("Sparkplug DATA, per metric, counters around 10^12", "sparkplug data",
           _of("sparkplug data", _extra("counters us")), 0.6, "us"),
-    _Rule("Sparkplug DATA, mixed types, objects of protobuf against ours", "sparkplug data",
+    _Rule("Sparkplug DATA, mixed types, CPU of protobuf objects vs gateway", "sparkplug data",
           _of("sparkplug data", _extra("mixed x")), 1.2, "x", is_at_most=False, is_gate=True),
     _Rule("JSON object, four fields, per point", "translation",
           _of("translation", _extra("json us")), 0.3, "us"),
-    _Rule("JSON object, four fields, vs dicts and json.dumps", "translation",
+    _Rule("JSON object, four fields, speed vs dicts and json.dumps", "translation",
           _of("translation", _extra("json x")), 4.0, "x", is_at_most=False, is_gate=True),
-    _Rule("a message for each tag, per message", "translation",
+    _Rule("one message per tag, CPU per message", "translation",
           _of("translation", _extra("tag us")), 3.0, "us"),
-    _Rule("a message for each tag, vs dicts and json.dumps", "translation",
+    _Rule("one message per tag, speed vs dicts and json.dumps", "translation",
           _of("translation", _extra("tag x")), 3.0, "x", is_at_most=False, is_gate=True),
     _Rule("scaling, range and deadband, per point", "translation",
           _of("translation", _extra("scale us")), 0.3, "us"),
-    _Rule("an expression, per point", "translation", _of("translation", _extra("expression us")), 0.3, "us"),
-    _Rule("journal, groups of 20 in a row, vs bare disk", "journal",
+    _Rule("expression, per point", "translation", _of("translation", _extra("expression us")), 0.3, "us"),
+    _Rule("journal, pipelined commits of 20 batches, time vs bare disk", "journal",
           _of("journal", _extra("ratio 20")), 1.3, "x"),
-    _Rule("replay, null uplink", "replay", _of("replay", _points), 500_000, "points/s", is_at_most=False),
+    _Rule("backlog replay, "
+    "null uplink", "replay", _of("replay", _points), 500_000, "points/s", is_at_most=False),
     _Rule("first live value with a backlog", "start-up", _of("start-up", _extra("first live s")), 2.0, "s"),
     _Rule("reload with one tag changed, CPU vs a start", "reload",
           _of("reload", _extra("reload x")), 0.15, "x"),
-    _Rule("slowest answer during such a reload", "reload",
+    _Rule("slowest HTTP response during a reload with one tag changed", "reload",
           _of("reload", _extra("reload slowest ms")), 200.0, "ms"),
-    _Rule("1 % of keys changed in an outage, bytes vs a mirror anew", "outages",
+    _Rule("1 % of keys changed in an outage, bytes vs a restarted etcd mirror", "outages",
           _of("outages", _extra("of a mirror")), 0.1, "x", is_gate=True),
-    _Rule("the same, where sites must be compared", "outages",
+    _Rule("1 % of keys changed, sites must be compared, bytes vs an etcd mirror", "outages",
           _of("outages", _extra("of a mirror, compared")), 0.1, "x", is_gate=True),
-    _Rule("CPU per point, all change, vs raw path", "device all",
+    _Rule("CPU per point, all values change, vs minimal Python program", "device all",
           _ratio("device all", "raw", _cpu), float("inf"), "x"),
 )  # fmt: skip
 
 
 NEURON = (
-    "recorded for comparison: Neuron 2.x (C, QoS 0, nothing kept) on two cores: 7.1 us of CPU for "
-    "each value flat out; 32 % of a core and p99 26 ms at 10,000 values/s; a write after 3.7 ms (p99)"
+    "recorded for comparison: Neuron 2.x (C, QoS 0, no buffering) on two cores: 7.1 us of CPU per value at "
+    "full load; 32 % of a core and p99 26 ms at 10,000 values/s; command to write 3.7 ms (p99)"
 )
 
 
 def judge(rows: Rows) -> list[Goal]:
-    """Every goal with what was found."""
+    """Evaluate every goal against the measured rows."""
     goals = []
     for rule in RULES:
-        found = rule.found(rows)
+        value = rule.found(rows)
         sign = "<=" if rule.is_at_most else ">="
-        is_met = None if found is None else (found <= rule.limit) is rule.is_at_most or found == rule.limit
+        is_met = None if value is None else (value <= rule.limit) is rule.is_at_most or value == rule.limit
         goals.append(
             Goal(
                 name=rule.name,
                 goal="-" if rule.limit == float("inf") else f"{sign} {rule.limit:g} {rule.unit}",
-                found="not measured" if found is None else f"{found:.3g} {rule.unit}",
+                found="not measured" if value is None else f"{value:.3g} {rule.unit}",
                 is_met=is_met,
                 is_gate=rule.is_gate,
             )
@@ -356,7 +369,7 @@ def judge(rows: Rows) -> list[Goal]:
 
 
 def table(rows: Rows, goals: list[Goal], *, failed: Mapping[str, str], machine: str) -> str:
-    """What a person reads."""
+    """Format the human-readable report."""
     columns = (
         "row",
         "read pt/s",
@@ -395,22 +408,22 @@ def table(rows: Rows, goals: list[Goal], *, failed: Mapping[str, str], machine: 
             f"wrong {figures.wrong}, null {figures.bad}, missing {figures.missing}, late {figures.late}, "
             f"duplicates {figures.duplicates}"
         )
-        others = ", ".join(f"{who} {percent:.0f}%" for who, percent in figures.others.items())
-        lines.append(f"{name}: {checks}; beside it {others}")
+        others = ", ".join(f"{process} {percent:.0f}%" for process, percent in figures.others.items())
+        lines.append(f"{name}: {checks}; other processes: {others}")
         if figures.latency_ms:
             lines.append(f"{name}: end to end ms {_said(figures.latency_ms)}")
         if figures.commands:
             lines.append(
-                f"{name}: command to write ms {_said(figures.command_ms or {})}; one fdatasync meanwhile "
-                f"{_said(figures.fdatasync_ms or {})}; through the broker alone "
-                f"{_said(figures.broker_ms or {})}; {figures.commands.sent} sent, "
-                f"answers {figures.commands.answers}"
+                f"{name}: command to write ms {_said(figures.command_ms or {})}; one concurrent "
+                f"fdatasync {_said(figures.fdatasync_ms or {})}; through the broker "
+                f"alone {_said(figures.broker_ms or {})}; {figures.commands.sent} sent, "
+                f"replies {figures.commands.answers}"
             )
             lines += [
-                f"{name}: command to answer '{status}' ms {_said(percentiles(took_ms))}"
+                f"{name}: command to reply '{status}' ms {_said(percentiles(took_ms))}"
                 for status, took_ms in figures.commands.answers_ms.items()
             ]
-    lines += [f"{name}: could not be measured: {_ends(why)}" for name, why in failed.items()]
+    lines += [f"{name}: could not be measured: {_ends(reason)}" for name, reason in failed.items()]
     lines += ["", _line(("goal", "wanted", "found", ""), GOAL_WIDTHS)]
     for goal in goals:
         verdict = {True: "met", False: "MISSED", None: ""}[goal.is_met] if goal.goal != "-" else ""
@@ -434,7 +447,7 @@ def _text(value: float | None, form: str) -> str:
 
 
 def _ends(text: str) -> str:
-    """First and last line: which process, and what it said at the end."""
+    """Return the first and last line of an error, which name the process and give its final output."""
     lines = [line for line in text.splitlines() if line.strip()]
     return " … ".join(dict.fromkeys((lines[0], lines[-1])))
 

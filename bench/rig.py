@@ -1,4 +1,4 @@
-"""The processes of a measurement, started and ended here, and what the kernel says of them."""
+"""The benchmark rig: starts and stops the processes of a measurement, and reads their resource usage."""
 
 from __future__ import annotations
 
@@ -27,16 +27,17 @@ ROOT = Path(__file__).resolve().parent.parent
 READY_S = 60.0
 FLOOR_LIBRARIES = ("-lmodbus", "-lmosquitto", "-lpthread")
 STOP_S = 15.0
-# Of the broker only what keeps it from being the limit: no windows, no delay, queues bounded by the run.
+# Only the settings that keep the broker from being the bottleneck: no in-flight limit, no queue limit, no
+# Nagle delay.
 BROKER_CONFIG = "max_inflight_messages 0\nmax_queued_messages 0\nset_tcp_nodelay true\n"
 
 
 class RigError(Exception):
-    """A measurement could not be made; says which process and what it said."""
+    """A measurement could not be made. The message names the process and includes its output."""
 
 
 class Usage(msgspec.Struct, frozen=True):
-    """What the kernel says of one process."""
+    """The CPU time and memory of one process at one moment."""
 
     t_ns: int
     cpu_s: float
@@ -45,7 +46,10 @@ class Usage(msgspec.Struct, frozen=True):
 
 
 def usage_of(pid: int) -> Usage:
-    """Of a running process. Its own clock counts nanoseconds, where /proc counts hundredths of a second."""
+    """Return the usage of a running process.
+
+    CPU time comes from its CPU clock (ns), because /proc has only 10 ms ticks.
+    """
     clock = ctypes.c_int()
     if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
         raise RigError(f"process {pid}: {os.strerror(error)}")
@@ -59,7 +63,7 @@ def usage_of(pid: int) -> Usage:
 
 
 class Proc:
-    """A child whose standard output and error are kept."""
+    """A child process whose last output line and standard error are captured."""
 
     def __init__(self, name: str, command: Sequence[str | Path], *, folder: Path) -> None:
         self.name, self._err_path = name, folder / f"{name}.err"
@@ -84,23 +88,23 @@ class Proc:
 
     @property
     def pid(self) -> int:
-        """Of the process."""
+        """The process id."""
         return self._popen.pid
 
     @property
     def errors(self) -> str:
-        """What it wrote to standard error, the last of it."""
+        """The end of the process's standard error output."""
         return self._err_path.read_text(errors="replace")[-3000:]
 
     def check(self) -> None:
-        """Raise `RigError` where it has ended."""
+        """Raise `RigError` if the process has exited."""
         if self._popen.poll() is not None:
             raise RigError(
-                f"{self.name} ended with {self._popen.returncode}: {self.errors or self.last_line!r}"
+                f"{self.name} exited with {self._popen.returncode}: {self.errors or self.last_line!r}"
             )
 
     def json_line(self) -> dict[str, Any]:
-        """The newest line it printed, waiting for the first."""
+        """Return the latest output line parsed as JSON, waiting for the first line if necessary."""
         if not self.first_line.wait(READY_S):
             self.check()
             raise RigError(f"{self.name} printed nothing within {READY_S:g} s: {self.errors}")
@@ -108,21 +112,24 @@ class Proc:
         return line
 
     def usage(self) -> Usage:
-        """CPU and memory so far."""
+        """Return the process's CPU time and memory so far."""
         self.check()
         return usage_of(self._popen.pid)
 
     def usage_with_children(self) -> list[Usage]:
-        """Its own, and that of each process that it has started."""
+        """Return the usage of the process and of each of its children."""
         lists = Path(f"/proc/{self.pid}/task").glob("*/children")
-        return [self.usage(), *(usage_of(int(pid)) for one in lists for pid in one.read_text().split())]
+        return [
+            self.usage(),
+            *(usage_of(int(pid)) for children_file in lists for pid in children_file.read_text().split()),
+        ]
 
     def signal(self, number: int) -> None:
         """Send a signal."""
         self._popen.send_signal(number)
 
     def stop(self) -> None:
-        """SIGTERM, and SIGKILL where that does not help."""
+        """Stop the process with SIGTERM, then SIGKILL if it does not exit in time."""
         if self._popen.poll() is None:
             self._popen.terminate()
             try:
@@ -137,7 +144,7 @@ class Proc:
 
 @contextmanager
 def running(name: str, command: Sequence[str | Path], *, folder: Path) -> Iterator[Proc]:
-    """A child for the length of a block."""
+    """Run a child process for the duration of the context."""
     proc = Proc(name, command, folder=folder)
     try:
         yield proc
@@ -146,7 +153,7 @@ def running(name: str, command: Sequence[str | Path], *, folder: Path) -> Iterat
 
 
 class Programs(msgspec.Struct, frozen=True):
-    """How the load is made: compiled C, or Python where there is no compiler."""
+    """The commands of the load generators: compiled C, or Python if there is no compiler."""
 
     plant: tuple[str, ...]
     hammer: tuple[str, ...] | None
@@ -154,19 +161,21 @@ class Programs(msgspec.Struct, frozen=True):
 
     @property
     def is_compiled(self) -> bool:
-        """Whether the plant is the C one."""
+        """Whether the plant is the compiled C program."""
         return self.hammer is not None
 
 
 def _compile_modules() -> None:
-    """As an installation does: without it, each start that is measured would compile a thousand modules."""
+    """Byte-compile the packages as an installation does, so that a measured start does not compile a thousand
+    modules.
+    """
     for package in ("gateway", "drivers", "firmware_bridge"):
         if not compile_dir(ROOT / package, quiet=1):
             raise RigError(f"the modules of {package} do not compile")
 
 
 def build(folder: Path) -> Programs:
-    """Compile plant and hammer into `folder`, and the gateway's modules where they are."""
+    """Compile the C programs into `folder`, and byte-compile the gateway's modules in place."""
     _compile_modules()
     compiler = shutil.which("cc") or shutil.which("gcc") or shutil.which("clang")
     if compiler is None:
@@ -188,26 +197,29 @@ def build(folder: Path) -> Programs:
 
 
 class Plant:
-    """The running plant: its ports, counters and logs."""
+    """The running simulated plant, with its ports, counters and logs."""
 
     def __init__(self, proc: Proc, *, reads_log: Path, writes_log: Path) -> None:
         self.proc, self.reads_log, self.writes_log = proc, reads_log, writes_log
-        said = proc.json_line()
-        self.ports: list[int] = said["ports"]
-        self._control: int = said["control"]
+        announcement = proc.json_line()
+        self.ports: list[int] = announcement["ports"]
+        self._control: int = announcement["control"]
 
     def counters(self) -> dict[str, int]:
-        """reads, registers, writes, refused, cpu_us, t_ns; flushes the log of reads."""
+        """Return the plant's counters (reads, registers, writes, refused, cpu_us, t_ns).
+
+        This also flushes its read log.
+        """
         with socket.create_connection(("127.0.0.1", self._control), timeout=10) as link:
-            said: dict[str, int] = json.loads(link.makefile("rb").read())
-            return said
+            counters: dict[str, int] = json.loads(link.makefile("rb").read())
+            return counters
 
 
 @contextmanager
 def plant(
     programs: Programs, folder: Path, *, mode: Mode, units: int, registers: int, ports: int, logs_reads: bool
 ) -> Iterator[Plant]:
-    """A plant on fresh ports."""
+    """Run a simulated plant on free ports for the duration of the context."""
     reads, writes = folder / "reads.log", folder / "writes.log"
     command = [*programs.plant, mode.value, str(units), str(registers), str(ports)]
     command += [str(reads) if logs_reads else "-", str(writes)]
@@ -217,7 +229,7 @@ def plant(
 
 @contextmanager
 def broker(folder: Path) -> Iterator[Broker]:
-    """A mosquitto of our own."""
+    """Run a dedicated mosquitto broker for the duration of the context."""
     program = PEERS["mosquitto"].find()
     if program is None:
         raise RigError("mosquitto is missing: apt-get install mosquitto")
@@ -230,13 +242,13 @@ def broker(folder: Path) -> Iterator[Broker]:
 
 
 class CheckerProc:
-    """The subscriber that verifies, in its own process."""
+    """The process of the subscriber that verifies the values."""
 
     def __init__(self, proc: Proc, arrivals: Path) -> None:
         self.proc, self.arrivals = proc, arrivals
 
     def counters(self) -> Counters:
-        """Its newest snapshot, at most 100 ms old."""
+        """Return the checker's latest counters, which are at most 100 ms old."""
         self.proc.check()
         return msgspec.convert(self.proc.json_line(), Counters)
 
@@ -245,7 +257,7 @@ class CheckerProc:
 def checker(
     folder: Path, *, mqtt_port: int, topics: str, mode: Mode, registers: int, logs_arrivals: bool
 ) -> Iterator[CheckerProc]:
-    """A checker that has subscribed."""
+    """Run a checker, and yield it once it has started."""
     arrivals = folder / "arrivals.log"
     command = [sys.executable, "-m", "bench.checker", str(mqtt_port), topics, mode.value, str(registers)]
     command.append(str(arrivals) if logs_arrivals else "-")
@@ -255,14 +267,21 @@ def checker(
 
 
 def wait_for(
-    what: str, is_there: Callable[[], bool], *procs: Proc, within_s: float = READY_S, every_s: float = 0.05
+    description: str,
+    is_there: Callable[[], bool],
+    *procs: Proc,
+    within_s: float = READY_S,
+    every_s: float = 0.05,
 ) -> None:
-    """Look again until it is there. Raises `RigError` after that time, or when one of the processes ends."""
-    give_up = time.monotonic() + within_s
+    """Poll until `is_there()` is true.
+
+    Raises `RigError` after `within_s`, or if one of the processes exits.
+    """
+    deadline = time.monotonic() + within_s
     while not is_there():
         for proc in procs:
             proc.check()
-        if time.monotonic() > give_up:
-            said = "; ".join(f"{proc.name}: {proc.errors}" for proc in procs)
-            raise RigError(f"waited {within_s:g} s in vain for {what}: {said}")
+        if time.monotonic() > deadline:
+            outputs = "; ".join(f"{proc.name}: {proc.errors}" for proc in procs)
+            raise RigError(f"timed out after {within_s:g} s waiting for {description}: {outputs}")
         time.sleep(every_s)

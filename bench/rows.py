@@ -1,4 +1,6 @@
-"""The rows: each starts its processes, lets them settle, measures a window and says what it saw."""
+"""The end-to-end benchmark rows: each starts its processes, lets them settle, measures a window and returns
+the results.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +41,7 @@ GATEWAY = Path(sys.executable).with_name("gateway")
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
-    """How long and how large."""
+    """The duration and size of a benchmark run."""
 
     window_s: float
     settle_s: float
@@ -51,14 +53,17 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Figures(msgspec.Struct, kw_only=True):
-    """What one row saw. Rates are over the window; a point is a register read, or delivered."""
+    """The results of one benchmark row.
+
+    Rates are averages over the window; a point is one register read or delivered.
+    """
 
     row: str
     seconds: float = 0.0
     read_points_per_s: float = 0.0
     points_per_s: float = 0.0  # delivered and checked
     messages_per_s: float = 0.0
-    cpu_us_per_point: float | None = None  # CPU of the subject ÷ points read
+    cpu_us_per_point: float | None = None  # CPU time of the program under test ÷ points read
     cpu_us_per_message: float | None = None
     cpu_percent: float | None = None  # of one core
     rss_mb: float | None = None
@@ -67,26 +72,26 @@ class Figures(msgspec.Struct, kw_only=True):
     command_ms: dict[str, float] | None = None
     commands: CommandFigures | None = None
     fdatasync_ms: dict[str, float] | None = None
-    broker_ms: dict[str, float] | None = None  # publisher to subscriber, nothing of ours between
+    broker_ms: dict[str, float] | None = None  # publisher to subscriber, without the gateway in between
     wrong: int = 0
     bad: int = 0
     duplicates: int = 0
     late: int = 0
     missing: int = 0
     refused: int = 0
-    others: dict[str, float] = {}  # CPU of plant, broker and checker in percent of one core
+    others: dict[str, float] = {}  # CPU of the plant, broker and checker, in percent of one core
     note: str = ""
-    extra: dict[str, float] = {}  # figures of single rows, for their goals
-    lines: list[str] = []  # and what they say in words
+    extra: dict[str, float] = {}  # row-specific results, which the goals refer to
+    lines: list[str] = []  # human-readable summary lines
 
     def faults(self) -> list[str]:
-        """What must be zero and is not."""
+        """Return a description of each error counter that is not zero."""
         counted = {"wrong": self.wrong, "null": self.bad, "missing": self.missing, "refused": self.refused}
         return [f"{count} {name}" for name, count in counted.items() if count]
 
 
 def percentiles(values_ms: Sequence[float]) -> dict[str, float]:
-    """p50, p99 and max, by nearest rank."""
+    """Return p50, p99 and the maximum, by the nearest-rank method."""
     ranked = sorted(values_ms)
     if not ranked:
         return {}
@@ -95,10 +100,12 @@ def percentiles(values_ms: Sequence[float]) -> dict[str, float]:
 
 
 def ceiling(programs: Programs, folder: Path, plan: Plan) -> Figures:
-    """What the plant itself can do, read by a C client that looks at nothing."""
+    """Measure the plant's own maximum read rate, with a C client that checks nothing."""
     if programs.hammer is None:
         return Figures(
-            row="plant", note="no C compiler: a Python plant, ceiling not measured; figures may be its own"
+            row="plant",
+            note="no C compiler: using the Python plant, whose ceiling is not measured and which may be the "
+            "bottleneck",
         )
     with plant(programs, folder, mode=Mode.ALL, units=plan.devices, registers=plan.registers,
                ports=plan.connections, logs_reads=False) as load:  # fmt: skip
@@ -108,16 +115,16 @@ def ceiling(programs: Programs, folder: Path, plan: Plan) -> Figures:
         )
         if done.returncode:
             raise RigError(f"hammer: {done.stderr}")
-        said = json.loads(done.stdout)
-    rate = said["registers"] / said["seconds"]
-    return Figures(row="plant", seconds=said["seconds"], read_points_per_s=rate)
+        result = json.loads(done.stdout)
+    rate = result["registers"] / result["seconds"]
+    return Figures(row="plant", seconds=result["seconds"], read_points_per_s=rate)
 
 
-Start = Callable[[Plant, int, Path], list[str | Path]]  # → the subject's command
+Start = Callable[[Plant, int, Path], list[str | Path]]  # returns the command line of the program under test
 
 
 def naive(plan: Plan) -> Start:
-    """pymodbus and paho."""
+    """Return the launcher for the naive pymodbus and paho script."""
     return lambda load, mqtt_port, _folder: [
         sys.executable, "-m", "bench.naive",
         *map(str, (load.ports[0], mqtt_port, plan.devices, plan.registers)),
@@ -125,7 +132,7 @@ def naive(plan: Plan) -> Start:
 
 
 def raw(plan: Plan) -> Start:
-    """The bare path."""
+    """Return the launcher for the minimal Python program, `bench.raw`."""
     return lambda load, mqtt_port, _folder: [
         sys.executable, "-m", "bench.raw",
         *map(str, (mqtt_port, plan.devices, plan.registers, plan.depth, *load.ports)),
@@ -133,9 +140,13 @@ def raw(plan: Plan) -> Start:
 
 
 def floor(programs: Programs, plan: Plan, *, period_ms: int = 0) -> Start:
-    """C with libmodbus and libmosquitto, and no feature at all."""
+    """Return the launcher for the minimal C program, which uses libmodbus and libmosquitto and has no
+    features.
+    """
     if programs.floor is None:
-        raise RigError("no floor: install a C compiler, libmodbus-dev and libmosquitto-dev")
+        raise RigError(
+            "the minimal C program is not built: install a C compiler, libmodbus-dev and libmosquitto-dev"
+        )
     command = programs.floor
     return lambda load, mqtt_port, _folder: [
         *command,
@@ -144,7 +155,9 @@ def floor(programs: Programs, plan: Plan, *, period_ms: int = 0) -> Start:
 
 
 def gateway(spec: SiteSpec) -> Start:
-    """The shipped command on the YAML of the row, after `gateway check` accepted it."""
+    """Return the launcher for `gateway run` with the row's configuration, which is first validated by
+    `gateway check`.
+    """
 
     def start(load: Plant, mqtt_port: int, folder: Path) -> list[str | Path]:
         if not GATEWAY.exists():
@@ -155,7 +168,7 @@ def gateway(spec: SiteSpec) -> Start:
             [GATEWAY, "check", site], capture_output=True, text=True, check=False, cwd=ROOT, timeout=120
         )
         if checked.returncode:
-            raise RigError(f"gateway check refuses {site}:\n{checked.stdout}{checked.stderr}")
+            raise RigError(f"gateway check rejected {site}:\n{checked.stdout}{checked.stderr}")
         return [GATEWAY, "run", site, "--state", folder / "state"]
 
     return start
@@ -174,30 +187,34 @@ def measure(
     topics: Topics = Topics.DEVICE,
     commands: int = 0,
 ) -> Figures:
-    """One row. `is_timed`: log reads and arrivals, for end-to-end latency; `commands`: how many to send."""
+    """Measure one row.
+
+    If `is_timed` is true, reads and arrivals are logged for the end-to-end latency. `commands` is the number
+    of commands to send.
+    """
     folder = folder / row.replace(" ", "-")
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     units = devices or plan.devices
     topic_filter = "bench/+" if topics is Topics.DEVICE else "bench/+/+"
     with (
-        broker(folder) as middle,
+        broker(folder) as mqtt_broker,
         plant(programs, folder, mode=mode, units=units, registers=plan.registers, ports=plan.connections,
               logs_reads=is_timed) as load,
-        checker(folder, mqtt_port=middle.port, topics=topic_filter, mode=mode, registers=plan.registers,
+        checker(folder, mqtt_port=mqtt_broker.port, topics=topic_filter, mode=mode, registers=plan.registers,
                 logs_arrivals=is_timed) as check,
-        running("subject", start(load, middle.port, folder), folder=folder) as subject,
+        running("subject", start(load, mqtt_broker.port, folder), folder=folder) as subject,
     ):  # fmt: skip
         wait_for("the first value", lambda: check.counters().points > 0, subject, check.proc, load.proc)
         time.sleep(plan.settle_s)
-        before = Snapshot(subject, load, check, middle.pid)
+        before = Snapshot(subject, load, check, mqtt_broker.pid)
         sent = None
         if commands:
             with fdatasync_probe(folder) as took_ms:
-                sent = drive(middle.port, devices=units, count=commands)
+                sent = drive(mqtt_broker.port, devices=units, count=commands)
         rest_s = plan.window_s - (time.monotonic_ns() - before.usage.t_ns) / 1e9
         time.sleep(max(rest_s, 0.0))
-        after = Snapshot(subject, load, check, middle.pid)
+        after = Snapshot(subject, load, check, mqtt_broker.pid)
         figures = _between(row, before, after)
         if is_timed:
             time.sleep(0.3)  # the checker's last arrivals reach its file with its next snapshot
@@ -220,7 +237,7 @@ def measure(
 
 
 class Snapshot:
-    """All counters at one moment."""
+    """The values of all counters at one moment."""
 
     def __init__(self, subject: Proc, load: Plant, check: CheckerProc, broker_pid: int) -> None:
         self.usage = subject.usage()
@@ -273,24 +290,26 @@ def _records(path: Path, form: str) -> list[tuple[Any, ...]]:
 
 
 def _latencies(reads_log: Path, arrivals: Path, *, since_ns: int) -> list[float]:
-    """From the moment the device answered to the moment the subscriber read the message, ms."""
-    shown = {(unit, read): t_ns for unit, _, read, t_ns in _records(reads_log, "<HHIQ")}
+    """Return the latencies in ms from the device's response to the subscriber's receipt of the message."""
+    read_times = {(unit, read): t_ns for unit, _, read, t_ns in _records(reads_log, "<HHIQ")}
     return [
-        (t_ns - shown[unit, read]) / 1e6
+        (t_ns - read_times[unit, read]) / 1e6
         for unit, _, read, t_ns in _records(arrivals, "<HHIQ")
-        if t_ns >= since_ns and (unit, read) in shown
+        if t_ns >= since_ns and (unit, read) in read_times
     ]
 
 
 def _command_latencies(writes_log: Path, sent_ns: dict[tuple[int, int], int]) -> list[float]:
-    """From the moment a command was handed to the kernel to the moment the device took the write, ms."""
+    """Return the latencies in ms from sending a command to the device's receipt of the write."""
     written = {(unit, value): t_ns for unit, _, value, _, t_ns in _records(writes_log, "<HHHHQ")}
     return [(written[key] - t_ns) / 1e6 for key, t_ns in sent_ns.items() if key in written]
 
 
 @contextmanager
 def fdatasync_probe(folder: Path) -> Iterator[list[float]]:
-    """Meanwhile, what one append of 200 bytes with its fdatasync costs on the same disk, ms."""
+    """Collect, for the duration of the context, the time in ms of a 200-byte append plus fdatasync on the
+    same disk.
+    """
     took_ms: list[float] = []
     is_over = threading.Event()
 

@@ -1,6 +1,6 @@
-"""Boards with a real-time operating system: our client of SMP beside `smpclient`, and the agent on a board.
+"""RTOS benchmarks: the gateway's SMP client compared with `smpclient`, and the agent on a board.
 
-Both clients ask the same simulated board over UDP. The agent runs on an emulated Cortex-M3.
+Both clients query the same simulated board over UDP. The agent runs on an emulated Cortex-M3.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ from tests.firmware_bridge.emulated_board import agent_size, missed_deadlines
 from tests.peers import LOOPBACK, PEERS
 
 REQUESTS: Final = 1000
-TURNS: Final = 5  # of which the quickest counts
+TURNS: Final = 5  # the fastest repetition is reported
 IMAGE_BYTES: Final = 200_000
 POINTS: Final = 100
 CHANGED: Final = 5
-LOADED: Final = "gateway.runtime.runtime", "gateway.aio.udp"  # what runs without boards, too
+LOADED: Final = "gateway.runtime.runtime", "gateway.aio.udp"  # modules that are loaded even without boards
 _RSS: Final = """
 import sys, importlib
 def kb():
@@ -53,7 +53,7 @@ print(kb() - empty)
 
 
 def client(folder: Path, plan: Plan) -> Figures:
-    """CPU time per request, time of an upload, memory, and bytes for what changed."""
+    """Measure CPU per request, upload time, memory, and the bytes needed to fetch only changed points."""
     if PEERS["smpclient"].find() is None:
         raise RigError("smpclient is missing: script/setup --test installs it")
     folder.mkdir(exist_ok=True)
@@ -62,52 +62,62 @@ def client(folder: Path, plan: Plan) -> Figures:
     figures = Figures(row="rtos client")
     with running("board", command, folder=folder) as board:
         if not board.first_line.wait(30):
-            raise RigError(f"the simulated board does not start: {board.errors}")
+            raise RigError(f"the simulated board did not start: {board.errors}")
         _measure(port, figures, REQUESTS if plan.window_s > 10 else REQUESTS // 4)
     ours_kb = _memory(LOADED, ("drivers.rtos.driver", "drivers.rtos.config", "drivers.rtos.assemble"))
     theirs_kb = _memory((), ("smpclient", "smpclient.transport.udp", "smpclient.requests.os_management"))
-    changed, whole = _octets()
-    figures.extra |= {"memory x": ours_kb / theirs_kb, "octets x": changed / whole}
+    changed, all_points = _octets()
+    figures.extra |= {"memory x": ours_kb / theirs_kb, "octets x": changed / all_points}
     figures.lines += [
         f"memory added: {ours_kb:,} kB, smpclient {theirs_kb:,} kB ({ours_kb / theirs_kb:.2f} x)",
-        f"{POINTS} points, {CHANGED} changed: {changed} bytes, all {whole} ({changed / whole:.2f} x)",
+        f"{POINTS} points, {CHANGED} changed: {changed} bytes, all {all_points} "
+        f"({changed / all_points:.2f} x)",
     ]
     return figures
 
 
 def agent(folder: Path, plan: Plan) -> Figures:
-    """Its size, and whether questions make a job late that runs every 10 ms."""
+    """Measure the agent's size, and whether requests make a 10 ms job miss its deadline."""
     for name in ("arm-none-eabi-gcc", "qemu-system-arm"):
         if PEERS[name].find() is None:
             raise RigError(f"{name} is missing: Debian's {PEERS[name].package}")
     folder.mkdir(exist_ok=True)
     size = agent_size(folder)
     flash = max(size.flash_over_a_network, size.flash_on_a_serial_port)
-    unasked, asked = asyncio.run(missed_deadlines(folder, questions=100 if plan.window_s > 10 else 30))
+    without_requests, with_requests = asyncio.run(
+        missed_deadlines(folder, questions=100 if plan.window_s > 10 else 30)
+    )
     figures = Figures(row="rtos agent")
-    figures.extra |= {"flash kb": flash / 1024, "memory kb": size.memory / 1024, "late": asked - unasked}
+    figures.extra |= {
+        "flash kb": flash / 1024,
+        "memory kb": size.memory / 1024,
+        "late": with_requests - without_requests,
+    }
     figures.lines += [
         f"flash memory {flash:,} bytes, RAM {size.memory:,} bytes",
-        f"deadlines missed without questions {unasked}, with ten a second {asked}",
+        f"deadlines missed: {without_requests} without requests, {with_requests} with ten per second",
     ]
     return figures
 
 
 class Times(NamedTuple):
-    """Of one client."""
+    """The request and upload times of one client."""
 
-    request_us: float  # of CPU
+    request_us: float  # CPU time per request
     upload_s: float
 
 
 def _measure(port: int, figures: Figures, requests: int) -> None:
-    """In turns: a busy machine slows both down. Each runs on the loop that its users have."""
-    ours, theirs = [], []
+    """Measure both clients alternately, so that a busy machine slows both.
+
+    Each runs on its usual event loop.
+    """
+    gateway_times, smpclient_times = [], []
     for _ in range(TURNS):
-        ours.append(run_loop(_ours(port, requests)))
-        theirs.append(asyncio.run(_theirs(port, requests)))
-    our_us, our_s = (min(times) for times in zip(*ours, strict=True))
-    their_us, their_s = (min(times) for times in zip(*theirs, strict=True))
+        gateway_times.append(run_loop(_ours(port, requests)))
+        smpclient_times.append(asyncio.run(_theirs(port, requests)))
+    our_us, our_s = (min(times) for times in zip(*gateway_times, strict=True))
+    their_us, their_s = (min(times) for times in zip(*smpclient_times, strict=True))
     figures.extra |= {"request us": our_us, "request x": our_us / their_us, "upload x": our_s / their_s}
     figures.lines += [
         f"CPU per request: {our_us:.0f} us, smpclient {their_us:.0f} us ({our_us / their_us:.2f} x)",
@@ -118,7 +128,7 @@ def _measure(port: int, figures: Figures, requests: int) -> None:
 async def _ours(port: int, requests: int) -> Times:
     board = Board("bench", UdpOpener(LOOPBACK, port), clock=SystemClock())
     is_open = asyncio.Event()
-    keeper = asyncio.create_task(board.keep(up=is_open.set))
+    connection_task = asyncio.create_task(board.keep(up=is_open.set))
     await is_open.wait()
     await images.erase(board)
     before_s = time.process_time()
@@ -129,8 +139,8 @@ async def _ours(port: int, requests: int) -> Times:
     await images.upload(board, read_image(_image()))
     upload_s = time.perf_counter() - before_s
     await images.erase(board)
-    keeper.cancel()
-    await asyncio.wait([keeper])
+    connection_task.cancel()
+    await asyncio.wait([connection_task])
     return Times(request_us, upload_s)
 
 
@@ -140,7 +150,7 @@ async def _theirs(port: int, requests: int) -> Times:
     from smpclient.transport.udp import SMPUDPTransport
 
     transport = SMPUDPTransport()
-    transport.connect = partial(transport.connect, port=port)  # type: ignore[method-assign]  # it takes none
+    transport.connect = partial(transport.connect, port=port)  # type: ignore[method-assign]  # no port option
     async with SMPClient(transport, LOOPBACK) as client:
         await client.request(system.EchoWrite(d="x"))
         before_s = time.process_time()
@@ -159,20 +169,20 @@ def _image() -> bytes:
     return program + struct.pack("<HHHH", 0x6907, 40, 0x10, 32) + hashlib.sha256(program).digest()
 
 
-def _memory(before: Sequence[str], behind: Sequence[str]) -> int:
-    """kB that a process grows by."""
-    command = [sys.executable, "-c", _RSS, ",".join(before), ",".join(behind)]
+def _memory(before: Sequence[str], modules: Sequence[str]) -> int:
+    """Return how many kB a process grows by importing the second list of modules after the first."""
+    command = [sys.executable, "-c", _RSS, ",".join(before), ",".join(modules)]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True)
     return int(done.stdout)
 
 
 class _Counting:
-    """An `Application` of which few points change."""
+    """An `Application` in which only a few points change."""
 
     def __init__(self) -> None:
         self.round = 0
 
-    def values(self, now_us: int) -> Sequence[Number | None]:  # noqa: ARG002 - as the interface has it
+    def values(self, now_us: int) -> Sequence[Number | None]:  # noqa: ARG002 - required by the interface
         return [1.5 * number + (self.round if number < CHANGED else 0) for number in range(POINTS)]
 
     def write(self, point: int, value: Number) -> bool:  # noqa: ARG002 - as above
@@ -183,28 +193,30 @@ class _Counting:
 
 
 def _octets() -> tuple[int, int]:
-    """Of what changed, and of all: questions and answers."""
+    """Return the bytes of requests and responses needed to fetch the changed points, and to
+    fetch all points.
+    """
     application = _Counting()
     points = tuple(PointPlan(name=f"point {number}") for number in range(POINTS))
     board = SimulatedBoard(
         Firmware(name="bench", points=points), lambda: application, random_bytes=os.urandom
     )
 
-    def ask(cursor: int) -> tuple[int, int]:
-        total, answer = 0, {"more": 1}
-        while "more" in answer:
-            question = write_message(Message(READ, GROUP, VALUES, 1, {"from": cursor}), version=1)
-            reply = board.answer(question, 1000)
+    def fetch(cursor: int) -> tuple[int, int]:
+        total, body = 0, {"more": 1}
+        while "more" in body:
+            request = write_message(Message(READ, GROUP, VALUES, 1, {"from": cursor}), version=1)
+            reply = board.answer(request, 1000)
             assert reply is not None
-            total += len(question) + len(reply)
-            answer = _body(reply)
-            cursor = answer["cursor"]
+            total += len(request) + len(reply)
+            body = _body(reply)
+            cursor = body["cursor"]
         return total, cursor
 
-    whole, cursor = ask(0)
+    all_points, cursor = fetch(0)
     application.round += 1
-    changed, _ = ask(cursor)
-    return changed, whole
+    changed, _ = fetch(cursor)
+    return changed, all_points
 
 
 def _body(reply: bytes) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Measure everything and print one table: goals beside figures, ratios of one run."""
+"""Run the benchmarks and print one table of goals and results. Ratios compare results of the same run."""
 
 from __future__ import annotations
 
@@ -62,12 +62,13 @@ from bench.telegraf import telegraf
 from bench.translation import translation
 
 FULL = Plan(window_s=15.0, settle_s=3.0)
-LONG = Plan(window_s=130.0, settle_s=200.0)  # scans are folded every 192 s; first the history is asked
+# scans are aggregated every 192 s, after an initial history query
+LONG = Plan(window_s=130.0, settle_s=200.0)
 QUICK = Plan(window_s=4.0, settle_s=1.5, commands=100)
 
 
 def rows(programs: Programs, folder: Path, plan: Plan) -> dict[str, Callable[[], Figures]]:
-    """Every row by name, not run yet."""
+    """Return a function for each benchmark row, by name."""
     row = partial(measure, programs=programs, folder=folder, plan=plan)
     flat = SiteSpec(
         devices=plan.devices,
@@ -161,12 +162,16 @@ def rows(programs: Programs, folder: Path, plan: Plan) -> dict[str, Callable[[],
 
 
 def main() -> int:
-    """0: measured, and with --gate no ratio is worse than allowed. 1: a gate broke or a value was wrong."""
+    """Run the benchmarks and return the exit code: 1 if a row failed, a value was wrong or, with --gate, a
+    gate was missed.
+    """
     parser = argparse.ArgumentParser(prog="script/bench", description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="short windows: a look, not a figure to quote")
+    parser.add_argument(
+        "--quick", action="store_true", help="use short windows: a rough check, not results to quote"
+    )
     parser.add_argument("--window", metavar="SECONDS", type=float, help="how long each row is measured")
-    parser.add_argument("--gate", action="store_true", help="exit 1 where a ratio is worse than its limit")
-    parser.add_argument("--only", metavar="ROW", action="append", help="this row; may be repeated")
+    parser.add_argument("--gate", action="store_true", help="exit with 1 if a gated ratio misses its limit")
+    parser.add_argument("--only", metavar="ROW", action="append", help="run only this row; may be repeated")
     parser.add_argument("--keep", action="store_true", help="keep the folder with configurations and logs")
     options = parser.parse_args()
     plan = QUICK if options.quick else FULL
@@ -180,7 +185,7 @@ def main() -> int:
         all_rows = rows(programs, folder, plan)
         unknown = set(options.only or ()) - set(all_rows)
         if unknown:
-            parser.error(f"no row {', '.join(sorted(unknown))}; there are: {', '.join(all_rows)}")
+            parser.error(f"unknown row {', '.join(sorted(unknown))}; available rows: {', '.join(all_rows)}")
         for name in options.only or all_rows:
             print(f"bench: {name} …", file=sys.stderr, flush=True)
             try:
@@ -197,11 +202,11 @@ def main() -> int:
     print(table(measured, goals, failed=failed, machine=_machine()))
     if "floor" in measured:
         print(NEURON)
-    print(f"features on: {features()}")
+    print(f"features enabled: {features()}")
     print(f"written to {_write(measured, goals, failed)}")
     broken = [goal for goal in goals if goal.is_gate and goal.is_met is False]
-    wrong = [name for name, figures in measured.items() if figures.wrong]
-    return 1 if failed or wrong or (options.gate and broken) else 0
+    wrong_rows = [name for name, figures in measured.items() if figures.wrong]
+    return 1 if failed or wrong_rows or (options.gate and broken) else 0
 
 
 def _machine() -> str:

@@ -1,4 +1,7 @@
-"""Ten meters at 9,600 baud, one of them dead: the pace of the others, and how soon a write goes out."""
+"""Benchmark: ten meters at 9,600 baud, one of them dead.
+
+Measures the scan rate of the others and the write latency.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +20,12 @@ BAUD: Final = 9_600
 LIVING, DEAD = range(1, 10), 10
 REGISTERS: Final = 10
 TOKEN: Final = "5e1f" * 8
-SETTLE_S: Final = 10.0  # until it is known who is dead
-BETWEEN_S: Final = 1.0007  # two writes: each at another moment of a request
+SETTLE_S: Final = 10.0  # time for the gateway to detect the dead meter
+BETWEEN_S: Final = 1.0007  # interval between writes, so that each hits a different phase of a request
 
 
 def serial_line(folder: Path, plan: Plan) -> Figures:
-    """Scans without a period, beside what the line allows, and a write every second."""
+    """Compare continuous scanning with the line's capacity, while writing once a second."""
     figures = Figures(row="serial line")
     meters = Meters(baud=BAUD, dead={DEAD})
     gateway = Gateway(folder, _site(meters.port))
@@ -42,27 +45,31 @@ def serial_line(folder: Path, plan: Plan) -> Figures:
 
 
 def _measure(gateway: Gateway, meters: Meters, figures: Figures, *, for_s: float) -> None:
-    began_ns, asked_ns = time.monotonic_ns(), []
+    began_ns, command_times_ns = time.monotonic_ns(), []
     while time.monotonic_ns() < began_ns + for_s * 1e9:
         time.sleep(BETWEEN_S)
-        asked_ns.append(time.monotonic_ns())
-        _write(gateway, len(asked_ns))
+        command_times_ns.append(time.monotonic_ns())
+        _write(gateway, len(command_times_ns))
     took_s = (time.monotonic_ns() - began_ns) / 1e9
-    reads = Counter(one.unit for one in meters.answers if one.at_ns > began_ns and one.function not in WRITES)
+    reads = Counter(
+        response.unit
+        for response in meters.answers
+        if response.at_ns > began_ns and response.function not in WRITES
+    )
     allowed = took_s / (len(LIVING) * meters.exchange_s(8, 5 + 2 * REGISTERS))
     waits_ms, between = [], []
-    for at_ns in asked_ns:
-        later = [one for one in meters.requests if one.at_ns > at_ns]
-        place = next(number for number, one in enumerate(later) if one.function in WRITES)
-        waits_ms.append((later[place].at_ns - at_ns) / 1e6)
-        between.append(place)
+    for at_ns in command_times_ns:
+        later = [request for request in meters.requests if request.at_ns > at_ns]
+        write_index = next(number for number, request in enumerate(later) if request.function in WRITES)
+        waits_ms.append((later[write_index].at_ns - at_ns) / 1e6)
+        between.append(write_index)
     figures.extra["period x"] = allowed / min(reads[unit] for unit in LIVING)
     figures.extra["requests between"] = max(between)
     figures.command_ms = percentiles(waits_ms)
     figures.lines += [
-        f"{len(asked_ns)} writes went out after {figures.command_ms} ms",
-        f"{sum(between)} requests began between a command and its write",
-        f"a request takes {1e3 * meters.exchange_s(8, 5 + 2 * REGISTERS):.0f} ms of the line",
+        f"{len(command_times_ns)} writes were sent after {figures.command_ms} ms",
+        f"{sum(between)} requests started between a command and its write",
+        f"a request occupies the line for {1e3 * meters.exchange_s(8, 5 + 2 * REGISTERS):.0f} ms",
     ]
 
 
@@ -70,15 +77,15 @@ def _write(gateway: Gateway, value: int) -> None:
     link = http.client.HTTPConnection(*gateway.http, timeout=30)
     header = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json"}
     link.request("POST", f"/v1/commands/d{value % len(LIVING) + 1}/t3", json.dumps(value), header)
-    answer = link.getresponse()
-    said = answer.read()
+    response = link.getresponse()
+    body = response.read()
     link.close()
-    assert answer.status == 200, said
+    assert response.status == 200, body
 
 
 def _site(port: str) -> dict[str, Any]:
     tags = {f"t{at}": {"at": f"hr:{at}", "type": "uint16"} for at in range(REGISTERS)}
-    tags["t3"]["write"] = {"verify": "none"}  # type: ignore[assignment]  # a level deeper
+    tags["t3"]["write"] = {"verify": "none"}  # type: ignore[assignment]  # nested dict
     return {
         "version": 1,
         "gateway": {"name": "bench"},

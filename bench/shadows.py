@@ -1,4 +1,6 @@
-"""Bytes that bring the other side up to date after an outage, beside a CRDT that keeps every change."""
+"""Benchmark: the bytes needed to synchronise a shadow after an outage, compared with a CRDT that keeps every
+change.
+"""
 
 from __future__ import annotations
 
@@ -34,14 +36,14 @@ print(json.dumps([len(update), there.get("shadow", type=Map).to_py()]))
 """
 
 
-def shadows(plan: Plan) -> Figures:  # noqa: ARG001 - it takes no time
-    """Bytes of both, and the ratio."""
+def shadows(plan: Plan) -> Figures:  # noqa: ARG001 - needs no time window
+    """Measure the bytes for the shadow and for pycrdt, and their ratio."""
     figures = Figures(row="shadows")
-    dice = random.Random(20)
+    rng = random.Random(20)
     paths = [f"reported/tag-{number}" for number in range(PATHS)]
-    changes = [(dice.choice(paths), round(dice.random() * 100, 1)) for _ in range(CHANGES)]
-    own_bytes, found = _told(paths, changes)
-    figures.wrong = sum([found[path] != value for path, value in dict(changes).items()])
+    changes = [(rng.choice(paths), round(rng.random() * 100, 1)) for _ in range(CHANGES)]
+    own_bytes, values = _told(paths, changes)
+    figures.wrong = sum([values[path] != value for path, value in dict(changes).items()])
     figures.lines.append(f"{CHANGES} changes of {PATHS} paths: {own_bytes} bytes")
     if PEERS.exists() and shutil.which(PEERS) is not None:
         done = subprocess.run(
@@ -51,17 +53,20 @@ def shadows(plan: Plan) -> Figures:  # noqa: ARG001 - it takes no time
             text=True,
             check=True,
         )
-        peer_bytes, theirs = json.loads(done.stdout)
-        figures.wrong += theirs != found
+        peer_bytes, peer_values = json.loads(done.stdout)
+        figures.wrong += peer_values != values
         figures.extra["pycrdt x"] = own_bytes / peer_bytes
         figures.lines[-1] += f", pycrdt: {peer_bytes}"
     return figures
 
 
 def _told(paths: list[str], changes: list[tuple[str, float]]) -> tuple[int, dict[str, float]]:
-    """Bytes of all messages until both know the same, with those that only answer; and what is known then."""
-    ends = [OtherSide(SavedSide(State(site=site)), new_site=str) for site in ("gw-1/9f2c1b", "cloud-4a11e0")]
-    gateway, cloud = ends
+    """Synchronise two shadows after `changes`.
+
+    Return the bytes of all messages, including replies, and the final values.
+    """
+    sides = [OtherSide(SavedSide(State(site=site)), new_site=str) for site in ("gw-1/9f2c1b", "cloud-4a11e0")]
+    gateway, cloud = sides
     now_ms = 1_766_500_000_000
     gateway.replica.write(dict.fromkeys(paths, 0.0), now_ms)
     _talk(gateway, cloud)
@@ -75,11 +80,11 @@ def _told(paths: list[str], changes: list[tuple[str, float]]) -> tuple[int, dict
 def _talk(gateway: OtherSide, cloud: OtherSide) -> int:
     size_bytes = 0
     while True:
-        said = [one.next_news() for one in (gateway, cloud)]
-        if not any(said):
+        messages = [side.next_news() for side in (gateway, cloud)]
+        if not any(messages):
             return size_bytes
-        for news, one, other in zip(said, (gateway, cloud), (cloud, gateway), strict=True):
-            if news is not None:
-                size_bytes += len(encode_news(news))
-                one.sent(news)
-                other.hear(news)
+        for message, sender, other in zip(messages, (gateway, cloud), (cloud, gateway), strict=True):
+            if message is not None:
+                size_bytes += len(encode_news(message))
+                sender.sent(message)
+                other.hear(message)

@@ -1,6 +1,7 @@
-"""The devices of FOLDER/site, simulated by a process: `python -m bench.simulated_site FOLDER`.
+"""Simulates the devices of FOLDER/site in a separate process: `python -m bench.simulated_site FOLDER`.
 
-They behave as in `gateway demo plant`. Five times a second it prints how many documents it sent and got.
+They behave as in `gateway demo plant`. The numbers of documents sent and received are printed five times a
+second.
 """
 
 from __future__ import annotations
@@ -24,27 +25,27 @@ from gateway.pipeline.plan.kinds import kinds
 
 
 class DocumentCount:
-    """A `Witness` that only counts."""
+    """A `Witness` that only counts documents."""
 
     def __init__(self) -> None:
         self.counts = {"sent": 0, "arrived": 0}
 
-    def shows(self, _name: str, _value: Value, **_how: float | None) -> None:
-        """The gateway's status says whether values are good."""
+    def shows(self, _name: str, _value: Value, **_details: float | None) -> None:
+        """Ignore the value: the gateway's status shows whether values are good."""
 
-    def sent(self, *_what: str) -> None:
-        """One more."""
+    def sent(self, *_details: str) -> None:
+        """Count a sent document."""
         self.counts["sent"] += 1
 
-    def arrived(self, *_what: str | None) -> None:
-        """One more."""
+    def arrived(self, *_details: str | None) -> None:
+        """Count a delivered document."""
         self.counts["arrived"] += 1
 
 
 async def simulate(folder: Path) -> None:
-    """Until the process is ended."""
+    """Run the simulators until the process is terminated."""
     site, count = load(folder / "site", kinds()), DocumentCount()
-    if (documents := site.section(DocumentsSpec)) is not None:  # folders and uplinks have no peer
+    if (documents := site.section(DocumentsSpec)) is not None:  # folders and uplinks need no simulated peer
         sources = {name: end for name, end in documents.sources.items() if end.driver != "uplink"}
         destinations = {name: end for name, end in documents.destinations.items() if end.driver != "folder"}
         site = site.with_spec("documents", replace(documents, sources=sources, destinations=destinations))

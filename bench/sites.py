@@ -1,4 +1,6 @@
-"""The YAML of each row, as a user would write it: one template, a line per device."""
+"""Generates the YAML configuration for a benchmark row, as a user would write it: one template and a line per
+device.
+"""
 
 from __future__ import annotations
 
@@ -12,14 +14,14 @@ from bench.formula import WRITABLE_AT
 
 
 class Topics(enum.Enum):
-    """What a message holds."""
+    """The topic template: one message per device or one per tag."""
 
     DEVICE = "bench/{device}"
     TAG = "bench/{device}/{tag}"
 
 
 class SiteSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """One configuration of the gateway for one row."""
+    """The parameters of the gateway configuration for one row."""
 
     devices: int
     registers: int
@@ -28,15 +30,15 @@ class SiteSpec(msgspec.Struct, frozen=True, kw_only=True):
     in_flight: int = 8  # requests per link
     is_spread: bool = False  # staggered over the period
     is_writable: bool = False  # one set-point per device, and the rule for its commands
-    buffer: str = ""  # of the rule, where its own would not do
-    journal_max: str = ""  # of the disk, likewise
-    windows: Sequence[str] = ()  # of each device: what tags over time say beside `expr`
-    others: int = 0  # further tags of each device, read once an hour
-    serve_port: int = 0  # where the first device shows as registers of a server; 0 for nowhere
+    buffer: str = ""  # the publish rule's `buffer`, if not the default
+    journal_max: str = ""  # the journal's `max` size, if not the default
+    windows: Sequence[str] = ()  # the YAML keys of each time-window tag of a device
+    others: int = 0  # number of additional tags per device, read once an hour
+    serve_port: int = 0  # port of a Modbus server that exposes the first device; 0 for none
 
 
 def write_site(folder: Path, spec: SiteSpec, *, modbus_ports: Sequence[int], mqtt_port: int) -> Path:
-    """`gateway.yaml` in `folder`. Returns the file."""
+    """Write `gateway.yaml` into `folder` and return its path."""
     folder.mkdir(parents=True, exist_ok=True)
     every = spec.scan if not spec.is_spread else f"{{every: {spec.scan}, spread: true}}"
     lines = [

@@ -1,4 +1,4 @@
-"""What a line is said to carry beside what a full backlog gets, from 2G to LTE and back; and shares."""
+"""Benchmark: the accuracy of the uplink's bandwidth estimate and traffic shares, from 2G to LTE and back."""
 
 from __future__ import annotations
 
@@ -15,17 +15,21 @@ from tests.system.slow_wire import SlowWire
 from tests.system.waiting import Background
 
 STEPS: Final = {"2G": 2_500, "EDGE": 15_000, "3G": 250_000, "LTE": 2_500_000, "EDGE again": 15_000}
-"""Bytes a second."""
+"""The bandwidth of each step, in bytes per second."""
 LEARN_S: Final = 10.0
 LOOK_S: Final = 8.0
-LOOK_BYTES: Final = 150_000  # at least: one large message more or less is then under 1 % of them
-SHARED: Final = ("2G", "EDGE")  # faster ones carry all small messages, and later ones what LTE had begun
+# minimum per measurement, so that one large message changes the result by under 1 %
+LOOK_BYTES: Final = 150_000
+# steps that check the shares: faster links carry all small messages, and later steps still drain LTE's queue
+SHARED: Final = ("2G", "EDGE")
 DEVICES, REGISTERS = 20, 100
-PROCESS: Final = 80  # percent of the line for small messages; large ones get the rest
+PROCESS: Final = 80  # percentage of the bandwidth for small messages; large ones get the rest
 
 
-def slow_lines(programs: Programs, folder: Path, plan: Plan) -> Figures:  # noqa: ARG001 - lines take their time
-    """The largest deviation of all steps in percent, and that of the shares in percent of the line."""
+def slow_lines(programs: Programs, folder: Path, plan: Plan) -> Figures:  # noqa: ARG001 - fixed duration
+    """Measure the largest error of the bandwidth estimate in percent, and of the shares in percent of the
+    bandwidth.
+    """
     figures = Figures(row="slow lines")
     folder.mkdir(parents=True, exist_ok=True)
     background = Background()
@@ -57,32 +61,35 @@ def _measure(wire: SlowWire, gateway: Gateway, listener: PahoListener, figures: 
     for name, bytes_per_s in STEPS.items():
         wire.bytes_per_s = bytes_per_s
         time.sleep(LEARN_S)
-        said = gateway.uplink("cloud")["line_bytes_per_s"]
+        estimated = gateway.uplink("cloud")["line_bytes_per_s"]
         listener.heard.clear()
-        before, began = wire.carried_bytes, time.monotonic()
+        before, started = wire.carried_bytes, time.monotonic()
         time.sleep(max(LOOK_S, LOOK_BYTES / bytes_per_s))
-        got = (wire.carried_bytes - before) / (time.monotonic() - began)
-        worst = max(worst, abs(said / got - 1) * 100)
+        actual = (wire.carried_bytes - before) / (time.monotonic() - started)
+        worst = max(worst, abs(estimated / actual - 1) * 100)
         share = _small_share(listener)
         if name in SHARED:
             off = max(off, abs(share - PROCESS))
         figures.lines.append(
-            f"{name}: {said / 1000:.1f} kB/s said, a backlog gets {got / 1000:.1f}; small ones {share:.1f}%"
+            f"{name}: estimated {estimated / 1000:.1f} kB/s, a backlog achieves {actual / 1000:.1f}; small "
+            f"messages {share:.1f}%"
         )
     figures.extra["bandwidth percent"] = worst
     figures.extra["share percent"] = off
 
 
 def _small_share(listener: PahoListener) -> float:
-    """In percent of the bytes."""
+    """Return the percentage of received bytes that were in small messages."""
     sizes: dict[bool, int] = {True: 0, False: 0}
-    for one in tuple(listener.heard):
-        sizes[one.topic.startswith("bench/small")] += len(one.topic) + len(one.payload)
+    for message in tuple(listener.heard):
+        sizes[message.topic.startswith("bench/small")] += len(message.topic) + len(message.payload)
     return 100 * sizes[True] / max(1, sum(sizes.values()))
 
 
 def _site(plant_port: int, broker_port: int) -> dict[str, Any]:
-    """More in each class than any line carries."""
+    """Return a configuration that produces more data in each traffic class than the network
+    link can carry.
+    """
     tags = {f"r{number:02}": {"at": f"hr:{number}", "type": "uint16"} for number in range(REGISTERS)}
     return {
         "version": 1,

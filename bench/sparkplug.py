@@ -1,4 +1,4 @@
-"""A row about Sparkplug: batches as DDATA, beside objects of protobuf's own runtime."""
+"""Benchmark: encoding batches as Sparkplug DDATA, compared with protobuf's own message objects."""
 
 from __future__ import annotations
 
@@ -21,51 +21,51 @@ from gateway.uplink.sparkplug.wire.protobuf import Kind
 from gateway.uplink.sparkplug.wire.topics import Address
 
 METRICS: Final = 100
-ROUNDS: Final = 5  # of which the best counts: others use the caches of this machine meanwhile
+ROUNDS: Final = 5  # the best round is reported, because other processes share the CPU caches
 NOW_NS: Final = 1_700_000_000_000_000_000
 PACKAGE: Final = "org.eclipse.tahu.protobuf"
 
 
 def data(_folder: Path, plan: Plan) -> Figures:
-    """CPU for one metric, in batches of 100: floats, the usual mixture, and counters."""
+    """Measure the CPU time per metric in batches of 100, for floats, a typical mixture, and counters."""
     rounds = 2_000 if plan.window_s > 10 else 500
     figures = Figures(row="sparkplug data")
     message = message_class()
-    for name, kinds, whole in (
+    for name, kinds, int_value in (
         ("floats", (ValueType.FLOAT,), 0),
         ("mixed", (ValueType.FLOAT, ValueType.INT, ValueType.BOOL, ValueType.FLOAT), 1234),
         ("counters", (ValueType.INT,), 10**12),
     ):
-        node, batch, birth = node_with(kinds, whole)
+        node, batch, birth = node_with(kinds, int_value)
         objects = Objects(message, birth)
         figures.wrong += objects.differences(said(node, batch), batch)
         ours_us = _best_us(partial(said, node, batch), rounds)
         theirs_us = _best_us(partial(objects.said, batch), rounds // 4)
         figures.extra |= {f"{name} us": ours_us, f"{name} x": theirs_us / ours_us}
         figures.lines.append(
-            f"CPU of a metric in DDATA of {METRICS} {name}: gateway {ours_us:.2f} us, objects of protobuf "
-            f"{theirs_us:.2f} us ({theirs_us / ours_us:.1f} x)"
+            f"CPU per metric in DDATA of {METRICS} {name}: gateway {ours_us:.2f} us, protobuf "
+            f"objects {theirs_us:.2f} us ({theirs_us / ours_us:.1f} x)"
         )
     return figures
 
 
 def said(node: EdgeNode, batch: Batch) -> bytes:
-    """What goes to the broker."""
+    """Return the DDATA payload that the gateway's edge node encodes for a batch."""
     return node.data("d1", node.metrics(batch, historical=False), now_ms=NOW_NS // 1_000_000)[1]
 
 
 class Objects:
-    """What people write first: a message, an object for each metric, and `SerializeToString`."""
+    """The baseline encoder: a protobuf message with an object for each metric, and `SerializeToString`."""
 
     def __init__(self, message: Callable[[], Any], birth: bytes) -> None:
-        """`birth`: the DBIRTH that has the aliases."""
+        """Take the metric aliases from the DBIRTH payload `birth`."""
         self._message = message
         born = message()
         born.ParseFromString(birth)
         self._aliases = {metric.name: metric.alias for metric in born.metrics}
 
     def said(self, batch: Batch) -> bytes:
-        """The same payload as `said` makes."""
+        """Return the DDATA payload for a batch, equivalent to the gateway's."""
         payload = self._message()
         payload.timestamp = NOW_NS // 1_000_000
         timestamp = batch.received_ns // 1_000_000
@@ -83,22 +83,23 @@ class Objects:
         return bytes(payload.SerializeToString())
 
     def differences(self, payload: bytes, batch: Batch) -> int:
-        """Metrics of another's payload that say something else than ours."""
-        ours, theirs = self._message(), self._message()
-        ours.ParseFromString(payload)
-        theirs.ParseFromString(self.said(batch))
-        return sum(one != other for one, other in zip(ours.metrics, theirs.metrics, strict=True))
+        """Return the number of metrics in `payload` that differ from this encoder's output for `batch`."""
+        actual, expected = self._message(), self._message()
+        actual.ParseFromString(payload)
+        expected.ParseFromString(self.said(batch))
+        return sum(metric != other for metric, other in zip(actual.metrics, expected.metrics, strict=True))
 
 
 def message_class() -> Callable[[], Any]:
-    """`Payload` of the official schema, for protobuf's runtime."""
+    """Return the protobuf runtime's class for `Payload` of the official schema."""
     file = descriptor_pb2.FileDescriptorProto(name="sparkplug_b.proto", package=PACKAGE, syntax="proto2")
     for struct, fields in SCHEMA.items():
         _describe(file.message_type.add(name=struct.__name__), fields)
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)
     name = f"{PACKAGE}.{Payload.__name__}"
-    return message_factory.GetMessageClass(pool.FindMessageTypeByName(name))  # type: ignore[no-any-return]  # untyped
+    # untyped
+    return message_factory.GetMessageClass(pool.FindMessageTypeByName(name))  # type: ignore[no-any-return]
 
 
 def _describe(message: Any, fields: Mapping[int, Any]) -> None:
@@ -106,17 +107,20 @@ def _describe(message: Any, fields: Mapping[int, Any]) -> None:
     if any(field.is_oneof for field in fields.values()):
         message.oneof_decl.add(name="value")
     for number, field in fields.items():
-        made = message.field.add(name=field.name, number=number)
-        made.label = kinds.LABEL_REPEATED if field.is_repeated else kinds.LABEL_OPTIONAL
-        made.type = getattr(kinds, f"TYPE_{field.kind.name}")
+        descriptor = message.field.add(name=field.name, number=number)
+        descriptor.label = kinds.LABEL_REPEATED if field.is_repeated else kinds.LABEL_OPTIONAL
+        descriptor.type = getattr(kinds, f"TYPE_{field.kind.name}")
         if field.kind is Kind.MESSAGE:
-            made.type_name = f".{PACKAGE}.{field.message.__name__}"
+            descriptor.type_name = f".{PACKAGE}.{field.message.__name__}"
         if field.is_oneof:
-            made.oneof_index = 0
+            descriptor.oneof_index = 0
 
 
 def node_with(kinds: tuple[ValueType, ...], whole: int) -> tuple[EdgeNode, Batch, bytes]:
-    """`whole`: what its points of whole numbers show."""
+    """Return an edge node, a batch and the DBIRTH for points of these types.
+
+    `whole` is the value of the integer points.
+    """
     points = [Point(device="d1", tag=f"tag{n:03}", type=kinds[n % len(kinds)]) for n in range(METRICS)]
     layout = Layout(device="d1", scan="fast", points=points)
     node = EdgeNode(Address("north", "gw1"), primary_host=None, layouts={layout: range(METRICS)})
@@ -130,11 +134,11 @@ def node_with(kinds: tuple[ValueType, ...], whole: int) -> tuple[EdgeNode, Batch
 
 
 def _best_us(work: Callable[[], object], rounds: int) -> float:
-    """CPU time of a metric, at best."""
+    """Return the best CPU time per metric over all rounds, in µs."""
     best = float("inf")
     for _ in range(ROUNDS):
-        began = time.process_time_ns()
+        started = time.process_time_ns()
         for _ in range(rounds):
             work()
-        best = min(best, (time.process_time_ns() - began) / rounds)
+        best = min(best, (time.process_time_ns() - started) / rounds)
     return best / METRICS / 1000

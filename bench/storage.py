@@ -1,4 +1,6 @@
-"""The storage platform beside what it is made of: a bare gRPC server, and the native client of the store."""
+"""Benchmark: the storage platform compared with its building blocks, a bare gRPC server and the store's
+native client.
+"""
 
 from __future__ import annotations
 
@@ -22,9 +24,9 @@ from gateway.cluster.storage.generated import storage_service_pb2 as messages
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Metadata, Storage
 
-ROUNDS: Final = 5  # each measures both, one after the other: the machine may have other work
+ROUNDS: Final = 5  # each round measures both in sequence, because the machine's load varies
 CLIENTS: Final = 64
-MANY: Final = 100  # reads in one call
+MANY: Final = 100  # keys per ReadMany call
 VALUE: Final = b"v" * 256
 _SERVICE: Final = "/edgegateway.v1.StorageService/"
 _READ: Final = messages.ReadRequest(key="k7", freshness=messages.FRESHNESS_MAY_BE_OLD)
@@ -55,48 +57,55 @@ run(main())
 
 
 def storage(folder: Path, plan: Plan) -> Figures:
-    """CPU of reads beside a bare server that sends as many bytes; writes beside the native client."""
+    """Compare the CPU of reads with a bare server that sends as many bytes, and the write rate with the
+    native client.
+    """
     figures = Figures(row="storage")
     members = Members(folder, 3, site={"storage": {"listen": "127.0.0.1:0"}})
-    with ExitStack() as ends:
-        ends.callback(members.stop)
+    with ExitStack() as stack:
+        stack.callback(members.stop)
         for gateway in members.gateways.values():
-            gateway.is_apart = False  # as the clients: else they wait for each other's turns
+            # same scheduler group as the clients (autogroup), or they delay each other
+            gateway.is_apart = False
         members.begin()
         platform = Storage(members.gateways[members.leader()])
         platform.is_apart = False
-        ends.callback(platform.kill)
+        stack.callback(platform.kill)
         platform.start()
         assert platform.process is not None
         rights = platform.metadata()
-        answer, wrong = run(_prepare(platform.address, rights))
-        figures.wrong = wrong
-        bare_pid, bare_port = ends.enter_context(_bare(answer))
+        response, mismatches = run(_prepare(platform.address, rights))
+        figures.wrong = mismatches
+        bare_pid, bare_port = stack.enter_context(_bare(response))
         bare = f"127.0.0.1:{bare_port}", "Read", _READ.SerializeToString(), bare_pid
-        one = platform.address, "Read", _READ.SerializeToString(), platform.process.pid
+        single = platform.address, "Read", _READ.SerializeToString(), platform.process.pid
         many = platform.address, "ReadMany", _READ_MANY.SerializeToString(), platform.process.pid
         span_s = plan.window_s / (3 * ROUNDS)
-        rounds = [[run(_cost_us(*who, rights, span_s)) for who in (bare, one, many)] for _ in range(ROUNDS)]
-        bare_us, one_us, many_us = (statistics.median(costs) for costs in zip(*rounds, strict=True))
+        rounds = [
+            [run(_cost_us(*target, rights, span_s)) for target in (bare, single, many)] for _ in range(ROUNDS)
+        ]
+        bare_us, single_us, many_us = (statistics.median(costs) for costs in zip(*rounds, strict=True))
         figures.extra["read x"] = statistics.median(round_[1] / round_[0] for round_ in rounds)
         figures.extra["read many x"] = statistics.median(round_[2] / MANY / round_[1] for round_ in rounds)
         figures.lines.append(
-            f"CPU of a read {one_us:.0f} us, of a bare server {bare_us:.0f} us, in calls of {MANY}"
-            f" {many_us / MANY:.1f} us each"
+            f"CPU per read {single_us:.0f} us, bare server {bare_us:.0f} us, in calls "
+            f"of {MANY} {many_us / MANY:.1f} us each"
         )
         span_s = plan.window_s / (4 * ROUNDS)
         for programs, name in ((1, f"{CLIENTS} tasks"), (CLIENTS, f"{CLIENTS} programs")):
             rates = [run(_write_both(members, platform, span_s, programs)) for _ in range(ROUNDS)]
-            ours, native = (statistics.median(found) for found in zip(*rates, strict=True))
-            figures.extra[f"write x, {name}"] = statistics.median(one / other for one, other in rates)
-            figures.lines.append(f"writes by {name}: {ours:.0f}/s, with the native client {native:.0f}/s")
+            sdk, native = (statistics.median(samples) for samples in zip(*rates, strict=True))
+            figures.extra[f"write x, {name}"] = statistics.median(
+                sdk_rate / other for sdk_rate, other in rates
+            )
+            figures.lines.append(f"writes by {name}: {sdk:.0f}/s, with the native client {native:.0f}/s")
     return figures
 
 
 @contextmanager
-def _bare(answer: bytes) -> Iterator[tuple[int, int]]:
-    """Process and port of a server that always gives this answer."""
-    command = [sys.executable, "-c", _BARE, answer.hex()]
+def _bare(response: bytes) -> Iterator[tuple[int, int]]:
+    """Run a bare gRPC server that always returns the given response. Yield its process id and port."""
+    command = [sys.executable, "-c", _BARE, response.hex()]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, cwd=ROOT) as process:
         assert process.stdout is not None
         try:
@@ -106,7 +115,7 @@ def _bare(answer: bytes) -> Iterator[tuple[int, int]]:
 
 
 async def _prepare(address: str, rights: Metadata) -> tuple[bytes, int]:
-    """Something to read: the bytes of one answer, and how many answers are wrong."""
+    """Write the keys to read. Return one encoded response and the number of wrong values read back."""
     async with grpc.aio.insecure_channel(address) as channel:
         write = channel.unary_unary(f"{_SERVICE}WriteMany")
         writes = [messages.Write(key=f"k{number}", value=VALUE) for number in range(MANY)]
@@ -114,21 +123,21 @@ async def _prepare(address: str, rights: Metadata) -> tuple[bytes, int]:
         await channel.unary_unary(f"{_SERVICE}Read")(
             messages.ReadRequest(key="k7").SerializeToString(), metadata=rights
         )
-        answer = await channel.unary_unary(f"{_SERVICE}Read")(_READ.SerializeToString(), metadata=rights)
+        response = await channel.unary_unary(f"{_SERVICE}Read")(_READ.SerializeToString(), metadata=rights)
         many = await channel.unary_unary(f"{_SERVICE}ReadMany")(
             _READ_MANY.SerializeToString(), metadata=rights
         )
     entries = [
-        messages.ReadResponse.FromString(answer).entry,
+        messages.ReadResponse.FromString(response).entry,
         *messages.ReadManyResponse.FromString(many).entries,
     ]
-    return answer, sum(entry.value != VALUE for entry in entries)
+    return response, sum(entry.value != VALUE for entry in entries)
 
 
 async def _cost_us(
     address: str, method: str, request: bytes, pid: int, rights: Metadata, span_s: float
 ) -> float:
-    """Processor time of the server for each call, of 16 clients."""
+    """Return the server's CPU time per call in µs, with 16 concurrent clients."""
     async with grpc.aio.insecure_channel(address) as channel:
         call = channel.unary_unary(f"{_SERVICE}{method}")
         await _repeat(lambda _: call(request, metadata=rights), 16, span_s / 5)
@@ -140,16 +149,18 @@ async def _cost_us(
 async def _write_both(
     members: Members, platform: Storage, span_s: float, programs: int
 ) -> tuple[float, float]:
-    """Writes a second with the Python SDK, and with the native client, by 64 tasks of so many programs."""
+    """Return the writes per second of the Python SDK and of the native client, with 64 tasks spread over
+    `programs` clients.
+    """
     name, secret = platform.credentials()
     rates = []
-    async with AsyncExitStack() as ends:
+    async with AsyncExitStack() as stack:
         clients = [AsyncClient(platform.address, application=name, secret=secret) for _ in range(programs)]
-        for one in clients:
-            await ends.enter_async_context(one)
+        for client in clients:
+            await stack.enter_async_context(client)
         rates.append(await _rate(lambda at: clients[at % programs].write(f"w{at}", VALUE), span_s))
-    async with AsyncExitStack() as ends:
-        native = [await ends.enter_async_context(members.client()) for _ in range(programs)]
+    async with AsyncExitStack() as stack:
+        native = [await stack.enter_async_context(members.client()) for _ in range(programs)]
         rates.append(await _rate(lambda at: native[at % programs].put(b"w%d" % at, VALUE), span_s))
     return rates[0], rates[1]
 
@@ -159,14 +170,16 @@ async def _rate(write: Callable[[int], Awaitable[object]], span_s: float) -> flo
     return await _repeat(write, CLIENTS, span_s) / span_s
 
 
-async def _repeat(ask: Callable[[int], Awaitable[object]], clients: int, span_s: float) -> int:
-    """How often all clients together got an answer."""
+async def _repeat(call: Callable[[int], Awaitable[object]], clients: int, span_s: float) -> int:
+    """Call a function repeatedly from `clients` tasks for `span_s`, and return the total number of completed
+    calls.
+    """
     until_s, count = time.monotonic() + span_s, 0
 
     async def client(number: int) -> None:
         nonlocal count
         while time.monotonic() < until_s:
-            await ask(number)
+            await call(number)
             count += 1
 
     await asyncio.gather(*[client(number) for number in range(clients)])
@@ -174,7 +187,7 @@ async def _repeat(ask: Callable[[int], Awaitable[object]], clients: int, span_s:
 
 
 def _cpu_ns(pid: int) -> int:
-    """Of all its threads."""
+    """Return the CPU time of all threads of a process."""
     return sum(
         int((task / "schedstat").read_text().split()[0]) for task in Path(f"/proc/{pid}/task").iterdir()
     )

@@ -1,8 +1,8 @@
-"""CPU and memory of a growing store, on real gateways and on etcd.
+"""Benchmark: the CPU and memory of a growing store, on real gateways and on etcd.
 
-`script/bench size` writes values of 100 bytes with two labels under random keys, 100 in a call. It reads the
-CPU time and the resident memory of each process after a quarter of the keys and after all of them, once the
-index of labels has them. etcd gets the same keys; it has no labels, so they are appended to the value.
+`script/bench size` writes 100-byte values with two labels under random keys, 100 per call. It reads the CPU
+time and resident memory of each process after a quarter of the keys and after all of them, once the label
+index has caught up. etcd gets the same keys; it has no labels, so they are appended to the value.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ CALL_KEYS: Final = 100
 VALUE_BYTES: Final = 100
 WRITERS: Final = 2
 TIMEOUT_S: Final = 300.0
-CPU_RATIO_MAX: Final = 5.0  # wanted for four times the keys
-KEY_BYTES_MAX: Final = 700  # wanted for a gateway and its storage process together
+CPU_RATIO_MAX: Final = 5.0  # goal for four times as many keys
+KEY_BYTES_MAX: Final = 700  # goal for a gateway and its storage process together
 
 
 class Entry(msgspec.Struct, frozen=True):
@@ -50,15 +50,15 @@ class Entry(msgspec.Struct, frozen=True):
 
 
 def calls(first: int, end: int) -> Iterator[list[Entry]]:
-    """Yield the entries of each call; the same range always gives the same ones."""
+    """Yield the entries of each call. The same range always gives the same entries."""
     for start in range(first, end, CALL_KEYS):
-        chance = random.Random(start)
+        rng = random.Random(start)
         yield [
             Entry(
-                f"orders/{chance.getrandbits(64):016x}",
-                chance.randbytes(VALUE_BYTES),
-                chance.randrange(20),
-                chance.choice(("passed", "failed")),
+                f"orders/{rng.getrandbits(64):016x}",
+                rng.randbytes(VALUE_BYTES),
+                rng.randrange(20),
+                rng.choice(("passed", "failed")),
             )
             for _ in range(CALL_KEYS)
         ]
@@ -82,8 +82,8 @@ async def write_to_gateway(storage: Storage, first: int, end: int) -> None:
                     added = request.writes.add(key=entry.key, value=entry.value)
                     added.labels["line"].integer = entry.line
                     added.labels["result"].text = entry.result
-                answer = await service.WriteMany(request, metadata=storage.metadata(), timeout=TIMEOUT_S)
-                revision = max(revision, answer.revision)
+                response = await service.WriteMany(request, metadata=storage.metadata(), timeout=TIMEOUT_S)
+                revision = max(revision, response.revision)
 
         await asyncio.gather(*(write() for _ in range(WRITERS)))
     await check_gateway(storage, end, revision)
@@ -99,14 +99,17 @@ async def check_gateway(storage: Storage, end: int, revision: int = 0) -> None:
         query.range.prefix = sample[-1].key
         while True:
             try:
-                found = await _service(channel).Query(query, metadata=storage.metadata())
+                query_result = await _service(channel).Query(query, metadata=storage.metadata())
                 break
             except grpc.aio.AioRpcError as error:
-                if error.code() != grpc.StatusCode.UNAVAILABLE:  # else the index is not ready yet
+                # UNAVAILABLE means that the index is not ready yet
+                if error.code() != grpc.StatusCode.UNAVAILABLE:
                     raise
                 await asyncio.sleep(0.5)
-    if [entry.value for entry in (*read.entries, *found.entries)] != [e.value for e in (*sample, sample[-1])]:
-        raise RigError("the gateway returns other values than were written")
+    if [entry.value for entry in (*read.entries, *query_result.entries)] != [
+        e.value for e in (*sample, sample[-1])
+    ]:
+        raise RigError("the gateway returned values that differ from those written")
 
 
 async def write_to_etcd(etcd: Etcd, first: int, end: int) -> None:
@@ -124,8 +127,8 @@ async def write_to_etcd(etcd: Etcd, first: int, end: int) -> None:
         client = await etcd.leader()
         try:
             for entries in remaining:
-                answer = await client.call(b"/etcdserverpb.KV/Txn", b"".join(map(put, entries)))
-                if dict(fields(answer)).get(2) != 1:
+                response = await client.call(b"/etcdserverpb.KV/Txn", b"".join(map(put, entries)))
+                if dict(fields(response)).get(2) != 1:
                     raise RigError("etcd did not apply a transaction")
         finally:
             client.close()
@@ -136,7 +139,7 @@ async def write_to_etcd(etcd: Etcd, first: int, end: int) -> None:
 def measure(
     name: str, pids: Mapping[str, int], write: Callable[[int, int], Awaitable[None]], keys: int
 ) -> tuple[float, float]:
-    """Fill one store and print its rows. Return the CPU ratio and the bytes for each key."""
+    """Fill one store and print its rows. Return the CPU ratio and the bytes per key."""
     marks: list[dict[str, Usage]] = []
     began_s = time.monotonic()
     for first, end in ((0, 0), (0, keys // 4), (keys // 4, keys)):
@@ -167,24 +170,26 @@ async def _awaited(work: Awaitable[None]) -> None:
 
 @contextmanager
 def slowest_answers(storage: Storage) -> Iterator[None]:
-    """Ask both processes ten times a second, and print the longest wait: it bounds the pauses of a loop."""
+    """Poll both processes ten times a second and print the slowest response, which bounds their event loop
+    pauses.
+    """
     stop, longest_s = Event(), {"gateway": 0.0, "storage": 0.0}
     read = messages.ReadManyRequest(keys=["absent"], freshness=messages.FRESHNESS_MAY_BE_OLD)
 
-    def poll(process: str, ask: Callable[[], object]) -> None:
+    def poll(process: str, request: Callable[[], object]) -> None:
         while not stop.wait(0.1):
             began_s, before_s = time.monotonic(), longest_s[process]
             longest_s[process] = float("inf")  # stays if the request fails
-            ask()
+            request()
             longest_s[process] = max(before_s, time.monotonic() - began_s)
 
     with grpc.insecure_channel(storage.address) as channel:
         service = _service(channel)
-        asks: dict[str, Callable[[], object]] = {
+        requests: dict[str, Callable[[], object]] = {
             "gateway": lambda: storage.gateway.get("/healthz"),
             "storage": lambda: service.ReadMany(read, metadata=storage.metadata()),
         }
-        threads = [Thread(target=poll, args=pair) for pair in asks.items()]
+        threads = [Thread(target=poll, args=pair) for pair in requests.items()]
         for thread in threads:
             thread.start()
         try:
@@ -193,7 +198,7 @@ def slowest_answers(storage: Storage) -> Iterator[None]:
             stop.set()
             for thread in threads:
                 thread.join()
-    print("  slowest answer: " + ", ".join(f"{name} {took_s:.2f} s" for name, took_s in longest_s.items()))
+    print("  slowest response: " + ", ".join(f"{name} {took_s:.2f} s" for name, took_s in longest_s.items()))
 
 
 def restart(members: Members, storage: Storage, keys: int) -> None:
@@ -228,7 +233,9 @@ def main() -> int:
     """Return 0 once everything is measured."""
     parser = argparse.ArgumentParser(prog="script/bench size", description=__doc__)
     parser.add_argument("--keys", type=int, default=1_000_000, help="a multiple of 400")
-    parser.add_argument("--members", type=int, default=1, help="the figures are those of the leader")
+    parser.add_argument(
+        "--members", type=int, default=1, help="cluster size; results are those of the leader"
+    )
     parser.add_argument("--restart", action="store_true", help="also measure a start with all keys")
     options = parser.parse_args()
     keys, program = options.keys, etcd_program()
@@ -259,8 +266,8 @@ def main() -> int:
             etcd = Etcd(folder, members, program, stack)
             run(write_to_etcd(etcd, 0, 0))  # waits for a leader
             measure("etcd", {"etcd": etcd.leader_pid}, partial(write_to_etcd, etcd), keys)
-    for title, found, wanted in (("CPU ratio", ratio, CPU_RATIO_MAX), ("bytes/key", size, KEY_BYTES_MAX)):
-        print(f"wanted: {title} <= {wanted:g} ({'met' if found <= wanted else 'MISSED'})")
+    for title, result, goal in (("CPU ratio", ratio, CPU_RATIO_MAX), ("bytes/key", size, KEY_BYTES_MAX)):
+        print(f"goal: {title} <= {goal:g} ({'met' if result <= goal else 'MISSED'})")
     return 0
 
 

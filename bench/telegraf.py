@@ -1,6 +1,6 @@
-"""Telegraf at the same work: a request for each device, a JSON message for each answer, QoS 1.
+"""Telegraf doing the same work: one request per device and one JSON message per response, with QoS 1.
 
-It is built with only these three plugins, which is its smallest form. It keeps its buffer in memory.
+It is built with only the three plugins needed, which is its smallest form. It keeps its buffer in memory.
 """
 
 from __future__ import annotations
@@ -48,27 +48,32 @@ fields = [{fields}]
 
 
 def build(folder: Path) -> Path:
-    """The first time this takes some minutes; Go keeps what it has compiled."""
+    """Build Telegraf into `folder` and return its path.
+
+    The first build takes minutes; Go caches it afterwards.
+    """
     if shutil.which("go") is None:
-        raise RigError("no Telegraf: Go is needed to build it")
-    command, where = ["go", "install", "-tags", PLUGINS, PACKAGE], {**os.environ, "GOBIN": str(folder)}
-    done = subprocess.run(command, env=where, capture_output=True, text=True, check=False)
+        raise RigError("cannot build Telegraf: Go is not installed")
+    command, environment = ["go", "install", "-tags", PLUGINS, PACKAGE], {**os.environ, "GOBIN": str(folder)}
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     if done.returncode:
-        raise RigError(f"Telegraf does not build: {done.stderr[-1000:]}")
+        raise RigError(f"the Telegraf build failed: {done.stderr[-1000:]}")
     return folder / "telegraf"
 
 
 def telegraf(folder: Path, plan: Plan, *, interval: str) -> Start:
-    """`interval`: from one scan of all devices to the next."""
-    program = build(folder / "go")  # a row has a folder of its name
+    """Return the launcher for Telegraf. `interval` is the period of one scan of all devices."""
+    program = build(folder / "go")  # avoids a clash with the row's own folder, `telegraf`
     fields = ", ".join(f'{{address={at}, name="r{at:03d}", type="UINT16"}}' for at in range(plan.registers))
 
-    def start(load: Plant, mqtt_port: int, own: Path) -> list[str | Path]:
+    def start(load: Plant, mqtt_port: int, row_dir: Path) -> list[str | Path]:
         text = AGENT.format(interval=interval, port=mqtt_port)
         for first, port in enumerate(load.ports, 1):
             units = range(first, plan.devices + 1, len(load.ports))
-            text += LINK.format(port=port) + "".join(REQUEST.format(unit=one, fields=fields) for one in units)
-        (own / "telegraf.conf").write_text(text)
-        return [program, "--config", own / "telegraf.conf"]
+            text += LINK.format(port=port) + "".join(
+                REQUEST.format(unit=unit, fields=fields) for unit in units
+            )
+        (row_dir / "telegraf.conf").write_text(text)
+        return [program, "--config", row_dir / "telegraf.conf"]
 
     return start

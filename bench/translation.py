@@ -1,7 +1,8 @@
-"""From what a driver gives to messages that are ready to be sent, beside a dict per point and `json.dumps`.
+"""Benchmark: translating a driver's batches into ready messages, compared with a dict per point and
+`json.dumps`.
 
-No process is started: the configuration is compiled by the gateway's own code, and its expressions, reports
-and payloads are called as the gateway calls them. Every value that comes out is compared.
+No process is started. The gateway's own code compiles the configuration, and the expressions, reporters and
+payload encoders are called as the gateway calls them. Every output value is verified.
 """
 
 from __future__ import annotations
@@ -25,11 +26,11 @@ from gateway.pipeline.plan.rules import RuleCompiler
 from gateway.pipeline.plan.subscriptions import policy_of, stream_name
 
 POINTS: Final = 100
-BATCHES: Final = 50  # different ones
-ROUNDS: Final = 5  # of which the quickest counts
+BATCHES: Final = 50  # number of distinct batches
+ROUNDS: Final = 5  # the fastest round is reported
 RECEIVED_NS: Final = 1_700_000_000_123_456_789
 FIELDS: Final = "{v: value, q: quality, t: time, u: unit}"
-WRITTEN: Final = "value / 10 - 4"  # what the plain script does by hand
+WRITTEN: Final = "value / 10 - 4"  # the naive version hard-codes this expression
 CHOICE: Final = "(value - 400) * 0.625 if value > 400 else 0.0"
 SITE: Final = """\
 version: 1
@@ -48,7 +49,9 @@ Naive = Callable[[Batch], Any]
 
 
 class Case(NamedTuple):
-    """What is measured: by us, and by the plain script. Both get the batches in turn."""
+    """One benchmark case: the gateway's function, the naive equivalent, their input batches and the number of
+    wrong results.
+    """
 
     ours: Callable[[Batch], Any]
     naive: Naive
@@ -57,30 +60,33 @@ class Case(NamedTuple):
 
 
 def translation(folder: Path, plan: Plan) -> Figures:
-    """µs of CPU for each point, or each message where a tag has its own."""
+    """Measure the CPU time in µs per point, or per message if each tag has its own message."""
     passes = 40 if plan.window_s > 10 else 8
     figures = Figures(row="translation")
     for name, key, case in (
-        ("one JSON object with four fields a point", "json", _object(folder)),
-        ("a message for each tag", "tag", _messages(folder)),
+        ("one JSON object with four fields per point", "json", _object(folder)),
+        ("one message per tag", "tag", _messages(folder)),
         ("scaling, range and deadband", "scale", _scaling(folder)),
-        ("an expression with a choice", "expression", _expression(folder)),
+        ("a conditional expression", "expression", _expression(folder)),
     ):
-        ours, naive = (_us(call, case.batches, passes) for call in (case.ours, case.naive))
-        figures.extra |= {f"{key} us": ours, f"{key} x": naive / ours}
+        gateway_us, naive = (_us(call, case.batches, passes) for call in (case.ours, case.naive))
+        figures.extra |= {f"{key} us": gateway_us, f"{key} x": naive / gateway_us}
         figures.wrong += case.wrong
-        figures.lines.append(f"{name}: {ours:.3f} us, plain Python {naive:.2f} us ({naive / ours:.1f} x)")
+        figures.lines.append(
+            f"{name}: {gateway_us:.3f} us, plain Python {naive:.2f} us ({naive / gateway_us:.1f} x)"
+        )
     return figures
 
 
 def _us(call: Callable[[Batch], Any], batches: list[Batch], passes: int) -> float:
     quickest = float("inf")
     for _ in range(ROUNDS):
-        given = [_copied(batch) for _ in range(passes) for batch in batches]  # expressions write into theirs
-        began = time.thread_time()
-        for batch in given:
+        # expressions modify their batch
+        copies = [_copied(batch) for _ in range(passes) for batch in batches]
+        started = time.thread_time()
+        for batch in copies:
             call(batch)
-        quickest = min(quickest, time.thread_time() - began)
+        quickest = min(quickest, time.thread_time() - started)
     return quickest / passes / len(batches) / POINTS * 1e6
 
 
@@ -103,7 +109,7 @@ def _compiled(folder: Path, *, keys: str = "scale: 0.1", topic: str = "p/{device
 
 
 def _batches(layout: Layout, value_of: Callable[[int], float]) -> list[Batch]:
-    """All values are others in the next one."""
+    """Return test batches in which every value differs from the previous batch."""
     return [
         Batch(
             layout=layout,
@@ -133,12 +139,12 @@ def _object(folder: Path) -> Case:
     (layout,) = compiled.layouts
     messages, batches = _route(compiled, layout).messages, _batches(layout, lambda raw: raw / 10)
     units = {point.tag: point.unit for point in layout.points}
-    wrong = 0
+    mismatches = 0
     for batch in batches:
         ((topic, payload),) = messages(batch)
         values = dict(zip(layout.index, batch.values, strict=True))
         expected = {"v": values, "t": batch.received_ns // 1_000_000, "u": units}  # all are good: no "q"
-        wrong += topic != b"p/d1" or json.loads(payload) != expected
+        mismatches += topic != b"p/d1" or json.loads(payload) != expected
 
     def naive(batch: Batch) -> str:
         time_ms = batch.received_ns // 1_000_000
@@ -149,7 +155,7 @@ def _object(folder: Path) -> Case:
             }
         )
 
-    return Case(messages, naive, batches, wrong)
+    return Case(messages, naive, batches, mismatches)
 
 
 def _messages(folder: Path) -> Case:
@@ -164,18 +170,20 @@ def _messages(folder: Path) -> Case:
             for tag, value in zip(layout.index, batch.values, strict=True)
         ]
 
-    wrong = 0
+    mismatches = 0
     for batch in batches:
         for (topic, payload), (other, expected) in zip(messages(batch), naive(batch), strict=True):
-            wrong += topic.decode() != other or json.loads(payload) != json.loads(expected)
-    return Case(messages, naive, batches, wrong)
+            mismatches += topic.decode() != other or json.loads(payload) != json.loads(expected)
+    return Case(messages, naive, batches, mismatches)
 
 
 # Calculation
 
 
 def _scaling(folder: Path) -> Case:
-    """All values move, none by more than its deadband, so that all are looked at and none goes out."""
+    """Build the case in which all values change within their deadband, so all are evaluated and none is
+    reported.
+    """
     keys = f'expr: "{WRITTEN}", range: [-10, 10000], deadband: 5'
     compiled = _compiled(folder / "scaling", keys=keys)
     (layout,) = compiled.layouts
@@ -190,15 +198,17 @@ def _scaling(folder: Path) -> Case:
         for number in range(BATCHES)
     ]
 
-    def ours(batch: Batch) -> Batch | None:
+    def with_gateway(batch: Batch) -> Batch | None:
         block.apply(batch)
         return reporter.offer(batch, 0)
 
-    wrong = int(ours(_copied(batches[0])) is None)  # the first goes out whole
+    mismatches = int(with_gateway(_copied(batches[0])) is None)  # the first batch is reported in full
     for batch in batches:
-        made = _copied(batch)
-        wrong += ours(made) is not None
-        wrong += made.values != tuple(value / 10 - 4 for value in _numbers(batch)) or made.quality != 0
+        result = _copied(batch)
+        mismatches += with_gateway(result) is not None
+        mismatches += (
+            result.values != tuple(value / 10 - 4 for value in _numbers(batch)) or result.quality != 0
+        )
     last = {tag: value / 10 - 4 for tag, value in zip(layout.index, _numbers(batches[0]), strict=True)}
 
     def naive(batch: Batch) -> list[Mapping[str, Any]]:
@@ -211,22 +221,24 @@ def _scaling(folder: Path) -> Case:
                 out.append(point)
         return out
 
-    return Case(ours, naive, batches, wrong)
+    return Case(with_gateway, naive, batches, mismatches)
 
 
 def _expression(folder: Path) -> Case:
     compiled = _compiled(folder / "expression", keys=f'expr: "{CHOICE}"')
     (layout,) = compiled.layouts
     block, batches = compiled.expressions.blocks[layout], _batches(layout, lambda raw: raw % 800)
-    wrong = 0
+    mismatches = 0
     for batch in batches:
-        made = _copied(batch)
-        block.apply(made)
-        wrong += made.values != tuple((raw - 400) * 0.625 if raw > 400 else 0.0 for raw in _numbers(batch))
+        result = _copied(batch)
+        block.apply(result)
+        mismatches += result.values != tuple(
+            (raw - 400) * 0.625 if raw > 400 else 0.0 for raw in _numbers(batch)
+        )
     code = compile(CHOICE, "expression", "eval")
 
     def naive(batch: Batch) -> dict[str, Any]:
         pairs = zip(layout.index, _numbers(batch), strict=True)
         return {tag: eval(code, {"value": value}) for tag, value in pairs}
 
-    return Case(block.apply, naive, batches, wrong)
+    return Case(block.apply, naive, batches, mismatches)

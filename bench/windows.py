@@ -1,4 +1,6 @@
-"""Tags over time: ten of each of 1,000 tags, beside an object for each that takes every value by itself."""
+"""Benchmark: time-window tags, ten for each of 1,000 tags, compared with one object per window that processes
+every value.
+"""
 
 from __future__ import annotations
 
@@ -22,33 +24,34 @@ from gateway.pipeline.windows.plan import WindowGroup, WindowPlan, WindowTag
 
 FUNCTIONS: Final = ("mean", "min", "max", "count", "total")
 ON_SITES: Final = (*FUNCTIONS, "std", "delta", "slope", "first", "last")
-TWICE: Final = 2  # each in spans of two lengths
-TURNS: Final = 7  # others use the machine
+TWICE: Final = 2  # each function is computed over two window lengths
+TURNS: Final = 7  # repeated because other processes share the machine
 SPANS_S: Final = (300, 900)
 DEVICES, TAGS = 10, 100
 SECOND_NS: Final = 1_000_000_000
 
 
 def windows(plan: Plan) -> Figures:
-    """µs for each value, and the ratio."""
+    """Measure the CPU time per value in µs for both implementations, and their ratio."""
     figures = Figures(row="windows")
-    dice = random.Random(20)
-    scans = [tuple([dice.random() * 100 for _ in range(TAGS)]) for _ in range(50)]
-    turns = [(_folded(scans, plan.window_s), _alone(scans, plan.window_s)) for _ in range(TURNS)]
-    for (_, told), (_, means) in turns:
-        figures.wrong += sum([abs(told[tag] - mean) > 1e-9 for tag, mean in enumerate(means)])
-    figures.extra["objects x"] = median([folded[0] / alone[0] for folded, alone in turns])
-    folded_us, alone_us = (median([turn[side][0] for turn in turns]) for side in (0, 1))
+    rng = random.Random(20)
+    scans = [tuple([rng.random() * 100 for _ in range(TAGS)]) for _ in range(50)]
+    repetitions = [(_folded(scans, plan.window_s), _alone(scans, plan.window_s)) for _ in range(TURNS)]
+    for (_, gateway_means), (_, means) in repetitions:
+        figures.wrong += sum([abs(gateway_means[tag] - mean) > 1e-9 for tag, mean in enumerate(means)])
+    figures.extra["objects x"] = median([folded[0] / alone[0] for folded, alone in repetitions])
+    folded_us, alone_us = (median([repetition[side][0] for repetition in repetitions]) for side in (0, 1))
     figures.lines.append(
-        f"ten windows: {folded_us:.2f} µs for each value; an object for each: {alone_us:.2f} µs"
+        f"ten windows: {folded_us:.2f} µs per value; one object per window: {alone_us:.2f} µs"
     )
     return figures
 
 
 def on_all_tags(measured: Callable[[str, SiteSpec], Figures], site: SiteSpec) -> Figures:
-    """The gateway with ten tags over time for each of its tags, beside as many more plain ones, and none.
+    """Compare a gateway with ten time-window tags per tag against one with as many extra plain tags, and one
+    with neither.
 
-    All three run at the same time: minutes apart, the machine has other work.
+    All three run at the same time, because the machine's load changes within minutes.
     """
     figures = Figures(row="windows on all tags")
     texts = [
@@ -63,58 +66,60 @@ def on_all_tags(measured: Callable[[str, SiteSpec], Figures], site: SiteSpec) ->
         "windows plain": replace(site, others=len(texts)),
     }
     with ThreadPoolExecutor(len(sites)) as together:
-        without, with_them, plain = together.map(measured, sites.keys(), sites.values())
-    for name, one in (("", with_them), ("plain ", plain)):
-        assert one.cpu_percent is not None
+        without, with_them, with_plain = together.map(measured, sites.keys(), sites.values())
+    for name, result in (("", with_them), ("plain ", with_plain)):
+        assert result.cpu_percent is not None
         assert without.cpu_percent is not None
-        assert one.rss_mb is not None
+        assert result.rss_mb is not None
         assert without.rss_mb is not None
-        figures.extra[f"{name}cpu x"] = one.cpu_percent / without.cpu_percent
-        figures.extra[f"{name}memory x"] = one.rss_mb / without.rss_mb
+        figures.extra[f"{name}cpu x"] = result.cpu_percent / without.cpu_percent
+        figures.extra[f"{name}memory x"] = result.rss_mb / without.rss_mb
     figures.lines += [
-        f"{one.row}: {one.cpu_percent:.1f} % of a core, {one.rss_mb:.0f} MB"
-        for one in (without, with_them, plain)
+        f"{result.row}: {result.cpu_percent:.1f} % of a core, {result.rss_mb:.0f} MB"
+        for result in (without, with_them, with_plain)
     ]
-    figures.wrong = without.wrong + with_them.wrong + plain.wrong
+    figures.wrong = without.wrong + with_them.wrong + with_plain.wrong
     return figures
 
 
 def on_a_site(measured: Callable[[str, SiteSpec], Figures], site: SiteSpec) -> Figures:
-    """The gateway with ten tags over time for each device, beside the same without."""
+    """Compare a gateway with ten time-window tags per device against one without them."""
     figures = Figures(row="windows site")
     texts = [f"expr: {function}(r{number:03d}), every: 15m" for number, function in enumerate(ON_SITES)]
     without = measured("windows none", site)
     with_them = measured("windows ten", msgspec.structs.replace(site, windows=texts))
-    for name, one, other in (
+    for name, value, other in (
         ("cpu x", with_them.cpu_percent, without.cpu_percent),
         ("memory x", with_them.rss_mb, without.rss_mb),
     ):
-        assert one is not None
+        assert value is not None
         assert other is not None
-        figures.extra[name] = one / other
+        figures.extra[name] = value / other
     figures.wrong = without.wrong + with_them.wrong
     return figures
 
 
 def _folded(scans: list[tuple[float, ...]], for_s: float) -> tuple[float, list[float]]:
-    """µs for each value, and the means of the first five minutes of one device."""
+    """Return the gateway's CPU time per value in µs, and one device's means for the first five minutes."""
     sources = [_layout(f"d{number}", [f"t{tag}" for tag in range(TAGS)]) for number in range(DEVICES)]
     groups = [_group(source, span_s) for source in sources for span_s in SPANS_S]
-    at_work = TimeWindows(WindowPlan(groups=tuple(groups), zone=UTC), wall_ns=0, monotonic_ns=0)
-    told: list[Value] = []
-    second, values, began = 0, 0, time.process_time()
-    while time.process_time() - began < for_s / 15 or not told:
+    time_windows = TimeWindows(WindowPlan(groups=tuple(groups), zone=UTC), wall_ns=0, monotonic_ns=0)
+    means: list[Value] = []
+    second, values, started = 0, 0, time.process_time()
+    while time.process_time() - started < for_s / 15 or not means:
         now_ns = second * SECOND_NS
         for source in sources:
             row = scans[second % len(scans)]
-            for _ in at_work.after(Batch(layout=source, values=row, received_ns=now_ns, monotonic_ns=now_ns)):
+            for _ in time_windows.after(
+                Batch(layout=source, values=row, received_ns=now_ns, monotonic_ns=now_ns)
+            ):
                 pass
             values += TAGS
         second += 1
-        for batch in at_work.due(second * SECOND_NS, second * SECOND_NS):
-            if not told and batch.layout is groups[0].layout:
-                told = list(batch.values[:TAGS])
-    return (time.process_time() - began) / values * 1e6, [float(str(mean)) for mean in told]
+        for batch in time_windows.due(second * SECOND_NS, second * SECOND_NS):
+            if not means and batch.layout is groups[0].layout:
+                means = list(batch.values[:TAGS])
+    return (time.process_time() - started) / values * 1e6, [float(str(mean)) for mean in means]
 
 
 def _layout(device: str, tags: list[str]) -> Layout:
@@ -136,7 +141,7 @@ def _group(source: Layout, span_s: int) -> WindowGroup:
 
 
 class Alone:
-    """What one usually writes: it takes each value."""
+    """The baseline: a typical hand-written window that processes each value individually."""
 
     __slots__ = ("area", "at_s", "count", "high", "last", "low", "seconds")
 
@@ -146,7 +151,7 @@ class Alone:
         self.last: float | None = None
 
     def take(self, value: float, at_s: float) -> None:
-        """The next value."""
+        """Add a value that was read at `at_s`."""
         if self.last is not None:
             held_s = at_s - self.at_s
             self.area += self.last * held_s
@@ -160,17 +165,17 @@ class Alone:
 
 
 def _alone(scans: list[tuple[float, ...]], for_s: float) -> tuple[float, list[float]]:
-    """The same for 100 tags, and their means of five minutes."""
+    """Return the baseline's CPU time per value in µs for 100 tags, and their five-minute means."""
     objects = [[Alone() for _ in range(len(FUNCTIONS) * TWICE)] for _ in range(TAGS)]
     means: list[float] = []
-    second, values, began = 0, 0, time.process_time()
-    while time.process_time() - began < for_s / 15 or not means:
+    second, values, started = 0, 0, time.process_time()
+    while time.process_time() - started < for_s / 15 or not means:
         row = scans[second % len(scans)]
-        for value, own in zip(row, objects, strict=True):
-            for one in own:
-                one.take(value, second)
+        for value, tag_windows in zip(row, objects, strict=True):
+            for window in tag_windows:
+                window.take(value, second)
         values += TAGS
         second += 1
         if second == SPANS_S[0] + 1:
-            means = [own[0].area / own[0].seconds for own in objects]
-    return (time.process_time() - began) / values * 1e6, means
+            means = [tag_windows[0].area / tag_windows[0].seconds for tag_windows in objects]
+    return (time.process_time() - started) / values * 1e6, means

@@ -1,8 +1,9 @@
-"""Drop what a gateway delivers twice, exactly, and say what is missing. Python 3.8+, standard library only.
+r"""Drop duplicate messages from a gateway and report missing ones. Python 3.8+, standard library only.
 
-A gateway repeats what was not acknowledged: after a broken connection, a restart, a power cut. Each message
-says which one it is: the gateway's run `e` (epoch), the number `n` (seq) of the record in it, and `p` (part)
-where one record became several messages on one topic. A message is (gateway, e, n, topic, p).
+A gateway resends unacknowledged messages after a broken connection, a restart or a power cut. Each message
+identifies itself by the gateway's run `e` (epoch), the record's sequence number `n` within that run, and `p`
+(part) if one record became several messages on one topic. The identity of a message is (gateway, e, n, topic,
+p).
 
     from deduplicate import Deduplicator
 
@@ -10,19 +11,19 @@ where one record became several messages on one topic. A message is (gateway, e,
     if known.accept("gw", topic, payload["e"], payload["n"], payload.get("p", 0)):
         store(topic, payload)
     ...
-    known.save("known.json")            # atomically; in the order: store, then save
+    known.save("known.json")            # atomic; store first, then save
 
-Feed the gateway's status topic too (`known.status("gw", payload)`, only while it is live, not the retained
-copy that a subscription begins with). Its `delivered` lets the state shrink to a few numbers; its `committed`
-is what `gaps` measures against.
+Also pass in the gateway's status topic with `known.status("gw", payload)`: live messages only, not the
+retained copy at the start of a subscription. Its `delivered` field lets the state shrink to a few numbers,
+and `gaps` compares against its `committed` field.
 
-Save after what you accepted is safely stored: a crash in between shows it to you again. Where even that must
-not happen, keep `known.to_json()` in the transaction that stores the values.
+Save only after the accepted messages are safely stored; a crash in between delivers them to you again. If
+even that must not happen, store `known.to_json()` in the same transaction as the values.
 
-As a filter behind any subscriber, lines `retained topic payload`:
+It also works as a filter after any subscriber that prints lines of `retained topic payload`:
 
-    mosquitto_sub -t 'plant/#' -t 'gateway/+/status' -q 1 -F '%r %t %p' \\
-        | python3 deduplicate.py --gateway gw --state known.json
+    mosquitto_sub -t 'plant/#' -t 'gateway/+/status' -q 1 -F '%r %t %p' \n        | python3 deduplicate.py
+    --gateway gw --state known.json
 """
 
 from __future__ import annotations
@@ -36,14 +37,14 @@ from collections.abc import Iterable, Iterator
 from typing import Any, TextIO
 
 FORMAT = 1
-RANGES_MAX = 4096  # for each epoch: runs of numbers without a gap between them
-OPEN_MAX = 1_000_000  # messages of records that may still have others to come
-EPOCHS_MAX = 1024  # for each gateway; a run of the gateway is one
-EVERYTHING = 1 << 64  # above every number
+RANGES_MAX = 4096  # maximum number of contiguous ranges of sequence numbers per epoch
+OPEN_MAX = 1_000_000  # maximum number of tracked messages whose records may still have more messages
+EPOCHS_MAX = 1024  # per gateway; each run of the gateway is one epoch
+EVERYTHING = 1 << 64  # greater than any sequence number
 
 
 class Ranges:
-    """A set of whole numbers, kept as runs without gaps: its size is that of the gaps, not of the numbers."""
+    """A set of integers stored as contiguous ranges, so that its size depends only on the number of gaps."""
 
     def __init__(self, runs: Iterable[Iterable[int]] = ()) -> None:
         self.firsts: list[int] = []
@@ -63,9 +64,9 @@ class Ranges:
         return iter([(first, self.lasts[at]) for at, first in enumerate(self.firsts)])
 
     def add(self, number: int) -> bool:
-        """Whether it was not in it before."""
+        """Add a number and return whether it was new."""
         firsts, lasts = self.firsts, self.lasts
-        if lasts and lasts[-1] + 1 == number:  # nearly always
+        if lasts and lasts[-1] + 1 == number:  # the common case
             lasts[-1] = number
             return True
         at = bisect_right(firsts, number)
@@ -86,11 +87,11 @@ class Ranges:
         return True
 
     def drop_first(self) -> None:
-        """Forget the lowest run."""
+        """Discard the lowest range."""
         del self.firsts[0], self.lasts[0]
 
     def missing(self, first: int, last: int) -> list[tuple[int, int]]:
-        """Runs of numbers from `first` to `last` that are not in it."""
+        """Return the ranges of numbers between `first` and `last` that are not in the set."""
         gaps = []
         at = bisect_left(self.lasts, first)
         while at < len(self.firsts) and self.firsts[at] <= last:
@@ -104,39 +105,41 @@ class Ranges:
 
 
 class Gap:
-    """Numbers of one epoch that are on the gateway's disk for good and never came here.
+    """A range of sequence numbers in one epoch that the gateway has committed to disk but that never arrived
+    here.
 
-    `is_final`: the broker has acknowledged everything around them, so they will not come by themselves. Not
-    final: they wait at the gateway. Where a gateway publishes to several brokers, or not every rule of it is
-    subscribed to, there are gaps that are no loss.
+    If `is_final` is true, the broker has acknowledged everything around them, so they will not be resent
+    automatically. Otherwise they are still queued at the gateway. If a gateway publishes to several brokers,
+    or you do not subscribe to all of its rules, there are gaps that are not losses.
     """
 
     def __init__(self, epoch: int, first: int, last: int, *, is_final: bool) -> None:
         self.epoch, self.first, self.last, self.is_final = epoch, first, last, is_final
 
     def __repr__(self) -> str:
-        state = "lost on the way" if self.is_final else "not delivered yet"
+        state = "lost in transit" if self.is_final else "not delivered yet"
         return f"epoch {self.epoch}: {self.first} to {self.last} {state}"
 
 
 class _Epoch:
-    """One run of a gateway."""
+    """The state for one run of a gateway."""
 
     def __init__(self) -> None:
-        self.seen = Ranges()  # records of which at least one message came
-        self.settled = 0  # up to here no record has anything more to come
-        self.committed = 0  # up to here everything is on the gateway's disk
+        self.seen = Ranges()  # records of which at least one message has arrived
+        self.settled = 0  # records up to this number have no further messages
+        self.committed = 0  # records up to this number are on the gateway's disk
         self.open: dict[int, set[tuple[str, int]]] = {}  # record above `settled` → its messages seen so far
 
 
 class Deduplicator:
-    """Knows which messages came already. Nothing is dropped that did not come before.
+    """Tracks which messages have already arrived. It never drops a message that has not arrived before.
 
-    `one_message`: set it where each record becomes one message, that is: no topic template has `{tag}` in it
-    and no driver delivers bursts of events. Then the number alone says it all, and nothing but runs is kept.
+    Set `one_message` if each record becomes exactly one message: no topic template contains `{tag}`, and no
+    driver delivers bursts of events. The sequence number then identifies a message, and only ranges are
+    stored.
 
-    Memory has limits. Beyond them the oldest knowledge is given up and counted in `forgotten`: what it was
-    about would be taken for new once more. A duplicate then, never a loss.
+    Memory use is bounded. At a limit, the oldest entries are evicted and counted in `forgotten`. Their
+    messages would be accepted again, which causes a duplicate but never a loss.
     """
 
     def __init__(
@@ -154,23 +157,23 @@ class Deduplicator:
         self._ranges_max = ranges_max
         self._open_max = open_max
         self._epochs_max = epochs_max
-        self._open = 0  # messages in all `open`
+        self._open = 0  # total number of messages in the `open` sets
         self._gateways: dict[str, dict[int, _Epoch]] = {}
 
     def accept(self, gateway: str, topic: str, epoch: int, seq: int, part: int = 0) -> bool:
-        """Whether this message is new. It is known from then on."""
-        known = self._epoch(gateway, epoch)
-        is_new_record = known.seen.add(seq)
-        if is_new_record and len(known.seen) > self._ranges_max:
-            known.seen.drop_first()
+        """Record a message and return whether it is new."""
+        state = self._epoch(gateway, epoch)
+        is_new_record = state.seen.add(seq)
+        if is_new_record and len(state.seen) > self._ranges_max:
+            state.seen.drop_first()
             self.forgotten += 1
         if self._one_message:
             return self._count(is_new_record)
-        messages = known.open.get(seq)
+        messages = state.open.get(seq)
         if messages is None:
-            if seq <= known.settled and not is_new_record:
+            if seq <= state.settled and not is_new_record:
                 return self._count(False)
-            messages = known.open[seq] = set()
+            messages = state.open[seq] = set()
         if (topic, part) in messages:
             return self._count(False)
         messages.add((topic, part))
@@ -180,41 +183,42 @@ class Deduplicator:
         return self._count(True)
 
     def status(self, gateway: str, payload: dict[str, Any], *, is_retained: bool = False) -> None:
-        """The gateway's status message. Other messages, and statuses of other versions, change nothing.
+        """Process a gateway's status message. Other messages, and statuses of other versions, are ignored.
 
-        A retained copy comes ahead of what the broker still keeps for us, so it settles nothing.
+        A retained copy arrives ahead of the messages that the broker has queued, so its `delivered` field is
+        not used.
         """
         committed, delivered = payload.get("committed"), payload.get("delivered")
         if committed:
-            known = self._epoch(gateway, committed[0])
-            known.committed = max(known.committed, committed[1])
+            state = self._epoch(gateway, committed[0])
+            state.committed = max(state.committed, committed[1])
         if delivered and not is_retained:
             self._settle(gateway, delivered[0], delivered[1])
 
     def gaps(self, gateway: str) -> list[Gap]:
-        """What is missing below the last committed number heard of, epoch by epoch."""
-        found = []
-        for epoch, known in sorted(self._gateways.get(gateway, {}).items()):
-            for first, last in known.seen.missing(1, known.committed):
-                if first <= known.settled < last:
-                    found.append(Gap(epoch, first, known.settled, is_final=True))
-                    first = known.settled + 1
-                found.append(Gap(epoch, first, last, is_final=last <= known.settled))
-        return found
+        """Return the missing ranges up to the last known committed number of each epoch."""
+        gaps = []
+        for epoch, state in sorted(self._gateways.get(gateway, {}).items()):
+            for first, last in state.seen.missing(1, state.committed):
+                if first <= state.settled < last:
+                    gaps.append(Gap(epoch, first, state.settled, is_final=True))
+                    first = state.settled + 1
+                gaps.append(Gap(epoch, first, last, is_final=last <= state.settled))
+        return gaps
 
     # State
 
     def to_json(self) -> str:
-        """Everything it knows."""
+        """Serialise the complete state as JSON."""
         gateways = {
             gateway: {
                 str(epoch): {
-                    "seen": list(known.seen),
-                    "settled": known.settled,
-                    "committed": known.committed,
-                    "open": [[seq, sorted(messages)] for seq, messages in sorted(known.open.items())],
+                    "seen": list(state.seen),
+                    "settled": state.settled,
+                    "committed": state.committed,
+                    "open": [[seq, sorted(messages)] for seq, messages in sorted(state.open.items())],
                 }
-                for epoch, known in epochs.items()
+                for epoch, state in epochs.items()
             }
             for gateway, epochs in self._gateways.items()
         }
@@ -222,29 +226,33 @@ class Deduplicator:
 
     @classmethod
     def from_json(cls, text: str, **limits: Any) -> Deduplicator:
-        """What `to_json` gave. Raises `ValueError` where it is nothing of that kind."""
-        made = cls(**limits)
+        """Restore a deduplicator from the output of `to_json`. Raises `ValueError` for any other text."""
+        deduplicator = cls(**limits)
         data = json.loads(text)
         if not isinstance(data, dict) or data.get("format") != FORMAT:
-            raise ValueError(f"found no state of a deduplicator of format {FORMAT}")
-        made.forgotten = data["forgotten"]
+            raise ValueError(f"found other data, expected a deduplicator state of format {FORMAT}")
+        deduplicator.forgotten = data["forgotten"]
         for gateway, epochs in data["gateways"].items():
-            for epoch, said in epochs.items():
-                known = made._epoch(gateway, int(epoch))
-                known.seen = Ranges(said["seen"])
-                known.settled, known.committed = said["settled"], said["committed"]
-                known.open = {seq: {(topic, part) for topic, part in each} for seq, each in said["open"]}
-                made._open += sum(len(each) for each in known.open.values())
-        return made
+            for epoch, saved in epochs.items():
+                state = deduplicator._epoch(gateway, int(epoch))
+                state.seen = Ranges(saved["seen"])
+                state.settled, state.committed = saved["settled"], saved["committed"]
+                state.open = {
+                    seq: {(topic, part) for topic, part in messages} for seq, messages in saved["open"]
+                }
+                deduplicator._open += sum(len(messages) for messages in state.open.values())
+        return deduplicator
 
     def save(self, path: str) -> None:
-        """Replace the file in one step, durably: after a crash it is the old state or this one."""
-        beside = path + ".new"
-        with open(beside, "w", encoding="utf-8") as file:
+        """Save the state atomically and durably: after a crash, the file holds either the old or the new
+        state.
+        """
+        temporary = path + ".new"
+        with open(temporary, "w", encoding="utf-8") as file:
             file.write(self.to_json())
             file.flush()
             os.fsync(file.fileno())
-        os.replace(beside, path)
+        os.replace(temporary, path)
         directory = os.open(os.path.dirname(os.path.abspath(path)), os.O_RDONLY)
         try:
             os.fsync(directory)
@@ -253,14 +261,17 @@ class Deduplicator:
 
     @classmethod
     def load(cls, path: str, **limits: Any) -> Deduplicator:
-        """What was saved there; an empty one where nothing was. Raises `ValueError`, `OSError`."""
+        """Load a saved state, or return an empty deduplicator if the file does not exist.
+
+        Raises `ValueError` or `OSError`.
+        """
         try:
             with open(path, encoding="utf-8") as file:
                 return cls.from_json(file.read(), **limits)
         except FileNotFoundError:
             return cls(**limits)
 
-    # Inside
+    # Internals
 
     def _count(self, is_new: bool) -> bool:
         if is_new:
@@ -271,26 +282,28 @@ class Deduplicator:
 
     def _epoch(self, gateway: str, epoch: int) -> _Epoch:
         epochs = self._gateways.setdefault(gateway, {})
-        known = epochs.get(epoch)
-        if known is None:
-            known = epochs[epoch] = _Epoch()
+        state = epochs.get(epoch)
+        if state is None:
+            state = epochs[epoch] = _Epoch()
             if len(epochs) > self._epochs_max:
-                oldest = min(one for one in epochs if one != epoch)
-                self._open -= sum(len(each) for each in epochs.pop(oldest).open.values())
+                oldest = min(other_epoch for other_epoch in epochs if other_epoch != epoch)
+                self._open -= sum(len(messages) for messages in epochs.pop(oldest).open.values())
                 self.forgotten += 1
-        return known
+        return state
 
     def _settle(self, gateway: str, epoch: int, seq: int) -> None:
-        """Everything up to (epoch, seq) was acknowledged by the broker before the status that says so."""
-        for one, known in self._gateways.get(gateway, {}).items():
-            if one <= epoch:
-                upto = seq if one == epoch else EVERYTHING
-                known.settled = max(known.settled, upto)
-                for done in [number for number in known.open if number <= upto]:
-                    self._open -= len(known.open.pop(done))
+        """Mark all records up to (epoch, seq) as complete: the broker acknowledged them before it received
+        the status.
+        """
+        for other_epoch, state in self._gateways.get(gateway, {}).items():
+            if other_epoch <= epoch:
+                upto = seq if other_epoch == epoch else EVERYTHING
+                state.settled = max(state.settled, upto)
+                for done in [number for number in state.open if number <= upto]:
+                    self._open -= len(state.open.pop(done))
 
     def _forget_open(self) -> None:
-        """Half of the oldest, of whichever epoch comes first."""
+        """Evict the oldest half of the open records, epoch by epoch, until the limit is met."""
         for epochs in self._gateways.values():
             for epoch in sorted(epochs):
                 opened = epochs[epoch].open
@@ -305,37 +318,40 @@ def _filter(lines: Iterable[str], out: TextIO, *, gateway: str, known: Deduplica
     for line in lines:
         retained, topic, payload = line.rstrip("\n").split(" ", 2)
         try:
-            said = json.loads(payload)
+            message = json.loads(payload)
         except ValueError:
-            said = None
-        if not isinstance(said, dict):
-            out.write(line)  # nothing that can be told apart
-        elif "committed" in said:
-            known.status(gateway, said, is_retained=retained == "1")
-        elif not {"e", "n"} <= set(said) or known.accept(
-            gateway, topic, said["e"], said["n"], said.get("p", 0)
+            message = None
+        if not isinstance(message, dict):
+            out.write(line)  # not a JSON object, so it cannot be deduplicated
+        elif "committed" in message:
+            known.status(gateway, message, is_retained=retained == "1")
+        elif not {"e", "n"} <= set(message) or known.accept(
+            gateway, topic, message["e"], message["n"], message.get("p", 0)
         ):
             out.write(line)
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Lines in, lines out; what was dropped and what is missing goes to standard error. 1: there are gaps."""
-    parser = argparse.ArgumentParser(description="Drop what a gateway delivers twice.")
-    parser.add_argument("--gateway", required=True, help="its name, for the state")
-    parser.add_argument("--state", help="file to remember in; without it only while this runs")
-    parser.add_argument("--one-message", action="store_true", help="no topic has {tag} in its template")
+    """Filter standard input to standard output, and report duplicates and gaps on standard error.
+
+    Return 1 if there are gaps.
+    """
+    parser = argparse.ArgumentParser(description="Drop duplicate messages from a gateway.")
+    parser.add_argument("--gateway", required=True, help="gateway name, used as the key in the state")
+    parser.add_argument("--state", help="file in which to keep the state; default: in memory only")
+    parser.add_argument("--one-message", action="store_true", help="no topic template contains {tag}")
     options = parser.parse_args(arguments)
     limits = {"one_message": options.one_message}
-    known = Deduplicator.load(options.state, **limits) if options.state else Deduplicator(**limits)
+    deduplicator = Deduplicator.load(options.state, **limits) if options.state else Deduplicator(**limits)
     try:
-        _filter(sys.stdin, sys.stdout, gateway=options.gateway, known=known)
+        _filter(sys.stdin, sys.stdout, gateway=options.gateway, known=deduplicator)
     except KeyboardInterrupt:
         pass
     sys.stdout.flush()
     if options.state:
-        known.save(options.state)
-    gaps = known.gaps(options.gateway)
-    sys.stderr.write(f"{known.accepted} new, {known.duplicates} duplicates\n")
+        deduplicator.save(options.state)
+    gaps = deduplicator.gaps(options.gateway)
+    sys.stderr.write(f"{deduplicator.accepted} new, {deduplicator.duplicates} duplicates\n")
     for gap in gaps:
         sys.stderr.write(f"missing: {gap}\n")
     return 1 if gaps else 0

@@ -1,4 +1,4 @@
-"""Runs the cases with the Python SDK; one line of JSON for each case. See README.md."""
+"""Run the conformance cases with the Python SDK, printing one JSON line per case. See README.md."""
 
 from __future__ import annotations
 
@@ -36,10 +36,13 @@ SAFE_MAX = 2**53 - 1  # larger integers are written as text, because JSON parser
 
 
 class Case:
-    """One case: its keys are under a name of their own, and steps can use what others gave."""
+    """The runner for one case.
+
+    Its keys have a unique prefix, and a step can use the results of earlier steps.
+    """
 
     def __init__(self, client: eg.Client, other_client: Callable[..., eg.Client]) -> None:
-        """`other_client`: makes a client with other options."""
+        """Initialise the case. `other_client` creates a client with different options."""
         self.sdk = client
         self.other_client = other_client
         self.base = f"conformance/{uuid.uuid4().hex}"
@@ -49,42 +52,42 @@ class Case:
         self.lost = threading.Event()
 
     def run(self, steps: list[dict[str, Any]]) -> str:
-        """What went wrong; empty where nothing did."""
+        """Run the steps. Return a description of the first failure, or an empty string."""
         try:
             for number, step in enumerate(steps, 1):
-                if fault := self.step(self.filled(step)):
-                    return f"step {number}, {step['do']}: {fault}"
+                if failure := self.step(self.filled(step)):
+                    return f"step {number}, {step['do']}: {failure}"
             return ""
         finally:
-            for one in reversed(self.open):
-                one.__exit__(None, None, None)
+            for resource in reversed(self.open):
+                resource.__exit__(None, None, None)
 
     def filled(self, part: Any) -> Any:
-        """With BASE and KEPT replaced."""
+        """Return `part` with the placeholders BASE and KEPT substituted."""
         if isinstance(part, str):
             return self.kept[part[5:]] if part.startswith("KEPT ") else part.replace("BASE", self.base)
         if isinstance(part, list):
-            return [self.filled(one) for one in part]
+            return [self.filled(item) for item in part]
         if isinstance(part, dict):
-            return {name: one if name == "keep" else self.filled(one) for name, one in part.items()}
+            return {name: item if name == "keep" else self.filled(item) for name, item in part.items()}
         return part
 
     def step(self, step: dict[str, Any]) -> str:
         try:
-            found = getattr(self, step["do"])(**step["with"])
+            result = getattr(self, step["do"])(**step["with"])
         except eg.EdgeGatewayError as error:
-            wanted = step.get("fails")
-            if wanted is None or not isinstance(error, ERRORS[wanted]):
+            expected_error = step.get("fails")
+            if expected_error is None or not isinstance(error, ERRORS[expected_error]):
                 return f"{type(error).__name__}: {error}"
             field = step.get("field", error.field)
             return "" if error.field == field else f"field: found {error.field}, expected {field}"
         if "fails" in step:
-            return f"found {shown(found)}, expected it to fail with {step['fails']}"
+            return f"found {shown(result)}, expected it to fail with {step['fails']}"
         if "keep" in step:
-            self.kept[step["keep"]] = found
-        return difference(shown(found), step["gives"], "answer") if "gives" in step else ""
+            self.kept[step["keep"]] = result
+        return difference(shown(result), step["gives"], "answer") if "gives" in step else ""
 
-    # What steps can do
+    # Step implementations
 
     def client(self, timeout_s: float, gateways: int) -> None:
         self.sdk = self.other_client(timeout_s=timeout_s, count=gateways)
@@ -144,8 +147,8 @@ class Case:
             return [*threads.map(result, writes)]
 
     def fill(self, prefix: str, count: int) -> None:
-        for begin in range(0, count, 100):
-            numbers = range(begin, min(count, begin + 100))
+        for start in range(0, count, 100):
+            numbers = range(start, min(count, start + 100))
             self.sdk.write_many([eg.Write(f"{prefix}{number:06}", "x") for number in numbers])
 
     def delete(self, key: str, if_revision: int | None = None) -> bool:
@@ -156,12 +159,13 @@ class Case:
 
     def transact(self, conditions: Any, then: Any, otherwise: Any) -> bool:
         parts = [
-            [one if isinstance(one, str) else write_of(one) for one in part] for part in (then, otherwise)
+            [operation if isinstance(operation, str) else write_of(operation) for operation in part]
+            for part in (then, otherwise)
         ]
         return self.sdk.transact([eg.Condition(**condition) for condition in conditions], *parts)
 
     def add(self, key: str, times: int) -> int:
-        """Count up by compare-and-set; the last number."""
+        """Increment a counter `times` times by compare-and-set, and return its final value."""
         for _ in range(times):
             while True:
                 try:
@@ -229,23 +233,25 @@ class Case:
         return vars(self.sdk.command(tag, value))
 
     def await_tag(self, tag: str, value: Any) -> Any:
-        """The first reading with this value."""
+        """Wait for and return the first reading of `tag` that has this value."""
         updates = self.sdk.subscribe_tags(tag)
-        return next(vars(one) for update in updates for one in update.readings if one.value == value)
+        return next(
+            vars(reading) for update in updates for reading in update.readings if reading.value == value
+        )
 
     def await_history(self, tag: str, count: int) -> bool:
-        """Once there are as many good values."""
+        """Wait until the tag's history has `count` good values."""
         while True:
             readings = self.sdk.history(tag, begin=datetime.now(UTC) - timedelta(hours=1))
-            if sum(one.quality == "good" for one in readings) >= count:
+            if sum(reading.quality == "good" for reading in readings) >= count:
                 return True
             time.sleep(0.2)
 
 
-def content_of(begin: int, size: int) -> bytes:
-    """Numbers of 4 bytes, the highest byte first, that count up."""
+def content_of(start: int, size: int) -> bytes:
+    """Return `size` bytes of test content: consecutive 4-byte big-endian integers."""
     count = (size + 3) // 4
-    return struct.pack(f">{count}I", *range(begin, begin + count))[:size]
+    return struct.pack(f">{count}I", *range(start, start + count))[:size]
 
 
 def summary(listing: eg.Listing) -> Any:
@@ -275,7 +281,7 @@ def write_of(fields: Any) -> eg.Write:
 def filter_of(where: Any) -> eg.Filter:
     if "not" in where:
         return ~filter_of(where["not"])
-    for name, join in (("all", lambda one, other: one & other), ("any", lambda one, other: one | other)):
+    for name, join in (("all", lambda left, other: left & other), ("any", lambda left, other: left | other)):
         if name in where:
             return reduce(join, map(filter_of, where[name]))
     label, value = eg.label(where["label"]), label_of(where.get("value"))
@@ -291,35 +297,35 @@ def filter_of(where: Any) -> eg.Filter:
     return tests[where["is"]]()
 
 
-def shown(found: Any) -> Any:
-    """As cases have it."""
-    if isinstance(found, list):
-        return [shown(one) for one in found]
-    if isinstance(found, eg.Change):
-        return {"key": found.key, "revision": found.revision, "value": found.entry and found.entry.text}
-    if isinstance(found, eg.Entry):
-        text = None if found.value is None else found.text
-        labels = {name: shown_label(value) for name, value in found.labels.items()}
-        more = {"value": text, "sha256": found.sha256.hex(), "labels": labels}
-        return {**vars(found), **more, "is_object": found.is_object}
-    return found
+def shown(result: Any) -> Any:
+    """Convert an SDK result to the JSON form that the cases use."""
+    if isinstance(result, list):
+        return [shown(item) for item in result]
+    if isinstance(result, eg.Change):
+        return {"key": result.key, "revision": result.revision, "value": result.entry and result.entry.text}
+    if isinstance(result, eg.Entry):
+        text = None if result.value is None else result.text
+        labels = {name: shown_label(value) for name, value in result.labels.items()}
+        more = {"value": text, "sha256": result.sha256.hex(), "labels": labels}
+        return {**vars(result), **more, "is_object": result.is_object}
+    return result
 
 
-def difference(found: Any, wanted: Any, place: str) -> str:
-    """What is not as the case wants it. It may have more than that."""
-    if isinstance(wanted, dict) and isinstance(found, dict) and place != "answer.labels":
-        parts = (difference(found.get(name), one, f"{place}.{name}") for name, one in wanted.items())
+def difference(actual: Any, expected: Any, path: str) -> str:
+    """Describe the first mismatch, or return an empty string. The actual value may have additional fields."""
+    if isinstance(expected, dict) and isinstance(actual, dict) and path != "answer.labels":
+        parts = (difference(actual.get(name), item, f"{path}.{name}") for name, item in expected.items())
         return next(filter(None, parts), "")
-    if isinstance(wanted, list) and isinstance(found, list) and len(wanted) == len(found):
+    if isinstance(expected, list) and isinstance(actual, list) and len(expected) == len(actual):
         parts = (
-            difference(*pair, f"{place}[{at}]") for at, pair in enumerate(zip(found, wanted, strict=True))
+            difference(*pair, f"{path}[{at}]") for at, pair in enumerate(zip(actual, expected, strict=True))
         )
         return next(filter(None, parts), "")
-    return "" if found == wanted else f"{place}: found {found!r:.200}, expected {wanted!r:.200}"
+    return "" if actual == expected else f"{path}: found {actual!r:.200}, expected {expected!r:.200}"
 
 
 def main() -> int:
-    """0 where all is as the cases say."""
+    """Run the cases and return the exit code, 0 if all passed."""
     parser = argparse.ArgumentParser()
     parser.add_argument("gateways", nargs="+")
     for name in ("--application", "--secret"):
@@ -332,15 +338,15 @@ def main() -> int:
     code = 0
 
     def client_with(secret: str = options.secret, count: int | None = None, **more: Any) -> eg.Client:
-        who = {"application": options.application, "secret": secret}
-        return eg.Client(*options.gateways[:count], **who, **more, authority=options.authority)
+        credentials = {"application": options.application, "secret": secret}
+        return eg.Client(*options.gateways[:count], **credentials, **more, authority=options.authority)
 
     with client_with(options.secret) as client:
         for _ in range(options.rounds):
             for case in cases:
-                fault = Case(client, client_with).run(case["steps"])
-                code |= bool(fault)
-                print(json.dumps({"case": case["name"], "fault": fault}), flush=True)
+                failure = Case(client, client_with).run(case["steps"])
+                code |= bool(failure)
+                print(json.dumps({"case": case["name"], "fault": failure}), flush=True)
     return code
 
 

@@ -1,4 +1,4 @@
-"""A machine works by the recipes that are released for it: those there are, then each new one.
+"""Example: a machine loads the recipes released for it, first the existing ones and then each new one.
 
 gateway app add press --may "read recipes/press/*"
 export GATEWAYS="127.0.0.1:7410" SECRET=…
@@ -15,7 +15,7 @@ loaded: dict[str, int] = {}
 
 
 def load(recipe: Entry) -> None:
-    """Hand it to the machine; here it is printed."""
+    """Load a recipe into the machine if it is new. This example only prints it."""
     if recipe.revision > loaded.get(recipe.key, 0):
         loaded[recipe.key] = recipe.revision
         print(f"{recipe.key}, revision {recipe.revision}: {recipe.text}", flush=True)
@@ -23,7 +23,7 @@ def load(recipe: Entry) -> None:
 
 with (
     Client(*os.environ["GATEWAYS"].split(), application=machine, secret=os.environ["SECRET"]) as client,
-    client.watch(f"recipes/{machine}/") as changes,  # before the list, so that nothing is missed between them
+    client.watch(f"recipes/{machine}/") as changes,  # watch before listing, so that no change is missed
 ):
     for entry in client.list(f"recipes/{machine}/"):
         load(entry)

@@ -27,5 +27,5 @@ with Client(*os.environ["GATEWAYS"].split(), application="mes", secret=os.enviro
             if_revision=before,
         )
     except Changed:
-        sys.exit(f"somebody else released {key} at this moment: look at it first")
+        sys.exit(f"{key} was released concurrently by another client: review it first")
     print(f"released {key}, revision {revision}")

@@ -1,4 +1,4 @@
-"""A vision station keeps each picture with its result, and finds them again by what they say.
+"""Example: a vision station stores each picture with its result, and finds pictures by their labels.
 
 gateway app add vision --may "read,write pictures/*"
 export GATEWAYS="127.0.0.1:7410" SECRET=…
@@ -15,27 +15,29 @@ from edge_gateway import Client, label
 
 
 def keep(client: Client, picture: Path, line: int, result: str) -> None:
-    """For 90 days. The file's time is that of the picture."""
-    taken = datetime.fromtimestamp(picture.stat().st_mtime).astimezone()
-    labels = {"line": line, "result": result, "taken": taken}
-    key = f"pictures/line-{line}/{taken:%Y-%m-%d/%H-%M-%S}-{picture.name}"
+    """Store a picture for 90 days, labelled with the file's modification time."""
+    taken_at = datetime.fromtimestamp(picture.stat().st_mtime).astimezone()
+    labels = {"line": line, "result": result, "taken": taken_at}
+    key = f"pictures/line-{line}/{taken_at:%Y-%m-%d/%H-%M-%S}-{picture.name}"
     client.upload(key, picture, content_type="image/png", labels=labels, keep_for=timedelta(days=90))
     print("kept", key)
 
 
 def find(client: Client, line: int, result: str, day: date) -> None:
-    """Fetch them into this folder."""
-    begin, end = (datetime.combine(one, time()).astimezone() for one in (day, day + timedelta(days=1)))
-    where = (label("line") == line) & (label("result") == result)
-    where &= (label("taken") >= begin) & (label("taken") < end)
-    for picture in client.query("pictures/", where, sort="taken"):
+    """Download the matching pictures into the current directory."""
+    start, end = (
+        datetime.combine(boundary, time()).astimezone() for boundary in (day, day + timedelta(days=1))
+    )
+    condition = (label("line") == line) & (label("result") == result)
+    condition &= (label("taken") >= start) & (label("taken") < end)
+    for picture in client.query("pictures/", condition, sort="taken"):
         file = picture.key.rpartition("/")[2]
         client.download(picture.key, file)
         print(picture.labels["taken"].astimezone(), file)
 
 
 def day_of(text: str) -> date:
-    """Such as 2026-03-01."""
+    """Parse `today`, `yesterday` or an ISO date such as 2026-03-01."""
     today = datetime.now().astimezone().date()
     days = {"today": today, "yesterday": today - timedelta(days=1)}
     return days.get(text) or date.fromisoformat(text)

@@ -1,4 +1,4 @@
-"""A ward's dashboard shows what it may read, until its contract ends.
+"""Example: a ward dashboard shows the entries that it may read, until its access expires.
 
 gateway app add dashboard --may "read wards/7/*" --until 2027-03-31
 export GATEWAYS="127.0.0.1:7410" SECRET=…
@@ -21,4 +21,4 @@ with Client(*os.environ["GATEWAYS"].split(), application="dashboard", secret=os.
                 else:
                     shown[change.key] = change.entry.text
     except Denied:
-        print("the contract has ended")
+        print("access has expired")

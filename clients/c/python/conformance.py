@@ -1,4 +1,7 @@
-"""Runs the cases with the C library; one line of JSON for each case. See clients/conformance/README.md."""
+"""Run the conformance cases with the C library, printing one JSON line per case.
+
+See clients/conformance/README.md.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,10 @@ from edge_gateway_c import Client, Error
 
 
 class Case:
-    """One case: its keys are under a name of their own, and steps can use what others gave."""
+    """The runner for one case.
+
+    Its keys have a unique prefix, and a step can use the results of earlier steps.
+    """
 
     def __init__(self, client: Client, library: str, options: dict[str, Any]) -> None:
         self.sdk, self.library, self.options = client, library, options
@@ -29,41 +35,45 @@ class Case:
         self.opened = ExitStack()
 
     def run(self, steps: list[dict[str, Any]]) -> str:
-        """What went wrong; empty where nothing did."""
+        """Run the steps. Return a description of the first failure, or an empty string."""
         with self.opened:
             for number, step in enumerate(steps, 1):
-                if fault := self.step(self.filled(step)):
-                    return f"step {number}, {step['do']}: {fault}"
+                if failure := self.step(self.filled(step)):
+                    return f"step {number}, {step['do']}: {failure}"
         return ""
 
     def filled(self, part: Any) -> Any:
-        """With BASE, KEPT and integers in text form replaced."""
+        """Return `part` with the placeholders BASE and KEPT substituted, and integers in text
+        form converted.
+        """
         if isinstance(part, str):
             return self.kept[part[5:]] if part.startswith("KEPT ") else part.replace("BASE", self.base)
         if isinstance(part, list):
-            return [self.filled(one) for one in part]
+            return [self.filled(item) for item in part]
         if isinstance(part, dict) and "integer" in part:
             return int(part["integer"])
         if isinstance(part, dict):
-            return {name: one if name == "keep" else self.filled(one) for name, one in part.items()}
+            return {name: item if name == "keep" else self.filled(item) for name, item in part.items()}
         return part
 
     def step(self, step: dict[str, Any]) -> str:
-        name, words = step["do"], step.get("with", {})
+        name, arguments = step["do"], step.get("with", {})
         try:
-            found = getattr(self, name)(**words) if hasattr(self, name) else self.sdk.call(name, **words)
+            result = (
+                getattr(self, name)(**arguments) if hasattr(self, name) else self.sdk.call(name, **arguments)
+            )
         except Error as error:
             if error.status != step.get("fails"):
                 return f"{error.status}: {error}"
             field = step.get("field", error.field)
             return "" if error.field == field else f"field: found {error.field}, expected {field}"
         if "fails" in step:
-            return f"found {found}, expected it to fail with {step['fails']}"
+            return f"found {result}, expected it to fail with {step['fails']}"
         if "keep" in step:
-            self.kept[step["keep"]] = found
-        return difference(found, step["gives"], "answer") if "gives" in step else ""
+            self.kept[step["keep"]] = result
+        return difference(result, step["gives"], "answer") if "gives" in step else ""
 
-    # Steps that are more than one call
+    # Steps that need more than one call
 
     def get_in(self, secret: str) -> None:
         with Client(self.library, **{**self.options, "secret": secret}) as other:
@@ -94,11 +104,11 @@ class Case:
     def write_large(self, key: str, size: int) -> Any:
         return self.sdk.call("write", key=key, value="x" * size)
 
-    def list_all(self, **words: Any) -> Any:
-        return summary(**self.sdk.call("list_all", **words))
+    def list_all(self, **arguments: Any) -> Any:
+        return summary(**self.sdk.call("list_all", **arguments))
 
-    def query_all(self, **words: Any) -> Any:
-        return summary(**self.sdk.call("query_all", **words))
+    def query_all(self, **arguments: Any) -> Any:
+        return summary(**self.sdk.call("query_all", **arguments))
 
     def watch_after(self, prefix: str, listing: Any) -> Any:
         return self.sdk.call("watch", prefix=prefix, from_revision=listing["revision"] + 1)
@@ -107,9 +117,9 @@ class Case:
         return len(self.sdk.call("list", prefix=prefix))
 
     def write_each(self, writes: Any) -> Any:
-        def result(words: dict[str, Any]) -> str:
+        def result(arguments: dict[str, Any]) -> str:
             try:
-                self.sdk.call("write", **words)
+                self.sdk.call("write", **arguments)
             except Error as error:
                 return error.status
             return ""
@@ -118,13 +128,13 @@ class Case:
             return [*threads.map(result, writes)]
 
     def fill(self, prefix: str, count: int) -> None:
-        for begin in range(0, count, 100):
-            numbers = range(begin, min(count, begin + 100))
+        for start in range(0, count, 100):
+            numbers = range(start, min(count, start + 100))
             writes = [{"key": f"{prefix}{number:06}", "value": "x"} for number in numbers]
             self.sdk.call("write_many", writes=writes)
 
     def add(self, key: str, times: int) -> int:
-        """Count up by compare-and-set; the last number."""
+        """Increment a counter `times` times by compare-and-set, and return its final value."""
         done = 0
         while done < times:
             try:
@@ -144,15 +154,15 @@ class Case:
 
     def next(self, watch: int, count: int) -> Any:
         changes = [self.sdk.call("next", watch=watch) for _ in range(count)]
-        return [{**one, "value": one["entry"] and one["entry"]["value"]} for one in changes]
+        return [{**change, "value": change["entry"] and change["entry"]["value"]} for change in changes]
 
-    def upload(self, content: dict[str, int], **words: Any) -> Any:
-        begin, size = content["begin"], content["size"]
+    def upload(self, content: dict[str, int], **arguments: Any) -> Any:
+        start, size = content["begin"], content["size"]
         count = (size + 3) // 4
         with tempfile.NamedTemporaryFile() as file:
-            file.write(struct.pack(f">{count}I", *range(begin, begin + count))[:size])
+            file.write(struct.pack(f">{count}I", *range(start, start + count))[:size])
             file.flush()
-            return self.sdk.call("upload", path=file.name, **words)
+            return self.sdk.call("upload", path=file.name, **arguments)
 
     def download(self, key: str) -> Any:
         with tempfile.TemporaryDirectory() as folder:
@@ -160,14 +170,14 @@ class Case:
             data = Path(folder, "file").read_bytes()
         return {"size": len(data), "sha256": hashlib.sha256(data).hexdigest()}
 
-    def open_at(self, **words: Any) -> Any:
-        return self.sdk.call("read_at", **words)["hex"]
+    def open_at(self, **arguments: Any) -> Any:
+        return self.sdk.call("read_at", **arguments)["hex"]
 
     def tags(self, match: str) -> Any:
         return self.sdk.call("tags", match=[match])
 
     def await_tag(self, tag: str, value: Any) -> Any:
-        """The first reading with this value."""
+        """Wait for and return the first reading of `tag` that has this value."""
         number = self.sdk.call("subscribe", match=[tag])
         while update := self.sdk.call("next_update", subscription=number):
             for reading in update["readings"]:
@@ -177,11 +187,11 @@ class Case:
         return None
 
     def await_history(self, tag: str, count: int) -> bool:
-        """Once there are as many good values."""
+        """Wait until the tag's history has `count` good values."""
         while True:
-            begin = (datetime.now(UTC) - timedelta(hours=1)).strftime("%Y-%m-%dT%H:%M:%SZ")
-            readings = self.sdk.call("history", tags=[tag], begin=begin)
-            if sum(one["quality"] == "good" for one in readings) >= count:
+            start = (datetime.now(UTC) - timedelta(hours=1)).strftime("%Y-%m-%dT%H:%M:%SZ")
+            readings = self.sdk.call("history", tags=[tag], begin=start)
+            if sum(reading["quality"] == "good" for reading in readings) >= count:
                 return True
             time.sleep(0.2)
 
@@ -190,19 +200,19 @@ def summary(entries: list[Any], revision: int) -> Any:
     return {"count": len(entries), "revision": revision}
 
 
-def difference(found: Any, wanted: Any, place: str) -> str:
-    """What is not as the case wants it. It may have more than that."""
-    if isinstance(wanted, dict) and isinstance(found, dict) and place != "answer.labels":
-        parts = (difference(found.get(name), one, f"{place}.{name}") for name, one in wanted.items())
+def difference(actual: Any, expected: Any, path: str) -> str:
+    """Describe the first mismatch, or return an empty string. The actual value may have additional fields."""
+    if isinstance(expected, dict) and isinstance(actual, dict) and path != "answer.labels":
+        parts = (difference(actual.get(name), item, f"{path}.{name}") for name, item in expected.items())
         return next(filter(None, parts), "")
-    if isinstance(wanted, list) and isinstance(found, list) and len(wanted) == len(found):
-        pairs = enumerate(zip(found, wanted, strict=True))
-        return next(filter(None, (difference(*pair, f"{place}[{at}]") for at, pair in pairs)), "")
-    return "" if found == wanted else f"{place}: found {found!r:.200}, expected {wanted!r:.200}"
+    if isinstance(expected, list) and isinstance(actual, list) and len(expected) == len(actual):
+        pairs = enumerate(zip(actual, expected, strict=True))
+        return next(filter(None, (difference(*pair, f"{path}[{at}]") for at, pair in pairs)), "")
+    return "" if actual == expected else f"{path}: found {actual!r:.200}, expected {expected!r:.200}"
 
 
 def main() -> int:
-    """0 where all is as the cases say."""
+    """Run the cases and return the exit code, 0 if all passed."""
     parser = argparse.ArgumentParser()
     parser.add_argument("addresses", nargs="+")
     parser.add_argument("--library", required=True, help="libedge_gateway_c.so")
@@ -211,15 +221,15 @@ def main() -> int:
     parser.add_argument("--authority")
     parser.add_argument("--list", required=True)
     parser.add_argument("--rounds", type=int, default=1)
-    words = vars(parser.parse_args())
-    library, path, rounds = (words.pop(name) for name in ("library", "list", "rounds"))
+    options = vars(parser.parse_args())
+    library, path, rounds = (options.pop(name) for name in ("library", "list", "rounds"))
     code = 0
-    with Client(library, **words) as client:
+    with Client(library, **options) as client:
         for _ in range(rounds):
             for case in json.loads(Path(path).read_text())["cases"]:
-                fault = Case(client, library, words).run(case["steps"])
-                code |= bool(fault)
-                print(json.dumps({"case": case["name"], "fault": fault}), flush=True)
+                failure = Case(client, library, options).run(case["steps"])
+                code |= bool(failure)
+                print(json.dumps({"case": case["name"], "fault": failure}), flush=True)
     return code
 
 

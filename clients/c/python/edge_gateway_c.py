@@ -1,4 +1,7 @@
-"""The C library by ctypes: a client whose `call` has the names and arguments of clients/c/README.md."""
+"""A ctypes binding for the C library.
+
+`Client.call` takes the names and arguments listed in clients/c/README.md.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,10 @@ STATUSES: Final = (
 
 
 class Error(Exception):
-    """`status`: one of `STATUSES`; `field`, `found` and `expected` say what is wrong in a request."""
+    """A failed call.
+
+    `status` is one of `STATUSES`; `field`, `found` and `expected` describe an invalid request.
+    """
 
     def __init__(self, status: int, text: str, field: str, found: str, expected: str) -> None:
         super().__init__(text)
@@ -22,17 +28,22 @@ class Error(Exception):
 
 
 class Client:
-    """`library`: the path of libedge_gateway_c.so; `options` as of `eg_open`. Threads can share it."""
+    """A thread-safe client.
+
+    `library` is the path of libedge_gateway_c.so; `options` are those of `eg_open`.
+    """
 
     def __init__(self, library: str, **options: Any) -> None:
         self._library: Final = ctypes.CDLL(library)
         self._library.eg_free.argtypes = self._library.eg_close.argtypes = [ctypes.c_void_p]
-        texts, places = [ctypes.c_char_p] * 2, [ctypes.c_void_p] * 2
-        self._library.eg_call.argtypes = [ctypes.c_void_p, *texts, *places]
+        texts, out_pointers = [ctypes.c_char_p] * 2, [ctypes.c_void_p] * 2
+        self._library.eg_call.argtypes = [ctypes.c_void_p, *texts, *out_pointers]
         self._client: Final = ctypes.c_void_p()
         error = ctypes.c_void_p()
-        words = json.dumps(options).encode()
-        self._check(self._library.eg_open(words, ctypes.byref(self._client), ctypes.byref(error)), error)
+        encoded_options = json.dumps(options).encode()
+        self._check(
+            self._library.eg_open(encoded_options, ctypes.byref(self._client), ctypes.byref(error)), error
+        )
 
     def __enter__(self) -> Self:
         return self
@@ -41,12 +52,12 @@ class Client:
         self._library.eg_close(self._client)
 
     def call(self, name: str, **arguments: Any) -> Any:
-        """As `eg_call`. Raises `Error`."""
-        answer, error = ctypes.c_void_p(), ctypes.c_void_p()
-        words = (name.encode(), json.dumps(arguments).encode())
-        status = self._library.eg_call(self._client, *words, ctypes.byref(answer), ctypes.byref(error))
+        """Call `eg_call` and return the decoded response. Raises `Error` on failure."""
+        response, error = ctypes.c_void_p(), ctypes.c_void_p()
+        encoded = (name.encode(), json.dumps(arguments).encode())
+        status = self._library.eg_call(self._client, *encoded, ctypes.byref(response), ctypes.byref(error))
         self._check(status, error)
-        return self._taken(answer)
+        return self._taken(response)
 
     def _check(self, status: int, error: ctypes.c_void_p) -> None:
         if status:

@@ -1,4 +1,7 @@
-"""The store of a site, its objects and the tags of its gateways."""
+"""The Python SDK for a site's key-value store, its objects and the tags of its gateways.
+
+Start with `Client`, or `AsyncClient` for asyncio.
+"""
 
 from edge_gateway.client import AsyncClient
 from edge_gateway.entries import Change, Entry, Listing, Write

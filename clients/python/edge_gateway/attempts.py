@@ -10,14 +10,14 @@ from edge_gateway.errors import EdgeGatewayError, NotAuthenticated, Silent, Unav
 from edge_gateway.gateways import CONNECT_S, Gateway, Gateways
 from edge_gateway.shared_writes import Metadata
 
-SILENCES_MAX: Final = 3  # times that the wait for a response is doubled
-GRACE_S: Final = 1.0  # for the response to the last attempt, without which a write's outcome is unknown
-KEEPALIVE_S: Final = 20.0  # a frozen gateway is detected by then: see liveness.py
-TRANSFER_MAX_S: Final = 120.0  # for a chunk on a slow line, unless the timeout is longer
+SILENCES_MAX: Final = 3  # maximum number of times that the response timeout is doubled
+GRACE_S: Final = 1.0  # extra time for the last attempt's response, without which a write's outcome is unknown
+KEEPALIVE_S: Final = 20.0  # a frozen gateway is detected within this time: see liveness.py
+TRANSFER_MAX_S: Final = 120.0  # limit for one chunk on a slow network link, unless the timeout is longer
 
 
 class Attempts:
-    """Tries one gateway after another until a call is answered or times out."""
+    """The retry state of one call: tries one gateway after another until it gets a response or times out."""
 
     def __init__(
         self,
@@ -28,10 +28,11 @@ class Attempts:
         work_s: float = 0.0,
         began_s: float | None = None,
     ) -> None:
-        """`is_change`: whether the caller must know that the request may have been applied.
+        """Start the timeout of a call.
 
-        `work_s`: time that a healthy gateway needs in addition to the timeout. `began_s`: when the timeout
-        started, if this request is one of several in a call.
+        `is_change` is whether the caller must learn that the request may have been applied. `work_s` is the
+        time that a healthy gateway needs in addition to the timeout. `began_s` is when the timeout started,
+        if this request is one of several in a call.
         """
         self._gateways: Final = gateways
         self._within_s: Final = within_s
@@ -48,7 +49,8 @@ class Attempts:
     def succeeded(self, *, is_slow: bool = False, idle_s: float = 0.0) -> None:
         """Restart the timeout, because a stream made progress.
 
-        `is_slow`: keep the longer waits. `idle_s`: how long a healthy stream may be quiet from now on.
+        If `is_slow` is true, the doubled response timeouts are kept. `idle_s` is how long a healthy stream
+        may be idle from now on.
         """
         self._end_s = time.monotonic() + self._within_s + self._work_s + idle_s
         self._failures, self._has_new_token = 0, False
@@ -57,20 +59,23 @@ class Attempts:
 
     @property
     def left_s(self) -> float:
-        """The longest that an attempt may still take."""
+        """The maximum time that the next attempt may take."""
         left_s = self._end_s - time.monotonic()
         return left_s if left_s > self._grace_s else max(0.0, self._grace_s + min(0.0, left_s))
 
     def patience_s(self, first_s: float) -> float:
-        """How long to wait for a response. It doubles after each silence, because the line may be slow."""
+        """Return the response timeout.
+
+        It doubles after each timeout, because the network link may be slow.
+        """
         self._is_transfer = False
         return self._limited(first_s * 2**self._silences, self._work_s)
 
     def transfer_s(self) -> float:
-        """How long to wait for a large message, whose progress gRPC does not show.
+        """Return the timeout for a large message, whose progress gRPC does not report.
 
-        A connection that outlasts `KEEPALIVE_S` is alive, so the line may be slow. Such a wait can exceed the
-        timeout, unless the gateways keep failing.
+        A connection that outlasts `KEEPALIVE_S` is alive, so the network link may just be slow. This wait can
+        exceed the call's timeout, unless the gateways keep failing.
         """
         self._is_transfer = self._within_s >= KEEPALIVE_S and self._failures <= len(self._gateways)
         return self._transfer_s if self._is_transfer else self.left_s
@@ -86,7 +91,7 @@ class Attempts:
         return min(wait_s + work_s, self.left_s)
 
     async def begin(self) -> tuple[Gateway, Metadata]:
-        """Connect and log in. Raises `EdgeGatewayError` on a timeout or a refusal."""
+        """Connect to a gateway and log in. Raises `EdgeGatewayError` on a timeout or rejection."""
         while True:
             self._gateway = gateway = self._gateways.current
             try:
@@ -96,11 +101,14 @@ class Attempts:
                 await self.failed(error, was_sent=False)
                 continue
             if not self.left_s:
-                raise self._timed_out(f"{gateway.address} was ready too late")
+                raise self._timed_out(f"{gateway.address} became ready after the timeout")
             return gateway, self._metadata
 
     async def failed(self, error: EdgeGatewayError, *, was_sent: bool = True) -> None:
-        """Return when the next attempt is due. Raises `EdgeGatewayError` if there will be none."""
+        """Record a failed attempt and wait until the next one is due.
+
+        Raises `EdgeGatewayError` if there is no retry.
+        """
         if isinstance(error, NotAuthenticated) and was_sent and not self._has_new_token:
             self._has_new_token = True
             self._gateways.tokens.forget(self._metadata)
@@ -118,9 +126,9 @@ class Attempts:
         if time.monotonic() >= self._end_s:
             raise self._timed_out(str(error)) from None
         self._failures += 1
-        if self._failures % len(self._gateways) == 0:  # all of them, in a row
+        if self._failures % len(self._gateways) == 0:  # every gateway has failed in turn
             await asyncio.sleep(min(1.0, 0.05 * self._failures, self._end_s - time.monotonic()))
 
     def _timed_out(self, reason: str) -> EdgeGatewayError:
         kind = Unknown if self._is_change and self.may_have_happened else Unavailable
-        return kind(f"no gateway answered within {self._within_s:g} s; the last one: {reason}")
+        return kind(f"no gateway responded within {self._within_s:g} s; last error: {reason}")

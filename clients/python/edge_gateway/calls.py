@@ -1,4 +1,7 @@
-"""Single calls: reads are repeated at will, writes under an identity that every gateway remembers."""
+"""Unary calls with retries.
+
+Reads are simply repeated; writes carry an identity that lets any gateway deduplicate them.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +19,11 @@ from edge_gateway.generated.gateway_service_pb2 import CommandRequest
 from edge_gateway.generated.storage_service_pb2 import OpenSessionRequest, WriteRequest
 from edge_gateway.limits import check_request
 
-ATTEMPT_S: Final = 5.0  # until another gateway is asked
+ATTEMPT_S: Final = 5.0  # response timeout before another gateway is tried
 
 
 class Calls:
-    """`read` and `change` ask until somebody answers, or the time is over."""
+    """Makes unary calls. `read` and `change` retry until a gateway responds or the timeout expires."""
 
     def __init__(self, gateways: Gateways, timeout_s: float) -> None:
         self.gateways: Final = gateways
@@ -31,9 +34,9 @@ class Calls:
         self._unanswered: Final[dict[int, None]] = {}
 
     async def read(self, name: str, request: Any, *, began_s: float | None = None) -> Any:
-        """Return the response. Raises `EdgeGatewayError`.
+        """Send an idempotent request and return the response. Raises `EdgeGatewayError`.
 
-        `began_s`: the `time.monotonic()` from which the timeout counts, if not from now.
+        `began_s` is the `time.monotonic()` from which the timeout counts; the default is now.
         """
         check_request(request)
         return await self._ask(name, request, Attempts(self.gateways, self.timeout_s, began_s=began_s))
@@ -41,7 +44,10 @@ class Calls:
     async def change(
         self, name: str, request: Any, *, work_s: float = 0.0, began_s: float | None = None
     ) -> Any:
-        """As `read`, but applied once however often it is retried. `work_s`: added to the timeout."""
+        """Send a request that is applied only once, however often it is retried.
+
+        `work_s` is added to the timeout.
+        """
         check_request(request)
         began_s = time.monotonic() if began_s is None else began_s
         while True:
@@ -49,8 +55,8 @@ class Calls:
             self._serial += 1
             serial = self._serial
             self._unanswered[serial] = None
-            settled = next(iter(self._unanswered)) - 1
-            request.identity.CopyFrom(WriteIdentity(session=session, serial=serial, settled=settled))
+            completed_serial = next(iter(self._unanswered)) - 1
+            request.identity.CopyFrom(WriteIdentity(session=session, serial=serial, settled=completed_serial))
             attempts = Attempts(self.gateways, self.timeout_s, is_change=True, work_s=work_s, began_s=began_s)
             try:
                 return await self._ask(name, request, attempts)
@@ -65,7 +71,9 @@ class Calls:
                 del self._unanswered[serial]
 
     async def command(self, request: CommandRequest, within_s: float) -> Any:
-        """Sent once: nobody but the gateway that has got it knows whether it was carried out."""
+        """Send a command without retrying it: only the gateway that received it knows whether it was
+        executed.
+        """
         check_request(request)
         attempts = Attempts(self.gateways, self.timeout_s, is_change=True)
         while True:

@@ -25,16 +25,17 @@ from edge_gateway.tags import CommandResult, Reading, Tag, TagUpdate, Value, rea
 from edge_gateway.transactions import Condition, operations_to
 from edge_gateway.watches import AsyncWatch, messages_of
 
-Entries: TypeAlias = list[Entry]  # in the class, `list` is a method
+Entries: TypeAlias = list[Entry]  # alias needed because `list` is a method inside the class
 MaybeEntries: TypeAlias = list[Entry | None]
 Readings: TypeAlias = list[Reading]
 
 
 class AsyncClient:
-    """`async with` it, or `close` it at the end. All methods raise `EdgeGatewayError`s.
+    """An asyncio client. Use it with `async with`, or call `close` when done.
 
-    It asks the first of the addresses that answers. Reads and writes are repeated, elsewhere too, until
-    somebody answers or `timeout_s` is over; each write is done once.
+    It uses the first address that responds. Reads and writes are retried, on other gateways too, until one
+    responds or `timeout_s` expires; each write is applied only once. All methods raise subclasses of
+    `EdgeGatewayError`.
     """
 
     def __init__(
@@ -45,17 +46,21 @@ class AsyncClient:
         authority: str | os.PathLike[str] | None = None,
         timeout_s: float = 30.0,
     ) -> None:
-        """`addresses`: as `10.0.0.11:7410`; 7410 can be left out.
+        """Create a client.
 
-        `application`, `secret`: as `gateway app add` printed them.
+        `addresses` are gateway addresses such as `10.0.0.11:7410`; the default port is 7410. `application`
+        and `secret` are the credentials that `gateway app add` printed.
 
-        `authority`: the file authority.pem of the site, by which the gateways are known. Without it, those on
-        this machine are asked without TLS, others with the authorities that gRPC knows.
+        `authority` is the site's authority.pem, which is used to verify the gateways. Without it, gateways on
+        this machine are reached without TLS, and others are verified against gRPC's default root
+        certificates.
         """
         path = None if authority is None else Path(authority)
         self._gateways: Final = Gateways(addresses, application=application, secret=secret, authority=path)
         self.calls: Final = Calls(self._gateways, timeout_s)
-        """For messages of the schema: `await client.calls.read("StorageService/Read", ReadRequest(…))`."""
+        """Low-level access with protobuf messages: `await client.calls.read("StorageService/Read",
+        ReadRequest(…))`.
+        """
 
     async def __aenter__(self) -> Self:
         return self
@@ -64,42 +69,47 @@ class AsyncClient:
         await self.close()
 
     async def close(self) -> None:
-        """End what is under way."""
+        """Close all connections and cancel the calls in progress."""
         await self._gateways.close()
 
     # Reading
 
     async def read(self, key: str, *, may_be_old: bool = False) -> Entry:
-        """The entry under a key. Raises `NotFound`.
+        """Return the entry for a key. Raises `NotFound` if there is none.
 
-        `may_be_old`: as a rule less than 2 s old, and there without a majority of the gateways too.
+        With `may_be_old`, the entry may be stale (usually by less than 2 s), but can be read without a
+        majority of the gateways.
         """
         request = storage_service_pb2.ReadRequest(key=key, freshness=freshness(may_be_old=may_be_old))
         return entry_of((await self.calls.read("StorageService/Read", request)).entry)
 
     async def read_many(self, keys: Iterable[str], *, may_be_old: bool = False) -> MaybeEntries:
-        """In the order of the keys; None for one that is not there.
+        """Return the entries in the order of `keys`, with None for each missing key.
 
-        Entries that do not fit into one response are read in several, which can be of different revisions.
+        Entries that do not fit into one response are read with several requests, possibly at different
+        revisions.
         """
         names = [*keys]
         request = storage_service_pb2.ReadManyRequest(keys=names, freshness=freshness(may_be_old=may_be_old))
         try:
-            found = await self.calls.read("StorageService/ReadMany", request)
+            response = await self.calls.read("StorageService/ReadMany", request)
         except Invalid as error:
             half = len(names) // 2
             if not half or (error.field, error.expected) != ("keys", "fewer keys in one call"):
                 raise
             first = await self.read_many(names[:half], may_be_old=may_be_old)
             return first + await self.read_many(names[half:], may_be_old=may_be_old)
-        return [entry_of(one) if one.address.HasField("revision") else None for one in found.entries]
+        return [
+            entry_of(message) if message.address.HasField("revision") else None
+            for message in response.entries
+        ]
 
     async def list(
         self, prefix: str = "", *, keys_only: bool = False, may_be_old: bool = False
     ) -> AsyncGenerator[Entry, None]:
-        """All keys that begin so, in order."""
-        question = list_of(prefix, keys_only=keys_only, may_be_old=may_be_old)
-        async for page in pages(self.calls, question):
+        """Yield the entries whose keys start with `prefix`, in key order."""
+        paged_request = list_of(prefix, keys_only=keys_only, may_be_old=may_be_old)
+        async for page in pages(self.calls, paged_request):
             for entry in page:
                 yield entry
 
@@ -112,13 +122,14 @@ class AsyncClient:
         min_revision: int | None = None,
         page_size: int = 100,
     ) -> AsyncGenerator[Entry, None]:
-        """Entries by their labels: `query("pictures/", label("line") == 3, sort="-@written_at")`.
+        """Yield the entries whose labels match: `query("pictures/", label("line") == 3,
+        sort="-@written_at")`.
 
-        `sort`: labels; one with `-` before it sorts the highest first. `min_revision`: that of a write which
-        must be in the answer.
+        `sort` names the labels to sort by; a leading `-` sorts in descending order. `min_revision` is the
+        revision of a write that the result must include.
         """
-        question = query_of(prefix, where, sort=sort, min_revision=min_revision, page_size=page_size)
-        async for page in pages(self.calls, question):
+        paged_request = query_of(prefix, where, sort=sort, min_revision=min_revision, page_size=page_size)
+        async for page in pages(self.calls, paged_request):
             for entry in page:
                 yield entry
 
@@ -138,15 +149,15 @@ class AsyncClient:
         page_size: int = 100,
     ) -> Listing:
         """Return all entries of `query` with their revision, to `watch` from `revision + 1`."""
-        question = query_of(prefix, where, sort=sort, min_revision=min_revision, page_size=page_size)
-        return await listing(self.calls, question)
+        paged_request = query_of(prefix, where, sort=sort, min_revision=min_revision, page_size=page_size)
+        return await listing(self.calls, paged_request)
 
     def watch(self, *prefixes: str, from_revision: int | None = None) -> AsyncWatch:
-        """What changes under keys that begin so: `async with client.watch("recipes/") as changes`.
+        """Watch the keys that start with any of `prefixes`: `async with client.watch("recipes/") as changes`.
 
-        Without `from_revision` it tells what changes once it is open. It goes on at another gateway where one
-        fails, and misses nothing. Raises `Unavailable` after `timeout_s` without any of them, and `Compacted`
-        where it began too late.
+        Without `from_revision`, it reports the changes made after it is opened. If a gateway fails, it
+        resumes on another one without missing a change. Raises `Unavailable` after `timeout_s` without any
+        gateway, and `Compacted` if the requested revision is no longer retained.
         """
         return AsyncWatch(self._gateways, self.calls.timeout_s, prefixes or ("",), from_revision)
 
@@ -162,29 +173,32 @@ class AsyncClient:
         if_revision: int | None = None,
         lease: int = 0,
     ) -> int:
-        """Returns the revision. A value has up to 256 KiB: `upload` what is larger.
+        """Write a value and return the new revision.
 
-        `if_revision`: only if the key has this revision, else `Changed`; 0: only if it is not there.
+        A value may be up to 256 KiB; use `upload` for anything larger.
+
+        With `if_revision`, raises `Changed` unless the key has this revision; 0 means that the key must not
+        exist.
         """
         write = Write(key, value, labels or {}, content_type, if_revision, lease)
         request = storage_service_pb2.WriteRequest(write=write.message())
         return int((await self.calls.change("StorageService/Write", request)).revision)
 
     async def write_many(self, writes: Iterable[Write]) -> int:
-        """All or none, at one revision, which it returns."""
+        """Apply all writes atomically and return their common revision."""
         messages = [write.message(f"writes[{number}]") for number, write in enumerate(writes)]
         request = storage_service_pb2.WriteManyRequest(writes=messages)
         return int((await self.calls.change("StorageService/WriteMany", request)).revision)
 
     async def delete(self, key: str, *, if_revision: int | None = None) -> bool:
-        """Whether it was there. `if_revision`: as for `write`."""
+        """Delete a key and return whether it existed. `if_revision` works as for `write`."""
         request = storage_service_pb2.DeleteRequest(key=key)
         if if_revision is not None:
             request.if_revision = integer(if_revision, "if_revision")
         return bool((await self.calls.change("StorageService/Delete", request)).was_there)
 
     async def delete_many(self, keys: Iterable[str]) -> int:
-        """All at one revision. How many were there."""
+        """Delete the keys atomically and return how many of them existed."""
         request = storage_service_pb2.DeleteManyRequest(keys=keys)
         return int((await self.calls.change("StorageService/DeleteMany", request)).count)
 
@@ -194,7 +208,10 @@ class AsyncClient:
         then: Iterable[Write | str],
         otherwise: Iterable[Write | str] = (),
     ) -> bool:
-        """Whether all conditions held: then `then` was done, else `otherwise`. A text is a key to delete."""
+        """Atomically apply `then` if all conditions hold, or else `otherwise`. Return whether they held.
+
+        An operation is either a `Write` or a string, which is a key to delete.
+        """
         request = storage_service_pb2.TransactRequest(
             conditions=[condition.message() for condition in conditions],
             then=operations_to(then, "then"),
@@ -203,9 +220,11 @@ class AsyncClient:
         return bool((await self.calls.change("StorageService/Transact", request)).held)
 
     def lease(self, seconds: float, *, on_lost: OnLost | None = None) -> AsyncLease:
-        """Keys written with it go when the program ends: `async with client.lease(10) as lease`.
+        """Return a lease, whose keys are deleted when the program ends: `async with client.lease(10) as
+        lease`.
 
-        `on_lost` is called once, on the event loop, with the error that `lease.check()` raises from then on.
+        If the lease is lost, `on_lost` is called once, on the event loop, with the error that `lease.check()`
+        raises from then on.
         """
         return AsyncLease(self.calls, seconds, on_lost)
 
@@ -222,10 +241,10 @@ class AsyncClient:
         keep_for: timedelta | None = None,
         lock_for: timedelta | None = None,
     ) -> Entry:
-        """An object of any size up to 16 GiB, which is there as a whole once this returns.
+        """Upload an object of up to 16 GiB. It is stored completely when this returns.
 
-        `source`: the path of a file, bytes, an open file, or parts. `keep_for`: after this time it is
-        deleted. `lock_for`: nobody can delete or replace it before.
+        `source` is a file path, bytes, an open file or an iterable of chunks. The object is deleted after
+        `keep_for`. It cannot be deleted or replaced until `lock_for` has passed.
         """
         return await upload(
             self.calls,
@@ -241,41 +260,48 @@ class AsyncClient:
     async def download(
         self, key: str, target: str | os.PathLike[str], *, revision: int | None = None
     ) -> Entry:
-        """Into a file, which is there as a whole once this returns. `revision`: an older version."""
+        """Download an object to a file, which is complete when this returns.
+
+        `revision` selects an older version.
+        """
         return await download(self.calls, key, target, revision)
 
     async def open(self, key: str) -> AsyncObjectFile:
-        """Read an object as a file, with `seek`."""
+        """Open an object for reading as a seekable file."""
         return AsyncObjectFile(self.calls, await self.read(key))
 
     async def versions(self, key: str) -> Entries:
-        """Of an object, newest first."""
+        """Return the versions of an object, newest first."""
         request = object_service_pb2.ListVersionsRequest(key=key)
         return [
-            entry_of(one) for one in (await self.calls.read("ObjectService/ListVersions", request)).entries
+            entry_of(message)
+            for message in (await self.calls.read("ObjectService/ListVersions", request)).entries
         ]
 
     # Tags of the gateway
 
     async def tags(self, *match: str) -> AsyncGenerator[Tag, None]:
-        """Those that match, such as `press/*`."""
+        """Yield the tags that match any of the patterns, such as `press/*`."""
         request = gateway_service_pb2.ListTagsRequest(match=match)
         while True:
             page = await self.calls.read("GatewayService/ListTags", request)
-            for one in page.tags:
-                yield tag_of(one)
+            for description in page.tags:
+                yield tag_of(description)
             if not page.next_page_token:
                 return
             request.page_token = page.next_page_token
 
     async def read_tags(self, *tags: str) -> Readings:
-        """In their order."""
+        """Return the current reading of each tag, in the order given."""
         request = gateway_service_pb2.ReadTagsRequest(tags=tags)
-        found = await self.calls.read("GatewayService/ReadTags", request)
-        return [reading_of(one) for one in found.readings]
+        response = await self.calls.read("GatewayService/ReadTags", request)
+        return [reading_of(reading) for reading in response.readings]
 
     async def subscribe_tags(self, *match: str) -> AsyncGenerator[TagUpdate, None]:
-        """All values first, then what changes, once a second at most. Raises where the gateway ends it."""
+        """Yield all current values, then the changes, at most once a second.
+
+        Raises an error if the gateway ends the stream.
+        """
         request = gateway_service_pb2.SubscribeTagsRequest(match=match)
         async for message in self._stream("GatewayService/SubscribeTags", request, may_idle=True):
             yield TagUpdate(tuple(map(reading_of, message.readings)), message.is_live)
@@ -288,7 +314,10 @@ class AsyncClient:
         every: timedelta | None = None,
         aggregate: str = "",
     ) -> AsyncGenerator[Reading, None]:
-        """What was. `every`, `aggregate`: a value for each such span, such as its `mean`."""
+        """Yield the recorded readings of tags.
+
+        With `every` and `aggregate`, yield one value per interval, such as its `mean`.
+        """
         request = gateway_service_pb2.ReadHistoryRequest(tags=tags)
         getattr(request, "from").FromDatetime(begin.astimezone())
         if end is not None:
@@ -298,11 +327,14 @@ class AsyncClient:
         if aggregate:
             request.aggregate = aggregate
         async for message in self._stream("GatewayService/ReadHistory", request):
-            for one in message.readings:
-                yield reading_of(one)
+            for reading in message.readings:
+                yield reading_of(reading)
 
     async def _stream(self, name: str, request: Any, *, may_idle: bool = False) -> AsyncIterator[Any]:
-        """`may_idle`: the timeout applies to the first message only."""
+        """Yield the messages of a streaming call.
+
+        If `may_idle` is true, the timeout applies only to the first message.
+        """
         attempts = Attempts(self._gateways, self.calls.timeout_s)
         gateway, metadata = await attempts.begin()
         wait_s: float | None = attempts.left_s
@@ -319,8 +351,11 @@ class AsyncClient:
     async def command(
         self, tag: str, value: Value, *, within: timedelta = timedelta(seconds=10)
     ) -> CommandResult:
-        """What became of it. It is carried out once, and not later than `within`."""
+        """Write a value to a tag and return the outcome.
+
+        The command is executed at most once, and not later than `within`.
+        """
         request = gateway_service_pb2.CommandRequest(tag=tag, value=value_to(value), id=secrets.token_hex(16))
         request.within.FromTimedelta(within)
-        found = await self.calls.command(request, within.total_seconds())
-        return CommandResult(found.id, found.state, found.reason)
+        response = await self.calls.command(request, within.total_seconds())
+        return CommandResult(response.id, response.state, response.reason)

@@ -1,4 +1,4 @@
-"""What lies in the store, and what is written to it."""
+"""Data types for the store: entries, writes, changes and listings."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ from edge_gateway.generated import entry_pb2, storage_service_pb2
 from edge_gateway.limits import check_value, integer
 
 Label: TypeAlias = str | int | float | bool | datetime
-"""What a label says. A time without a zone is local."""
+"""The value of a label. A naive datetime is taken as local time."""
 
 
 @dataclass(frozen=True)
 class Entry:
-    """One key with what it holds: a value, or an object, which is read as a file."""
+    """A key and its content: either a value or an object, which is read as a file."""
 
     key: str
     revision: int
-    """Of the last change."""
+    """The revision of the key's last change."""
     value: bytes | None = None
-    """None for an object, and where only keys were asked for."""
+    """The value, or None for an object or if only keys were requested."""
     size: int | None = None
-    """Of an object, in bytes."""
+    """The size of an object in bytes, or None for a value."""
     sha256: bytes = b""
-    """Of an object's whole content."""
+    """The SHA-256 digest of an object's content."""
     content_type: str = ""
     labels: Mapping[str, Label] = field(default_factory=dict)
     created_revision: int = 0
@@ -35,18 +35,21 @@ class Entry:
 
     @property
     def is_object(self) -> bool:
-        """Whether its content is read as a file."""
+        """Whether the entry is an object, whose content is read as a file."""
         return self.size is not None
 
     @property
     def text(self) -> str:
-        """The value as UTF-8."""
+        """The value decoded as UTF-8."""
         return (self.value or b"").decode()
 
 
 @dataclass(frozen=True)
 class Write:
-    """One of several writes. `if_revision`: only if the key has this revision; 0: only if it is not there."""
+    """One write in a batch or transaction.
+
+    With `if_revision`, the key must have this revision; 0 means it must not exist.
+    """
 
     key: str
     value: bytes | str
@@ -56,11 +59,11 @@ class Write:
     lease: int = 0
 
     def message(self, place: str = "write") -> storage_service_pb2.Write:
-        """Convert it for the schema. `place` names it in errors."""
+        """Convert the write to its protobuf message. `place` is the field path used in errors."""
         value: Any = self.value.encode() if isinstance(self.value, str) else self.value
         if not isinstance(value, bytes | bytearray | memoryview):
-            found = type(value).__name__
-            raise TypeError(f"value of {self.key}: found {found}, expected bytes or a text")
+            type_name = type(value).__name__
+            raise TypeError(f"value of {self.key}: found {type_name}, expected bytes or str")
         value = bytes(value)
         check_value(value, f"{place}.value")
         labels = labels_to(self.labels, f"{place}.labels")
@@ -76,7 +79,7 @@ class Write:
 
 @dataclass(frozen=True)
 class Change:
-    """What a watch tells. `entry`: None where the key was deleted."""
+    """A change reported by a watch. `entry` is None if the key was deleted."""
 
     key: str
     revision: int
@@ -95,7 +98,7 @@ class Listing:
 
 
 def entry_of(message: entry_pb2.Entry) -> Entry:
-    """From the schema."""
+    """Convert a protobuf entry to an `Entry`."""
     is_object = message.HasField("object")
     return Entry(
         key=message.address.key,
@@ -112,12 +115,12 @@ def entry_of(message: entry_pb2.Entry) -> Entry:
 
 
 def labels_to(labels: Mapping[str, Label], place: str) -> dict[str, entry_pb2.LabelValue]:
-    """For the schema."""
+    """Convert labels to protobuf messages. `place` is the field path used in errors."""
     return {name: label_to(value, f"{place}[{name}]") for name, value in labels.items()}
 
 
 def label_to(value: Label, place: str = "filter") -> entry_pb2.LabelValue:
-    """For the schema."""
+    """Convert a label value to its protobuf message. `place` is the field path used in errors."""
     if isinstance(value, bool):
         return entry_pb2.LabelValue(truth=value)
     if isinstance(value, str):

@@ -1,4 +1,4 @@
-"""Why a call failed, as types. All are `EdgeGatewayError`s."""
+"""The exceptions that calls raise. All derive from `EdgeGatewayError`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ _DETAILS: Final = "grpc-status-details-bin"
 
 
 class EdgeGatewayError(Exception):
-    """A call failed. The text says why; for programs, `field`, `found` and `expected` do, where known."""
+    """A call failed.
+
+    The message gives the reason; `field`, `found` and `expected` give it to programs, where known.
+    """
 
     def __init__(self, text: str, *, field: str = "", found: str = "", expected: str = "") -> None:
         super().__init__(text)
@@ -23,7 +26,7 @@ class EdgeGatewayError(Exception):
 
 
 class Invalid(EdgeGatewayError):
-    """Something in the request cannot be: `field` says what."""
+    """The request is invalid. `field` names the offending field."""
 
 
 class NotFound(EdgeGatewayError):
@@ -31,35 +34,38 @@ class NotFound(EdgeGatewayError):
 
 
 class Changed(EdgeGatewayError):
-    """Somebody else changed the key meanwhile: read it again, then decide anew."""
+    """Another client has changed the key in the meantime. Read it again before retrying."""
 
 
 class Denied(EdgeGatewayError):
-    """The application may not do this, or nobody knows its id and secret."""
+    """The application is not permitted to do this, or its id or secret is not recognised."""
 
 
 class Full(EdgeGatewayError):
-    """A quota, a rate or the disk."""
+    """A quota or rate limit was exceeded, or the disk is full."""
 
 
 class Unavailable(EdgeGatewayError):
-    """No gateway answered in time. Nothing happened."""
+    """No gateway responded in time. The request had no effect."""
 
 
 class Unknown(EdgeGatewayError):
-    """No gateway said how it went: it may have happened. Read what is there before you do it again."""
+    """The outcome is unknown: the request may have been applied. Read the current state before retrying."""
 
 
 class Compacted(EdgeGatewayError):
-    """The changes from that revision on are no longer kept: read the keys again, and watch from there."""
+    """The changes from that revision are no longer retained.
+
+    Read the keys again and watch from the new revision.
+    """
 
 
 class NotAuthenticated(Denied):
-    """The token has ended or does not hold. The client asks for a new one before it says so."""
+    """The token has expired or is invalid. The client requests a new one before raising this."""
 
 
 class Silent(Unknown):
-    """A gateway took the call and said nothing for a while: it stands still, or the line is slow."""
+    """A gateway accepted the call but did not respond in time: it is frozen, or the network link is slow."""
 
 
 _TYPES: Final = MappingProxyType(
@@ -74,7 +80,7 @@ _TYPES: Final = MappingProxyType(
         schema.REASON_COMPACTED: Compacted,
     }
 )
-_BY_CODE: Final = MappingProxyType(  # where what answered is no gateway, or gRPC itself
+_BY_CODE: Final = MappingProxyType(  # for errors from gRPC itself, or from a peer that is not a gateway
     {
         grpc.StatusCode.INVALID_ARGUMENT: Invalid,
         grpc.StatusCode.UNIMPLEMENTED: Invalid,
@@ -86,7 +92,7 @@ _BY_CODE: Final = MappingProxyType(  # where what answered is no gateway, or gRP
 
 
 def error_of(failed: grpc.aio.AioRpcError) -> EdgeGatewayError:
-    """The type for what gRPC says. Where nobody knows whether it happened: `Unknown`."""
+    """Convert a gRPC error to an SDK exception. It is `Unknown` if the request may have been applied."""
     text = failed.details() or failed.code().name
     if failed.code() is grpc.StatusCode.UNAUTHENTICATED:
         return NotAuthenticated(text)
@@ -100,7 +106,7 @@ def error_of(failed: grpc.aio.AioRpcError) -> EdgeGatewayError:
 
 
 def error_of_status(status: schema.ErrorStatus) -> EdgeGatewayError:
-    """The same for what a gateway says itself."""
+    """Convert a gateway's error status to an SDK exception."""
     for detail in status.details:
         fault = schema.Fault()
         if detail.Unpack(fault):

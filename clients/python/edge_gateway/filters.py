@@ -1,4 +1,4 @@
-"""Conditions of queries: `label("line") == 3`, joined by `&`, `|` and `~`."""
+"""Query conditions such as `label("line") == 3`, combined with `&`, `|` and `~`."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from edge_gateway.generated import storage_service_pb2 as schema
 
 
 class Filter:
-    """What entries must be like."""
+    """A query condition that entries must match."""
 
-    __hash__ = None  # type: ignore[assignment]  # conditions are no keys of anything
+    __hash__ = None  # type: ignore[assignment]  # not hashable
 
     def __init__(self, message: schema.Filter) -> None:
         self.message: Final = message
@@ -28,13 +28,18 @@ class Filter:
         return Filter(message)
 
     def __bool__(self) -> bool:
-        raise TypeError("join conditions with & and |, each in brackets, not with `and`, `or` and chains")
+        raise TypeError(
+            "combine conditions with & and |, each in parentheses, not with `and`, `or` or chained "
+            "comparisons"
+        )
 
 
-class label:  # noqa: N801 - reads as a word of a condition
-    """A label of entries to compare; or `@key`, `@size`, `@content_type`, `@written_at`."""
+class label:  # noqa: N801 - lower case reads better in a condition
+    """A label to compare in a condition, or one of the fields `@key`, `@size`, `@content_type` and
+    `@written_at`.
+    """
 
-    __hash__ = None  # type: ignore[assignment]  # as above
+    __hash__ = None  # type: ignore[assignment]  # not hashable
 
     def __init__(self, name: str) -> None:
         self.name: Final = name
@@ -45,10 +50,10 @@ class label:  # noqa: N801 - reads as a word of a condition
             condition.value.CopyFrom(label_to(value))
         return Filter(schema.Filter(label=condition))
 
-    def __eq__(self, value: Label) -> Filter:  # type: ignore[override]  # makes a condition
+    def __eq__(self, value: Label) -> Filter:  # type: ignore[override]  # returns a Filter
         return self._compare(schema.COMPARISON_EQUAL, value)
 
-    def __ne__(self, value: Label) -> Filter:  # type: ignore[override]  # as above
+    def __ne__(self, value: Label) -> Filter:  # type: ignore[override]  # returns a Filter
         return ~(self == value)
 
     def __lt__(self, value: Label) -> Filter:
@@ -64,9 +69,9 @@ class label:  # noqa: N801 - reads as a word of a condition
         return self._compare(schema.COMPARISON_GREATER_OR_EQUAL, value)
 
     def begins_with(self, text: str) -> Filter:
-        """Of texts."""
+        """Return a condition that matches text labels that start with `text`."""
         return self._compare(schema.COMPARISON_PREFIX, text)
 
     def exists(self) -> Filter:
-        """Whatever it says."""
+        """Return a condition that matches entries that have this label, with any value."""
         return self._compare(schema.COMPARISON_EXISTS)

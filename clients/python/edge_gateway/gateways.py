@@ -1,4 +1,4 @@
-"""The gateways of a site, one of which is asked, with a token where they want one."""
+"""Connections to the gateways of a site, failover between them, and access tokens."""
 
 from __future__ import annotations
 
@@ -17,24 +17,24 @@ from edge_gateway.generated.application_service_pb2 import GetKeysRequest, GetTo
 from edge_gateway.methods import METHODS
 from edge_gateway.shared_writes import SharedWrites
 
-PORT: Final = 7410  # of a gateway that nobody gave another one
-GATEWAYS_MAX: Final = 64  # that are remembered
-CONNECT_S: Final = 3.0  # until another gateway is tried
-RENEW_AT: Final = 0.8  # of a token's life
+PORT: Final = 7410  # default port of a gateway
+GATEWAYS_MAX: Final = 64  # maximum number of gateway addresses to remember
+CONNECT_S: Final = 3.0  # connect timeout before another gateway is tried
+RENEW_AT: Final = 0.8  # fraction of a token's lifetime
 _OPTIONS: Final = (
-    ("grpc.keepalive_time_ms", 10_000),  # a gateway that stands still is noticed
+    ("grpc.keepalive_time_ms", 10_000),  # detects a frozen gateway
     ("grpc.keepalive_timeout_ms", 5_000),
-    ("grpc.http2.max_pings_without_data", 0),  # any number: subscriptions can be quiet for long
+    ("grpc.http2.max_pings_without_data", 0),  # unlimited: subscriptions can be idle for a long time
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.min_reconnect_backoff_ms", 1_000),
     ("grpc.max_reconnect_backoff_ms", 2_000),
     ("grpc.use_local_subchannel_pool", 1),
-    ("grpc.enable_retries", 0),  # it would repeat without asking
+    ("grpc.enable_retries", 0),  # the SDK decides itself what may be retried
 )
 
 
 class Gateway:
-    """One of them. It connects when it is asked for the first time."""
+    """The connection to one gateway, opened on first use."""
 
     def __init__(self, address: str, credentials: grpc.ChannelCredentials | None) -> None:
         self.address: Final = address
@@ -45,7 +45,7 @@ class Gateway:
 
     @property
     def channel(self) -> grpc.aio.Channel:
-        """Belongs to the loop that asks first."""
+        """The gRPC channel. It is bound to the event loop that first accesses it."""
         if self._channel is None:
             self._channel = self._open(_OPTIONS)
         return self._channel
@@ -56,7 +56,10 @@ class Gateway:
         return grpc.aio.secure_channel(self.address, self._credentials, options)
 
     async def connect(self, within_s: float) -> None:
-        """Return once it answers. Raises `Unavailable`: then nothing was sent."""
+        """Wait until the gateway is connected.
+
+        Raises `Unavailable` on failure, in which case nothing was sent.
+        """
         channel = self.channel
         state = channel.get_state(try_to_connect=True)
         if state is grpc.ChannelConnectivity.READY:
@@ -69,17 +72,17 @@ class Gateway:
                     await channel.wait_for_state_change(state)
                     state = channel.get_state(try_to_connect=True)
         except TimeoutError:
-            raise Unavailable(f"{self.address} did not answer within {within_s:.1f} s") from None
+            raise Unavailable(f"{self.address} did not respond within {within_s:.1f} s") from None
 
     async def is_frozen(self, within_s: float) -> bool:
-        """Whether it neither accepts nor refuses a new connection within this time."""
-        # gRPC also uses this option as the time limit of a handshake, which must not end first.
+        """Return whether the gateway neither accepts nor refuses a new connection within `within_s`."""
+        # gRPC also uses this option as the handshake timeout, which must not expire first.
         options = dict(_OPTIONS) | {"grpc.min_reconnect_backoff_ms": round(2000 * within_s)}
         second = self._open([*options.items()])
-        settled = (grpc.ChannelConnectivity.READY, grpc.ChannelConnectivity.TRANSIENT_FAILURE)
+        final_states = (grpc.ChannelConnectivity.READY, grpc.ChannelConnectivity.TRANSIENT_FAILURE)
         try:
             async with asyncio.timeout(within_s):
-                while (state := second.get_state(try_to_connect=True)) not in settled:
+                while (state := second.get_state(try_to_connect=True)) not in final_states:
                     await second.wait_for_state_change(state)
         except TimeoutError:
             return True
@@ -88,15 +91,17 @@ class Gateway:
         return False
 
     async def _trouble(self) -> str:
-        """Why it cannot be reached, such as a wrong certificate: only a call that fails says so."""
+        """Return why the gateway is unreachable, such as a wrong certificate. gRPC reports this only for a
+        failed call.
+        """
         try:
             await self.call("ApplicationService/GetKeys")(GetKeysRequest(), timeout=CONNECT_S)
         except grpc.aio.AioRpcError as failed:
             return failed.details() or failed.code().name
-        return "now it can"
+        return "the connection failed, but has since recovered"
 
     def call(self, name: str) -> Any:
-        """What calls a method, as `StorageService/Read`."""
+        """Return the gRPC callable for a method such as `StorageService/Read`."""
         if name not in self._methods:
             method = METHODS[name]
             make = getattr(self.channel, method.kind)
@@ -104,13 +109,13 @@ class Gateway:
         return self._methods[name]
 
     async def close(self) -> None:
-        """Ends what is under way."""
+        """Close the connection and cancel the calls in progress."""
         if self._channel is not None:
             await self._channel.close(None)
 
 
 class Tokens:
-    """One at a time, renewed before it ends."""
+    """Holds the application's access token and renews it before it expires."""
 
     def __init__(self, application: str, secret: str) -> None:
         self._request: Final = GetTokenRequest(id=application, secret=secret)
@@ -119,14 +124,17 @@ class Tokens:
         self._renew_s = self._ends_s = 0.0
 
     async def metadata(self, gateway: Gateway, within_s: float) -> tuple[tuple[str, str], ...]:
-        """Return the metadata for a call, after a login if one is due. Raises `EdgeGatewayError`."""
+        """Return the authorisation metadata for a call, logging in first if that is due.
+
+        Raises `EdgeGatewayError`.
+        """
         if not self._request.id:
             return ()
         now_s = time.monotonic()
         if now_s < self._renew_s or (now_s < self._ends_s and self._renewing.locked()):
             return self._metadata
         if now_s < self._ends_s:
-            within_s /= 2  # the call can do without this login
+            within_s /= 2  # the current token is still valid, so leave time for the call
         try:
             async with asyncio.timeout(within_s), self._renewing:
                 if time.monotonic() >= self._renew_s:
@@ -134,44 +142,44 @@ class Tokens:
         except TimeoutError:
             if time.monotonic() >= self._ends_s:
                 raise Unavailable(
-                    f"{gateway.address} did not answer a login within {within_s:.1f} s"
+                    f"{gateway.address} did not respond to a login within {within_s:.1f} s"
                 ) from None
         return self._metadata
 
     async def _renew(self, gateway: Gateway) -> None:
-        begun_s = time.monotonic()
+        started_s = time.monotonic()
         try:
-            answer = await gateway.call("ApplicationService/GetToken")(self._request, timeout=CONNECT_S)
+            response = await gateway.call("ApplicationService/GetToken")(self._request, timeout=CONNECT_S)
         except grpc.aio.AioRpcError as failed:
             error = error_of(failed)
-            if begun_s < self._ends_s and isinstance(error, Unavailable | Unknown):
-                return  # it holds a little longer
+            if started_s < self._ends_s and isinstance(error, Unavailable | Unknown):
+                return  # the current token is still valid
             raise error from None
-        life_s = answer.expires_in.seconds
-        self._metadata = (("authorization", f"Bearer {answer.token}"),)
-        self._renew_s, self._ends_s = begun_s + RENEW_AT * life_s, begun_s + life_s
+        life_s = response.expires_in.seconds
+        self._metadata = (("authorization", f"Bearer {response.token}"),)
+        self._renew_s, self._ends_s = started_s + RENEW_AT * life_s, started_s + life_s
 
     def forget(self, metadata: tuple[tuple[str, str], ...]) -> None:
-        """A gateway did not accept this one."""
+        """Discard the token in `metadata`, which a gateway has rejected."""
         if metadata is self._metadata:
             self._renew_s = self._ends_s = 0.0
 
 
 class Gateways:
-    """Asks the first of the addresses, and the next one once that fails."""
+    """The list of a site's gateways. Requests go to the first one, and fail over to the next."""
 
     def __init__(
         self, addresses: Sequence[str], *, application: str, secret: str, authority: str | Path | None
     ) -> None:
-        """As `AsyncClient`."""
+        """Validate the addresses and credentials. See `AsyncClient` for the parameters."""
         if not addresses:
             raise ValueError('found no address, expected one such as "10.0.0.11:7410"')
         if bool(application) != bool(secret):
-            raise ValueError("found one of `application` and `secret`, expected both or none")
+            raise ValueError("found only one of `application` and `secret`, expected both or neither")
         roots = None if authority is None else _roots_of(Path(authority))
         self._roots: Final = roots
-        places = [address_of(address) for address in addresses]
-        self._gateways: Final = [Gateway(place, _credentials(place, roots)) for place in places]
+        full_addresses = [address_of(address) for address in addresses]
+        self._gateways: Final = [Gateway(address, _credentials(address, roots)) for address in full_addresses]
         self._at = 0
         self.is_closed = False
         self.tokens: Final = Tokens(application, secret)
@@ -181,39 +189,42 @@ class Gateways:
 
     @property
     def current(self) -> Gateway:
-        """Whom to ask."""
+        """The gateway to which requests are currently sent."""
         return self._gateways[self._at]
 
     def after_current(self, steps: int) -> Gateway:
-        """Return the gateway that would be asked after so many failures."""
+        """Return the gateway that would be used after `steps` failures."""
         return self._gateways[(self._at + steps) % len(self._gateways)]
 
     def prefer(self, gateway: Gateway) -> None:
-        """Send the next requests to `gateway`, which has just answered."""
+        """Send the next requests to `gateway`, which has just responded."""
         self._at = self._gateways.index(gateway)
 
     def leave(self, gateway: Gateway) -> None:
-        """It failed: others are asked from now on."""
+        """Fail over from `gateway` to the next one, if it is the current one."""
         if gateway is self.current:
             self._at = (self._at + 1) % len(self._gateways)
 
     def learn(self, error: EdgeGatewayError) -> None:
-        """A gateway that is taken out of service names others."""
+        """Add the alternative addresses that a gateway lists in its error when it is taken out of service."""
         if error.field == "gateway":
-            known = {gateway.address for gateway in self._gateways}
-            for place in error.expected.split(", "):
-                if place and place not in known and len(known) < GATEWAYS_MAX:
-                    known.add(place)
-                    self._gateways.append(Gateway(place, _credentials(place, self._roots)))
+            addresses = {gateway.address for gateway in self._gateways}
+            for address in error.expected.split(", "):
+                if address and address not in addresses and len(addresses) < GATEWAYS_MAX:
+                    addresses.add(address)
+                    self._gateways.append(Gateway(address, _credentials(address, self._roots)))
 
     async def close(self) -> None:
-        """All connections."""
+        """Close the connections to all gateways."""
         self.is_closed = True
         await asyncio.gather(*[gateway.close() for gateway in self._gateways])
 
 
 def address_of(text: Any) -> str:
-    """With a port. Raises `ValueError`."""
+    """Return the address as HOST:PORT, adding the default port if needed.
+
+    Raises `ValueError` if it is invalid.
+    """
     if not isinstance(text, str) or not re.fullmatch(r"[^\s/]+", text):
         raise ValueError(f'address: found {text!r}, expected HOST or HOST:PORT, such as "10.0.0.11:{PORT}"')
     if re.search(r"(^[^:]+|\]):\d+$", text):
@@ -223,14 +234,14 @@ def address_of(text: Any) -> str:
 
 
 def _roots_of(authority: Path) -> bytes:
-    found = authority.read_bytes()
-    if b"-----BEGIN CERTIFICATE-----" not in found:
+    pem = authority.read_bytes()
+    if b"-----BEGIN CERTIFICATE-----" not in pem:
         raise ValueError(f"{authority}: found no certificate, expected a PEM file such as authority.pem")
-    return found
+    return pem
 
 
 def _credentials(address: str, roots: bytes | None) -> grpc.ChannelCredentials | None:
-    """TLS, but for a gateway on this machine that nobody named an authority for."""
+    """Return the TLS credentials, or None for a gateway on this machine if no authority was given."""
     if roots is None and _is_here(address):
         return None
     return grpc.ssl_channel_credentials(roots)

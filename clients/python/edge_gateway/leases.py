@@ -24,14 +24,16 @@ from edge_gateway.errors import (
 from edge_gateway.gateways import Gateway
 from edge_gateway.generated import storage_service_pb2 as schema
 
-VALID_FOR: Final = 0.9  # of the lease's time, from when a renewal was sent: clocks run at different rates
-RENEW_AFTER: Final = 0.25  # of the lease's time
+# fraction of the TTL, counted from when a renewal was sent: clocks run at different rates
+VALID_FOR: Final = 0.9
+RENEW_AFTER: Final = 0.25  # fraction of the TTL
 RETRY_MIN_S: Final = 0.1
 RETRY_MAX_S: Final = 2.0
 ATTEMPT_MAX_S: Final = 10.0
 TICK_S: Final = 1.0  # the event loop's timers stop during a suspend, so the clock is read this often
 REVOKE_LOST_S: Final = 1.0
-# The first that exists includes suspends: on Linux, then on macOS. On Windows, `time.monotonic` does.
+# Use a clock that counts suspended time: CLOCK_BOOTTIME on Linux, CLOCK_MONOTONIC on macOS, `time.monotonic`
+# on Windows.
 _CLOCK: Final[int | None] = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 
 OnLost: TypeAlias = Callable[[NotFound], object]
@@ -43,7 +45,7 @@ def now_s() -> float:
 
 
 class AsyncLease:
-    """`async with` it. It is renewed until the block ends; then its keys are deleted.
+    """A lease, used with `async with`. It is renewed until the block ends; then its keys are deleted.
 
     A loss is final once `check` or `on_lost` has reported it. Until then renewals continue past the deadline,
     because a successful one proves that the lease never expired.
@@ -51,7 +53,7 @@ class AsyncLease:
 
     def __init__(self, calls: Calls, seconds: float, on_lost: OnLost | None = None) -> None:
         self.id = 0
-        """For `write(…, lease=lease.id)`."""
+        """The lease id, for `write(…, lease=lease.id)`."""
         self._calls: Final = calls
         self._seconds: Final = seconds
         self._on_lost: Final = on_lost
@@ -60,7 +62,7 @@ class AsyncLease:
         self._lost = "has not been granted"
         self._sent_s = 0.0  # when the newest successful request was sent
         self._due_s = 0.0  # when the next attempt starts
-        self._tries = 0  # since the last success
+        self._tries = 0  # attempts since the last success
         self._last_error = "no response"
 
     async def __aenter__(self) -> Self:
@@ -85,17 +87,17 @@ class AsyncLease:
         if not was_lost:
             await self._calls.read(name, request)
             return
-        with contextlib.suppress(Unavailable, Denied, TimeoutError):  # then it expires by itself
+        with contextlib.suppress(Unavailable, Denied, TimeoutError):  # the lease then expires on its own
             async with asyncio.timeout(REVOKE_LOST_S):
                 await self._calls.read(name, request)
 
     def check(self) -> None:
-        """Raise `NotFound` if the lease has ended or may have expired. It does not ask a gateway."""
+        """Raise `NotFound` if the lease has ended or may have expired. This does not contact a gateway."""
         if self._is_lost():
             raise self._error()
 
     async def _grant(self, began_s: float) -> bool:
-        """Return False if the lease expired before its grant arrived."""
+        """Request the lease. Return False if it expired before the grant arrived."""
         request = schema.GrantLeaseRequest()
         request.ttl.FromMilliseconds(round(self._seconds * 1000))
         self._sent_s = now_s()
@@ -111,7 +113,7 @@ class AsyncLease:
         return self._sent_s + VALID_FOR * self._seconds
 
     def _is_lost(self) -> bool:
-        """Decide whether the lease is lost. A positive answer is final."""
+        """Return whether the lease is lost. Once true, this stays true."""
         if not self._lost and self._calls.gateways.is_closed:
             self._lost = "is no longer renewed: the client is closed"
         if not self._lost and now_s() >= self._deadline_s:
@@ -122,7 +124,10 @@ class AsyncLease:
         return NotFound(f"lease {self.id} {self._lost}", field="lease", found=str(self.id))
 
     async def _keep(self) -> None:
-        """Start renewals when they are due. Earlier ones keep running, because the line may be slow."""
+        """Start renewals when they are due.
+
+        Earlier ones keep running, because the network link may be slow.
+        """
         gateways, attempts = self._calls.gateways, set[asyncio.Task[None]]()
         try:
             while not (self._lost or gateways.is_closed or (self._on_lost and self._is_lost())):
@@ -147,7 +152,10 @@ class AsyncLease:
             asyncio.get_running_loop().call_soon(self._notify, self._on_lost)
 
     def _notify(self, on_lost: OnLost) -> None:
-        """Runs outside the renewing task, so that leaving the block cannot cancel the callback."""
+        """Call `on_lost`.
+
+        This runs outside the renewal task, so that leaving the block cannot cancel the callback.
+        """
         if inspect.isawaitable(result := on_lost(self._error())):
             self._notifying = asyncio.ensure_future(result)
 
@@ -172,7 +180,7 @@ class AsyncLease:
                 gateways.prefer(gateway)
 
     async def _send_renewal(self, gateway: Gateway) -> tuple[float, bool]:
-        """Return when the request was sent, and whether the lease has ended."""
+        """Send a renewal. Return when the request was sent, and whether the lease has ended."""
         tokens, limit_s = self._calls.gateways.tokens, min(self._seconds, ATTEMPT_MAX_S)
         await gateway.connect(limit_s)
         metadata = await tokens.metadata(gateway, limit_s)

@@ -30,10 +30,12 @@ def integer(value: int, field: str, allowed: range = INT64) -> int:
 def check_value(value: bytes, field: str) -> None:
     """Raise `Invalid` if `value` has to be uploaded as an object."""
     if len(value) > VALUE_BYTES_MAX:
-        raise _invalid(field, f"{len(value)} bytes", f"at most {VALUE_BYTES_MAX}: more is an object")
+        raise _invalid(
+            field, f"{len(value)} bytes", f"at most {VALUE_BYTES_MAX}: store larger data as an object"
+        )
 
 
 def check_request(request: Any) -> None:
-    """Raise `Invalid` if gRPC would refuse the message for its size."""
+    """Raise `Invalid` if gRPC would reject the message as too large."""
     if (size := request.ByteSize()) > REQUEST_BYTES_MAX:
         raise _invalid("request", f"{size} bytes", f"at most {REQUEST_BYTES_MAX}")

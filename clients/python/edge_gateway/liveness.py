@@ -1,7 +1,7 @@
-"""Distinguishes a frozen gateway from a slow line during a long wait.
+"""Distinguishes a frozen gateway from a slow network link during a long wait.
 
-grpcio waits a minute for the response to a keep-alive, and a shorter limit would end slow transfers, behind
-which that response is queued. So a second connection checks that the gateway responds.
+grpcio waits a minute for the response to a keep-alive. A shorter limit would abort slow transfers, because
+that response is queued behind them. A second connection therefore checks that the gateway responds.
 """
 
 from __future__ import annotations
@@ -19,7 +19,9 @@ PROBE_S: Final = 10.0
 
 
 def waiting_for(gateway: Gateway, wait_s: float | None) -> AbstractAsyncContextManager[object]:
-    """As `asyncio.timeout`, but raises `Unknown` sooner if the gateway is frozen."""
+    """Return a context manager like `asyncio.timeout` that raises `Unknown` early if the
+    gateway is frozen.
+    """
     if wait_s is None or wait_s <= PROBE_EVERY_S + PROBE_S:
         return asyncio.timeout(wait_s)
     return _probing(gateway, wait_s)
@@ -46,5 +48,7 @@ async def _probing(gateway: Gateway, wait_s: float) -> AsyncIterator[None]:
                 probing.cancel()
     except TimeoutError:
         if is_frozen:
-            raise Unknown(f"{gateway.address} did not answer a new connection within {PROBE_S:g} s") from None
+            raise Unknown(
+                f"{gateway.address} did not respond to a new connection within {PROBE_S:g} s"
+            ) from None
         raise

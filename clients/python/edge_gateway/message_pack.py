@@ -18,8 +18,8 @@ from google.protobuf.message import Message
 M = TypeVar("M", bound=Message)
 
 EXTENSIONS: Final = MappingProxyType({"edgegateway.v1.StorageAddress": 1, "edgegateway.v1.ObjectIdentity": 2})
-DEPTH_MAX: Final = 64  # of nested lists and maps
-_TOO_DEEP: Final = f"found more than {DEPTH_MAX} lists and maps in each other"
+DEPTH_MAX: Final = 64  # maximum nesting depth of lists and maps
+_TOO_DEEP: Final = f"found lists and maps nested more than {DEPTH_MAX} levels deep"
 
 
 class _Extension(NamedTuple):
@@ -44,12 +44,12 @@ def decode(data: bytes, kind: type[M]) -> M:
     """Parse a message of type `kind`. Raises `ValueError` if the data is not such a message."""
     parsed, end = _parse(data)
     if end != len(data):
-        raise ValueError(f"found {len(data) - end} bytes behind the message, expected none")
+        raise ValueError(f"found {len(data) - end} bytes after the message, expected none")
     message: M = kind()
     try:
         _fill(message, parsed)
     except TypeError as error:
-        raise ValueError(f"these are not the fields of {kind.DESCRIPTOR.name}: {error}") from None
+        raise ValueError(f"the data does not match the fields of {kind.DESCRIPTOR.name}: {error}") from None
     return message
 
 

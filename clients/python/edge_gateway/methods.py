@@ -1,4 +1,4 @@
-"""The methods of the schema, as gRPC wants them."""
+"""The table of RPC methods, with the path and serialisers that gRPC needs for each."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ from edge_gateway.generated import (
 
 @dataclass(frozen=True)
 class Method:
-    """`kind`: as the methods of a channel are called, such as `unary_stream`."""
+    """One RPC method.
+
+    `kind` is the name of the channel method that creates its callable, such as `unary_stream`.
+    """
 
     path: str
     kind: str
@@ -27,21 +30,22 @@ class Method:
 
 
 def _methods() -> dict[str, Method]:
-    found = {}
+    methods = {}
     for module in (application_service_pb2, gateway_service_pb2, object_service_pb2, storage_service_pb2):
         for service in module.DESCRIPTOR.services_by_name.values():
             for method in service.methods:
                 kinds = (
-                    "stream" if way else "unary" for way in (method.client_streaming, method.server_streaming)
+                    "stream" if is_streaming else "unary"
+                    for is_streaming in (method.client_streaming, method.server_streaming)
                 )
-                found[f"{service.name}/{method.name}"] = Method(
+                methods[f"{service.name}/{method.name}"] = Method(
                     f"/{service.full_name}/{method.name}",
                     "_".join(kinds),
                     GetMessageClass(method.input_type).SerializeToString,
                     GetMessageClass(method.output_type).FromString,
                 )
-    return found
+    return methods
 
 
 METHODS: Final = _methods()
-"""By names such as `StorageService/Read`."""
+"""All RPC methods, by names such as `StorageService/Read`."""

@@ -1,4 +1,4 @@
-"""Objects: contents of any size, sent and read in pieces that go on after a cut."""
+"""Upload and download of objects of any size, in chunks that resume after a lost connection."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ from edge_gateway.liveness import waiting_for
 from edge_gateway.watches import END, messages_of
 
 CHUNK_BYTES: Final = 1 << 20
-SILENCE_S: Final = 15.0  # for the entry, with which a download starts
-COMMIT_BYTES_PER_S: Final = 20e6  # a gateway may have to read all of it once more
+SILENCE_S: Final = 15.0  # timeout for the entry, which is the first message of a download
+COMMIT_BYTES_PER_S: Final = 20e6  # a gateway may have to read the whole object again to commit it
 _KEY_BYTES_MAX: Final = 1024
 
 Source: TypeAlias = "str | os.PathLike[str] | bytes | BinaryIO | Iterable[bytes] | AsyncIterable[bytes]"
-"""Content: the path of a file, bytes, an open file, or parts of any size."""
+"""The content of an upload: a file path, bytes, an open file, or an iterable of chunks of any size."""
 
 
 async def upload(
@@ -44,7 +44,7 @@ async def upload(
     keep_for: timedelta | None,
     lock_for: timedelta | None,
 ) -> Entry:
-    """As `AsyncClient.upload`."""
+    """Upload an object in chunks and commit it (see `AsyncClient.upload`)."""
     request = schema.CommitRequest(key=key, labels=labels_to(labels, "labels"))
     if content_type:
         request.content_type = content_type
@@ -54,34 +54,36 @@ async def upload(
         if time is not None:
             getattr(request, field).FromTimedelta(time)
     if Attempts(calls.gateways, calls.timeout_s).needs_probe:
-        await calls.read("StorageService/ReadMany", ReadManyRequest())  # a small call leaves a frozen gateway
-    whole = hashlib.sha256()
+        # a small call fails over from a frozen gateway
+        await calls.read("StorageService/ReadMany", ReadManyRequest())
+    digest = hashlib.sha256()
     async with aclosing(_chunks_of(source)) as chunks:
         sender = _ChunkSender(calls, key)
         try:
             async for chunk in chunks:
-                whole.update(chunk)
+                digest.update(chunk)
                 request.chunks.append(await sender.send(chunk))
         finally:
             await sender.close()
-    request.sha256 = whole.digest()
+    request.sha256 = digest.digest()
     work_s = sum(chunk.size for chunk in request.chunks) / COMMIT_BYTES_PER_S
     return entry_of((await calls.change("ObjectService/Commit", request, work_s=work_s)).entry)
 
 
 class _ChunkSender:
-    """Sends one chunk after the other. After a cut, only the one without a receipt goes again."""
+    """Sends chunks one at a time. After a lost connection, only the unacknowledged chunk is resent."""
 
     def __init__(self, calls: Calls, key: str) -> None:
         name = key.encode()
-        # With the key, a site that may not store it refuses the first chunk. The commit refuses a longer one.
+        # Sending the key lets a site that may not store it reject the first chunk. An overlong key is
+        # rejected at commit.
         self._metadata: Final = (("object-key-bin", name),) if len(name) <= _KEY_BYTES_MAX else ()
         self._attempts: Final = Attempts(calls.gateways, calls.timeout_s)
         self._stream: Any = None
 
     async def send(self, data: bytes) -> schema.ChunkReceipt:
-        """Its receipt."""
-        self._attempts.succeeded(is_slow=True)  # however long the source took
+        """Send a chunk, retrying as needed, and return its receipt."""
+        self._attempts.succeeded(is_slow=True)  # the time spent reading the source does not count
         while True:
             if self._stream is None:
                 gateway, metadata = await self._attempts.begin()
@@ -95,31 +97,31 @@ class _ChunkSender:
                 await self._attempts.failed(error)
 
     async def _exchange(self, data: bytes) -> schema.ChunkReceipt:
-        silence_s = self._attempts.transfer_s()
+        timeout_s = self._attempts.transfer_s()
         try:
-            async with waiting_for(self._gateway, silence_s):
+            async with waiting_for(self._gateway, timeout_s):
                 await self._stream.write(schema.PutChunksRequest(data=data))
-                answer = await self._stream.read()
-                if answer is END:
-                    await self._stream  # raises why
+                response = await self._stream.read()
+                if response is END:
+                    await self._stream  # raises the stream's error
                     raise Unknown("the gateway ended the upload")
-                receipt: schema.ChunkReceipt = answer.receipt
+                receipt: schema.ChunkReceipt = response.receipt
                 return receipt
         except TimeoutError:
-            raise Silent(f"a chunk was not confirmed within {silence_s:.1f} s") from None
+            raise Silent(f"a chunk was not confirmed within {timeout_s:.1f} s") from None
         except grpc.aio.AioRpcError as failed:
             raise error_of(failed) from None
-        except asyncio.InvalidStateError:  # it has ended already
+        except asyncio.InvalidStateError:  # the stream has already ended
             raise Unknown("the gateway ended the upload") from None
 
     async def close(self) -> None:
-        """The stream."""
+        """Cancel the upload stream."""
         if self._stream is not None:
             self._stream.cancel()
 
 
 async def _chunks_of(source: Source) -> AsyncGenerator[bytes, None]:
-    """1 MiB each, and what is left."""
+    """Yield the content of `source` in chunks of 1 MiB; the last one may be shorter."""
     if isinstance(source, bytes | bytearray | memoryview):
         for at in range(0, len(source), CHUNK_BYTES):
             yield bytes(source[at : at + CHUNK_BYTES])
@@ -130,15 +132,15 @@ async def _chunks_of(source: Source) -> AsyncGenerator[bytes, None]:
                 async for chunk in chunks:
                     yield chunk
         return
-    held = bytearray()
+    buffer = bytearray()
     async with aclosing(_parts_of(source)) as parts:
         async for part in parts:
-            held += part
-            while len(held) >= CHUNK_BYTES:
-                yield bytes(held[:CHUNK_BYTES])
-                del held[:CHUNK_BYTES]
-    if held:
-        yield bytes(held)
+            buffer += part
+            while len(buffer) >= CHUNK_BYTES:
+                yield bytes(buffer[:CHUNK_BYTES])
+                del buffer[:CHUNK_BYTES]
+    if buffer:
+        yield bytes(buffer)
 
 
 async def _parts_of(source: Any) -> AsyncGenerator[bytes, None]:
@@ -158,17 +160,20 @@ async def _parts_of(source: Any) -> AsyncGenerator[bytes, None]:
 async def contents(
     calls: Calls, key: str, *, revision: int | None = None, offset: int = 0, length: int | None = None
 ) -> AsyncGenerator[Any, None]:
-    """The `Entry`, then bytes in order. After a cut it goes on with the same version."""
+    """Yield an object's `Entry`, then its bytes in order.
+
+    After a lost connection, the same version is resumed.
+    """
     request = schema.DownloadRequest(offset=offset)
     request.address.key = key
     if revision is not None:
         request.address.revision = integer(revision, "address.revision")
     if length is not None:
         request.length = length
-    attempts, is_told = Attempts(calls.gateways, calls.timeout_s), False
+    attempts, has_entry = Attempts(calls.gateways, calls.timeout_s), False
 
     def next_timeout_s() -> float:
-        return attempts.transfer_s() if is_told else attempts.patience_s(SILENCE_S)
+        return attempts.transfer_s() if has_entry else attempts.patience_s(SILENCE_S)
 
     while True:
         gateway, metadata = await attempts.begin()
@@ -187,10 +192,10 @@ async def contents(
                         if length is not None:
                             request.length -= len(part.data)
                         yield part.data
-                    elif is_told:
+                    elif has_entry:
                         continue  # every retry starts with the entry, which is no progress
                     else:
-                        is_told = True
+                        has_entry = True
                         request.address.revision = part.entry.address.revision
                         yield entry_of(part.entry)
                     attempts.succeeded(is_slow=True)  # after the yield: the caller's time does not count
@@ -200,20 +205,23 @@ async def contents(
 
 
 async def download(calls: Calls, key: str, target: str | os.PathLike[str], revision: int | None) -> Entry:
-    """As `AsyncClient.download`."""
+    """Download an object to a temporary file, verify it and move it to `target` (see
+    `AsyncClient.download`).
+    """
     path = Path(target)
     partial = path.with_name(f".{path.name}.{os.getpid()}.part")
-    whole = hashlib.sha256()
+    digest = hashlib.sha256()
     try:
         with await asyncio.to_thread(partial.open, "wb") as file:
             async with aclosing(contents(calls, key, revision=revision)) as parts:
                 entry: Entry = await anext(parts)
                 async for part in parts:
-                    whole.update(part)
+                    digest.update(part)
                     await asyncio.to_thread(file.write, part)
-        if entry.sha256 and whole.digest() != entry.sha256:
+        if entry.sha256 and digest.digest() != entry.sha256:
             raise EdgeGatewayError(
-                f"{key} came damaged: found SHA-256 {whole.hexdigest()}, expected {entry.sha256.hex()}"
+                f"{key} was corrupted in transfer: found SHA-256 {digest.hexdigest()}, "
+                f"expected {entry.sha256.hex()}"
             )
         await asyncio.to_thread(partial.replace, path)
     finally:
@@ -222,14 +230,14 @@ async def download(calls: Calls, key: str, target: str | os.PathLike[str], revis
 
 
 class AsyncObjectFile:
-    """One version of an object, open for reading. Whoever writes the key meanwhile changes nothing in it."""
+    """One version of an object, open for reading. Later writes to the key do not affect it."""
 
     def __init__(self, calls: Calls, entry: Entry) -> None:
         self.entry: Final = entry
         self.size: Final = len(entry.value or b"") if entry.size is None else entry.size
         self._calls: Final = calls
         self._at = 0
-        self._held = entry.value or b""  # read ahead
+        self._held = entry.value or b""  # read-ahead buffer
         self._held_at = 0
 
     async def __aenter__(self) -> Self:
@@ -239,11 +247,11 @@ class AsyncObjectFile:
         self._held = b""
 
     def tell(self) -> int:
-        """The position."""
+        """Return the current position."""
         return self._at
 
     def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
-        """As of any file."""
+        """Change the position and return it, like `io.IOBase.seek`."""
         start = {io.SEEK_SET: 0, io.SEEK_CUR: self._at, io.SEEK_END: self.size}[whence]
         if start + offset < 0:
             raise ValueError(f"offset: found {start + offset}, expected 0 or more")
@@ -251,22 +259,22 @@ class AsyncObjectFile:
         return self._at
 
     async def read(self, size: int = -1) -> bytes:
-        """As many bytes, fewer only at the end; all that is left without `size`."""
+        """Read `size` bytes, or fewer at the end of the object. Without `size`, read to the end."""
         left = max(0, self.size - self._at)
         size = left if size < 0 else min(size, left)
         if not size:
             return b""
-        begin = self._at - self._held_at
-        if not 0 <= begin <= begin + size <= len(self._held):
-            self._held, self._held_at, begin = await self._fetch(size), self._at, 0
-        found = self._held[begin : begin + size]
-        self._at += len(found)
-        return found
+        start = self._at - self._held_at
+        if not 0 <= start <= start + size <= len(self._held):
+            self._held, self._held_at, start = await self._fetch(size), self._at, 0
+        data = self._held[start : start + size]
+        self._at += len(data)
+        return data
 
     async def _fetch(self, size: int) -> bytes:
         length = min(max(size, CHUNK_BYTES), self.size - self._at)
         entry = self.entry
         stream = contents(self._calls, entry.key, revision=entry.revision, offset=self._at, length=length)
-        async with aclosing(stream) as found:
-            await anext(found)  # the entry
-            return b"".join([part async for part in found])
+        async with aclosing(stream) as parts:
+            await anext(parts)  # skip the entry
+            return b"".join([part async for part in parts])

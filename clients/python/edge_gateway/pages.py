@@ -1,4 +1,4 @@
-"""Lists and queries, which are answered in pages."""
+"""Pagination of list and query requests."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from edge_gateway.filters import Filter
 from edge_gateway.generated import storage_service_pb2 as schema
 
 Question: TypeAlias = "tuple[str, schema.ListRequest | schema.QueryRequest]"
-"""Method and request."""
+"""A paginated request: the RPC method name and its request message."""
 
 
 def freshness(*, may_be_old: bool) -> schema.Freshness:
-    """How new an answer must be."""
+    """Return the freshness level to request, which determines whether a stale response is acceptable."""
     return schema.FRESHNESS_MAY_BE_OLD if may_be_old else schema.FRESHNESS_NEWEST
 
 
 def list_of(prefix: str, *, keys_only: bool, may_be_old: bool) -> Question:
-    """As `AsyncClient.list`."""
+    """Build the request for `AsyncClient.list`."""
     request = schema.ListRequest(keys_only=keys_only, freshness=freshness(may_be_old=may_be_old))
     request.range.prefix = prefix
     return "StorageService/List", request
@@ -34,7 +34,7 @@ def query_of(
     min_revision: int | None,
     page_size: int,
 ) -> Question:
-    """As `AsyncClient.query`."""
+    """Build the request for `AsyncClient.query`."""
     request = schema.QueryRequest(page_size=page_size)
     request.range.prefix = prefix
     if where is not None:
@@ -53,7 +53,10 @@ async def pages(calls: Calls, question: Question) -> AsyncGenerator[list[Entry],
 
 
 async def listing(calls: Calls, question: Question) -> Listing:
-    """Read all pages. A later page can come from a gateway that lags, so the lowest revision counts."""
+    """Read all pages.
+
+    The result has the lowest revision, because a later page can come from a lagging gateway.
+    """
     entries: list[Entry] = []
     revisions = []
     async for page in _responses(calls, question):
@@ -62,8 +65,8 @@ async def listing(calls: Calls, question: Question) -> Listing:
     return Listing(entries, min(revisions))
 
 
-async def _responses(calls: Calls, question: Question) -> AsyncGenerator[Any, None]:
-    name, request = question
+async def _responses(calls: Calls, paged_request: Question) -> AsyncGenerator[Any, None]:
+    name, request = paged_request
     while True:
         page = await calls.read(name, request)
         yield page

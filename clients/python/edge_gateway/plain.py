@@ -1,4 +1,4 @@
-"""The client for programs without asyncio. Threads can share one."""
+"""The synchronous client, for programs without asyncio. It is thread-safe."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 
 class _Background:
-    """One event loop on a thread, for all clients of the process."""
+    """An event loop in a background thread, shared by all clients of the process."""
 
     def __init__(self) -> None:
         self._lock: Final = threading.Lock()
@@ -33,7 +33,7 @@ class _Background:
         self._process = 0
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Its result. Ctrl-C ends it."""
+        """Run a coroutine on the background loop and return its result. Ctrl-C cancels it."""
         future = asyncio.run_coroutine_threadsafe(work, self._running())
         try:
             return future.result()
@@ -43,7 +43,7 @@ class _Background:
 
     def _running(self) -> asyncio.AbstractEventLoop:
         with self._lock:
-            if self._loop is None or self._process != os.getpid():  # a fork has no threads
+            if self._loop is None or self._process != os.getpid():  # threads do not survive a fork
                 self._loop, self._process = asyncio.new_event_loop(), os.getpid()
                 threading.Thread(target=self._loop.run_forever, name="edge_gateway", daemon=True).start()
             return self._loop
@@ -59,8 +59,8 @@ def _iterate(items: AsyncGenerator[T, None]) -> Generator[T, None, None]:
         return ()
 
     try:
-        while found := _background.run(following()):
-            yield found[0]
+        while batch := _background.run(following()):
+            yield batch[0]
     finally:
         _background.run(_close(items))
 
@@ -70,14 +70,14 @@ async def _close(items: AsyncGenerator[Any, None]) -> None:
 
 
 class Watch:
-    """`with` it to watch from that moment on, then `for` each change."""
+    """A synchronous watch. Enter it with `with` to start watching, then iterate over the changes."""
 
     def __init__(self, watch: AsyncWatch) -> None:
         self._watch: Final = watch
 
     @property
     def revision(self) -> int:
-        """As `AsyncWatch.revision`."""
+        """The revision up to which all changes have been delivered (see `AsyncWatch.revision`)."""
         return self._watch.revision
 
     def __enter__(self) -> Self:
@@ -95,18 +95,18 @@ class Watch:
 
 
 class Lease:
-    """`with` it. As `AsyncLease`."""
+    """A synchronous lease, used with `with`. It is renewed until the block ends (see `AsyncLease`)."""
 
     def __init__(self, lease: AsyncLease) -> None:
         self._lease: Final = lease
 
     @property
     def id(self) -> int:
-        """As `AsyncLease.id`."""
+        """The lease id, for `write(…, lease=lease.id)`."""
         return self._lease.id
 
     def check(self) -> None:
-        """As `AsyncLease.check`."""
+        """Raise `NotFound` if the lease has ended or may have expired."""
         self._lease.check()
 
     def __enter__(self) -> Self:
@@ -118,7 +118,7 @@ class Lease:
 
 
 class _RawObject(io.RawIOBase):
-    """What `io.BufferedReader` reads."""
+    """A raw stream over an `AsyncObjectFile`, for wrapping in `io.BufferedReader`."""
 
     def __init__(self, file: AsyncObjectFile) -> None:
         super().__init__()
@@ -143,7 +143,10 @@ class _RawObject(io.RawIOBase):
 
 
 class Client:
-    """`with` it, or `close` it at the end. Methods and errors are those of `AsyncClient`."""
+    """A synchronous client with the methods and errors of `AsyncClient`.
+
+    Use it with `with`, or call `close` when done.
+    """
 
     def __init__(
         self,
@@ -153,7 +156,7 @@ class Client:
         authority: str | os.PathLike[str] | None = None,
         timeout_s: float = 30.0,
     ) -> None:
-        """As `AsyncClient`."""
+        """Create a client. See `AsyncClient` for the parameters."""
         self._client: Final = AsyncClient(
             *addresses, application=application, secret=secret, authority=authority, timeout_s=timeout_s
         )
@@ -165,23 +168,23 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """End what is under way."""
+        """Close all connections and cancel the calls in progress."""
         _background.run(self._client.close())
 
     def read(self, key: str, *, may_be_old: bool = False) -> Entry:
-        """As `AsyncClient.read`."""
+        """Return the entry for a key, or raise `NotFound`. See `AsyncClient.read`."""
         return _background.run(self._client.read(key, may_be_old=may_be_old))
 
     def read_many(self, keys: Iterable[str], *, may_be_old: bool = False) -> MaybeEntries:
-        """As `AsyncClient.read_many`."""
+        """Return the entries for `keys`, with None for missing ones. See `AsyncClient.read_many`."""
         return _background.run(self._client.read_many(keys, may_be_old=may_be_old))
 
     def list(self, prefix: str = "", *, keys_only: bool = False, may_be_old: bool = False) -> Iterator[Entry]:
-        """As `AsyncClient.list`."""
+        """Iterate over the entries whose keys start with `prefix`. See `AsyncClient.list`."""
         return self._pages(list_of(prefix, keys_only=keys_only, may_be_old=may_be_old))
 
-    def _pages(self, question: Question) -> Iterator[Entry]:
-        for page in _iterate(pages(self._client.calls, question)):
+    def _pages(self, paged_request: Question) -> Iterator[Entry]:
+        for page in _iterate(pages(self._client.calls, paged_request)):
             yield from page
 
     def query(
@@ -193,11 +196,11 @@ class Client:
         min_revision: int | None = None,
         page_size: int = 100,
     ) -> Iterator[Entry]:
-        """As `AsyncClient.query`."""
+        """Iterate over the entries whose labels match `where`. See `AsyncClient.query`."""
         return self._pages(query_of(prefix, where, sort=sort, min_revision=min_revision, page_size=page_size))
 
     def list_all(self, prefix: str = "", *, keys_only: bool = False, may_be_old: bool = False) -> Listing:
-        """As `AsyncClient.list_all`."""
+        """Return all entries of `list` with their revision. See `AsyncClient.list_all`."""
         return _background.run(self._client.list_all(prefix, keys_only=keys_only, may_be_old=may_be_old))
 
     def query_all(
@@ -209,13 +212,13 @@ class Client:
         min_revision: int | None = None,
         page_size: int = 100,
     ) -> Listing:
-        """As `AsyncClient.query_all`."""
+        """Return all entries of `query` with their revision. See `AsyncClient.query_all`."""
         return _background.run(
             self._client.query_all(prefix, where, sort=sort, min_revision=min_revision, page_size=page_size)
         )
 
     def watch(self, *prefixes: str, from_revision: int | None = None) -> Watch:
-        """As `AsyncClient.watch`."""
+        """Watch the keys that start with any of `prefixes`. See `AsyncClient.watch`."""
         return Watch(self._client.watch(*prefixes, from_revision=from_revision))
 
     def write(
@@ -228,7 +231,7 @@ class Client:
         if_revision: int | None = None,
         lease: int = 0,
     ) -> int:
-        """As `AsyncClient.write`."""
+        """Write a value and return the new revision. See `AsyncClient.write`."""
         return _background.run(
             self._client.write(
                 key, value, labels=labels, content_type=content_type, if_revision=if_revision, lease=lease
@@ -236,15 +239,15 @@ class Client:
         )
 
     def write_many(self, writes: Iterable[Write]) -> int:
-        """As `AsyncClient.write_many`."""
+        """Apply all writes atomically and return their revision. See `AsyncClient.write_many`."""
         return _background.run(self._client.write_many(writes))
 
     def delete(self, key: str, *, if_revision: int | None = None) -> bool:
-        """As `AsyncClient.delete`."""
+        """Delete a key and return whether it existed. See `AsyncClient.delete`."""
         return _background.run(self._client.delete(key, if_revision=if_revision))
 
     def delete_many(self, keys: Iterable[str]) -> int:
-        """As `AsyncClient.delete_many`."""
+        """Delete the keys atomically and return how many existed. See `AsyncClient.delete_many`."""
         return _background.run(self._client.delete_many(keys))
 
     def transact(
@@ -253,11 +256,17 @@ class Client:
         then: Iterable[Write | str],
         otherwise: Iterable[Write | str] = (),
     ) -> bool:
-        """As `AsyncClient.transact`."""
+        """Run a conditional transaction and return whether the conditions held.
+
+        See `AsyncClient.transact`.
+        """
         return _background.run(self._client.transact(conditions, then, otherwise))
 
     def lease(self, seconds: float, *, on_lost: OnLost | None = None) -> Lease:
-        """As `AsyncClient.lease`. `on_lost` runs on a thread of its own, so it may use the client."""
+        """Return a lease (see `AsyncClient.lease`).
+
+        `on_lost` runs in its own thread, so it may use the client.
+        """
 
         def notify(error: NotFound) -> None:
             threading.Thread(target=on_lost, args=(error,), name="edge_gateway lease", daemon=True).start()
@@ -275,7 +284,7 @@ class Client:
         keep_for: timedelta | None = None,
         lock_for: timedelta | None = None,
     ) -> Entry:
-        """As `AsyncClient.upload`."""
+        """Upload an object and return its entry. See `AsyncClient.upload`."""
         return _background.run(
             self._client.upload(
                 key,
@@ -289,28 +298,28 @@ class Client:
         )
 
     def download(self, key: str, target: str | os.PathLike[str], *, revision: int | None = None) -> Entry:
-        """As `AsyncClient.download`."""
+        """Download an object to a file. See `AsyncClient.download`."""
         return _background.run(self._client.download(key, target, revision=revision))
 
     def open(self, key: str) -> BinaryIO:
-        """Read an object as a file, with `seek`: for whatever reads files."""
+        """Open an object for reading as a seekable binary file."""
         raw = _RawObject(_background.run(self._client.open(key)))
         return cast("BinaryIO", io.BufferedReader(raw, CHUNK_BYTES))
 
     def versions(self, key: str) -> Entries:
-        """As `AsyncClient.versions`."""
+        """Return the versions of an object, newest first."""
         return _background.run(self._client.versions(key))
 
     def tags(self, *match: str) -> Iterator[Tag]:
-        """As `AsyncClient.tags`."""
+        """Iterate over the tags that match any of the patterns, such as `press/*`."""
         return _iterate(self._client.tags(*match))
 
     def read_tags(self, *tags: str) -> Readings:
-        """As `AsyncClient.read_tags`."""
+        """Return the current reading of each tag, in the order given."""
         return _background.run(self._client.read_tags(*tags))
 
     def subscribe_tags(self, *match: str) -> Iterator[TagUpdate]:
-        """As `AsyncClient.subscribe_tags`."""
+        """Iterate over the current values and then their changes. See `AsyncClient.subscribe_tags`."""
         return _iterate(self._client.subscribe_tags(*match))
 
     def history(
@@ -321,9 +330,9 @@ class Client:
         every: timedelta | None = None,
         aggregate: str = "",
     ) -> Iterator[Reading]:
-        """As `AsyncClient.history`."""
+        """Iterate over the recorded readings of tags. See `AsyncClient.history`."""
         return _iterate(self._client.history(*tags, begin=begin, end=end, every=every, aggregate=aggregate))
 
     def command(self, tag: str, value: Value, *, within: timedelta = timedelta(seconds=10)) -> CommandResult:
-        """As `AsyncClient.command`."""
+        """Write a value to a tag and return the outcome. See `AsyncClient.command`."""
         return _background.run(self._client.command(tag, value, within=within))

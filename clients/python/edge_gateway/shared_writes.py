@@ -1,4 +1,4 @@
-"""Lets writes that are on their way at the same time share a call, each with an answer of its own."""
+"""Batching of concurrent writes into one call, in which each write gets its own result."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ import grpc
 from edge_gateway.errors import EdgeGatewayError, Silent, error_of, error_of_status
 from edge_gateway.generated.storage_service_pb2 import WriteEachRequest, WriteRequest, WriteResponse
 
-GATHER_S: Final = 0.02  # that writes wait at most for the answer to others
-WRITES_MAX: Final = 100  # in a call
+GATHER_S: Final = 0.02  # longest time that writes are held back while earlier calls are in flight
+WRITES_MAX: Final = 100  # per call
 BYTES_MAX: Final = 1 << 20
 Metadata: TypeAlias = tuple[tuple[str, str], ...]
 
@@ -33,29 +33,29 @@ class _Waiting:
 
 
 class SharedWrites:
-    """Of one gateway. Who writes alone waits for nobody."""
+    """Batches the concurrent writes to one gateway. A write is not delayed if no other is in flight."""
 
     def __init__(self, call: Callable[[str], Any]) -> None:
-        """`call`: as `Gateway.call`."""
+        """Initialise the batcher. `call` returns the callable for an RPC method, like `Gateway.call`."""
         self._call: Final = call
         self._waiting: Final[deque[_Waiting]] = deque()
         self._calls: Final[set[asyncio.Task[None]]] = set()
         self._timer: asyncio.Handle | None = None
 
     async def write(self, request: WriteRequest, metadata: Metadata, timeout_s: float) -> WriteResponse:
-        """Raises `EdgeGatewayError`."""
+        """Queue a write and return its response. Raises `EdgeGatewayError`."""
         loop = asyncio.get_running_loop()
-        answer: asyncio.Future[WriteResponse] = loop.create_future()
-        self._waiting.append(_Waiting(request, request.ByteSize(), metadata, timeout_s, answer))
+        future: asyncio.Future[WriteResponse] = loop.create_future()
+        self._waiting.append(_Waiting(request, request.ByteSize(), metadata, timeout_s, future))
         if self._timer is None:
-            if not self._calls:  # with all that are written in this turn of the loop
+            if not self._calls:  # batch only the writes of this event loop iteration
                 self._timer = loop.call_soon(self._send)
             else:
                 self._timer = loop.call_later(GATHER_S, self._send)
-        return await answer
+        return await future
 
     def _send(self) -> None:
-        """All that are here."""
+        """Send all queued writes, in batches within the size limits."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -76,30 +76,34 @@ class SharedWrites:
             self._send()
 
     async def _ask(self, group: list[_Waiting]) -> None:
-        timeout_s = max(one.timeout_s for one in group)
+        timeout_s = max(pending.timeout_s for pending in group)
         loop = asyncio.get_running_loop()
-        timers = [loop.call_later(one.timeout_s, _expire, one) for one in group if one.timeout_s < timeout_s]
+        timers = [
+            loop.call_later(pending.timeout_s, _expire, pending)
+            for pending in group
+            if pending.timeout_s < timeout_s
+        ]
         try:
             if len(group) == 1:
-                ask = self._call("StorageService/Write")
-                _answer(group[0], await ask(group[0].request, metadata=group[0].metadata, timeout=timeout_s))
+                call = self._call("StorageService/Write")
+                _answer(group[0], await call(group[0].request, metadata=group[0].metadata, timeout=timeout_s))
                 return
-            request = WriteEachRequest(writes=[one.request for one in group])
-            ask = self._call("StorageService/WriteEach")
-            found = await ask(request, metadata=group[-1].metadata, timeout=timeout_s)
-            for one, result in zip(group, found.results, strict=True):
+            request = WriteEachRequest(writes=[pending.request for pending in group])
+            call = self._call("StorageService/WriteEach")
+            response = await call(request, metadata=group[-1].metadata, timeout=timeout_s)
+            for pending, result in zip(group, response.results, strict=True):
                 if result.HasField("error"):
-                    one.fail(error_of_status(result.error))
+                    pending.fail(error_of_status(result.error))
                 else:
-                    _answer(one, WriteResponse(revision=result.revision))
+                    _answer(pending, WriteResponse(revision=result.revision))
         except grpc.aio.AioRpcError as failed:
-            for one in group:
-                one.fail(error_of(failed))
+            for pending in group:
+                pending.fail(error_of(failed))
         finally:
             for timer in timers:
                 timer.cancel()
-            for one in group:  # the client is closed
-                one.answer.cancel()
+            for pending in group:  # only unresolved if the client was closed
+                pending.answer.cancel()
 
 
 def _answer(waiting: _Waiting, response: WriteResponse) -> None:
@@ -108,4 +112,4 @@ def _answer(waiting: _Waiting, response: WriteResponse) -> None:
 
 
 def _expire(waiting: _Waiting) -> None:
-    waiting.fail(Silent(f"no answer within {waiting.timeout_s:.1f} s"))
+    waiting.fail(Silent(f"no response within {waiting.timeout_s:.1f} s"))

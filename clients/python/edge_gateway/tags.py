@@ -1,4 +1,4 @@
-"""Tags of the gateway that is asked: values, history, commands."""
+"""Data types for the tags of the connected gateway: values, history and commands."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _INTEGERS = range(INT64.start, 1 << 64)  # signed and unsigned
 
 @dataclass(frozen=True)
 class Tag:
-    """What is known of a tag. `name`: DEVICE/TAG."""
+    """The metadata of a tag. `name` is DEVICE/TAG."""
 
     name: str
     unit: str = ""
@@ -27,9 +27,9 @@ class Tag:
 
 @dataclass(frozen=True)
 class Reading:
-    """A value with its quality, such as "good", and its time. None: there is no value.
+    """A tag's value with its quality, such as "good", and its time. `value` is None if there is no value.
 
-    In a history, one without a tag is a gap: nothing is known of any until the next reading.
+    In a history, a reading with an empty tag marks a gap: no tag has data until the next reading.
     """
 
     tag: str
@@ -45,7 +45,10 @@ class Reading:
 
 @dataclass(frozen=True)
 class TagUpdate:
-    """`is_live`: whether the gateway's values arrive. If not, none of those told before is live."""
+    """An update of subscribed tags.
+
+    `is_live` is whether the gateway's values are arriving; if not, all earlier readings are stale.
+    """
 
     readings: tuple[Reading, ...]
     is_live: bool
@@ -53,7 +56,9 @@ class TagUpdate:
 
 @dataclass(frozen=True)
 class CommandResult:
-    """What became of a command: "verified", "sent", "rejected", "expired" or "unknown", and why."""
+    """The outcome of a command ("verified", "sent", "rejected", "expired" or "unknown") and the reason for
+    it.
+    """
 
     id: str
     state: str
@@ -61,12 +66,12 @@ class CommandResult:
 
 
 def tag_of(message: schema.TagDescription) -> Tag:
-    """From the schema."""
+    """Convert a protobuf tag description to a `Tag`."""
     return Tag(message.tag, message.unit, message.description, message.type, message.is_writable)
 
 
 def reading_of(message: schema.TagReading) -> Reading:
-    """From the schema."""
+    """Convert a protobuf tag reading to a `Reading`."""
     kind = message.value.WhichOneof("kind")
     value: Any = None if kind is None else getattr(message.value, kind)
     if kind == "json":
@@ -76,7 +81,7 @@ def reading_of(message: schema.TagReading) -> Reading:
 
 
 def value_to(value: Value) -> schema.ProcessValue:
-    """For the schema."""
+    """Convert a tag value to its protobuf message."""
     if isinstance(value, bool):
         return schema.ProcessValue(truth=value)
     if isinstance(value, int):

@@ -1,4 +1,4 @@
-"""Conditions of transactions, and what is done if they hold."""
+"""The conditions and operations of transactions."""
 
 from __future__ import annotations
 
@@ -12,14 +12,16 @@ from edge_gateway.limits import integer
 
 @dataclass(frozen=True)
 class Condition:
-    """That a key has this revision (0: that it is not there), or this value."""
+    """A transaction condition: the key has the given revision (0 means that it does not exist) or the given
+    value.
+    """
 
     key: str
     revision: int | None = None
     value: bytes | str | None = None
 
     def message(self) -> schema.Condition:
-        """As the schema has it."""
+        """Convert the condition to its protobuf message."""
         if (self.revision is None) == (self.value is None):
             raise ValueError(f"condition for {self.key}: expected either a revision or a value")
         if self.revision is not None:
@@ -29,7 +31,10 @@ class Condition:
 
 
 def operations_to(operations: Iterable[Write | str], place: str) -> list[schema.Operation]:
-    """Convert writes and keys to delete. `place` names the list in errors."""
+    """Convert writes and keys to delete to protobuf operations.
+
+    `place` is the list's field path, used in errors.
+    """
     return [
         schema.Operation(delete=operation)
         if isinstance(operation, str)

@@ -1,4 +1,4 @@
-"""Watches that go on at another gateway, and miss nothing."""
+"""Watches that fail over to another gateway without missing a change."""
 
 from __future__ import annotations
 
@@ -16,31 +16,31 @@ from edge_gateway.gateways import Gateway, Gateways
 from edge_gateway.generated import storage_service_pb2 as schema
 from edge_gateway.liveness import waiting_for
 
-END: Final[Any] = grpc.aio.EOF  # type: ignore[attr-defined]  # the stubs do not know it
-HEARTBEAT_S: Final = 2.0  # between two messages of an idle watch
-SILENCE_S: Final = 6.0  # until another gateway is asked
+END: Final[Any] = grpc.aio.EOF  # type: ignore[attr-defined]  # missing from the type stubs
+HEARTBEAT_S: Final = 2.0  # interval between the messages of an idle watch
+SILENCE_S: Final = 6.0  # idle timeout before another gateway is tried
 
 
 async def messages_of(
     gateway: Gateway, name: str, request: Any, metadata: Any, *, next_timeout_s: Callable[[], float | None]
 ) -> AsyncGenerator[Any, None]:
-    """One stream, until it ends. Raises `EdgeGatewayError`.
+    """Yield the messages of one streaming call until it ends. Raises `EdgeGatewayError`.
 
     `next_timeout_s` returns the seconds to wait for the next message, or None for no limit.
     """
     call = gateway.call(name)(request, metadata=metadata)
     try:
         while True:
-            silence_s = next_timeout_s()
-            async with waiting_for(gateway, silence_s):
+            timeout_s = next_timeout_s()
+            async with waiting_for(gateway, timeout_s):
                 message = await call.read()
             if message is END:
                 if await call.code() is not grpc.StatusCode.OK:
-                    await call  # raises why
+                    await call  # raises the stream's error
                 return
             yield message
     except TimeoutError:
-        raise Silent(f"{gateway.address} said nothing for {silence_s:.1f} s") from None
+        raise Silent(f"no message from {gateway.address} for {timeout_s:.1f} s") from None
     except grpc.aio.AioRpcError as failed:
         raise error_of(failed) from None
     finally:
@@ -48,17 +48,22 @@ async def messages_of(
 
 
 class AsyncWatch:
-    """`async with` it to watch from that moment on, then `async for` each change.
+    """A watch on keys.
 
-    After an `Unavailable` it can be asked again, and still misses nothing.
+    Enter it with `async with` to start watching, then iterate over the changes with `async for`.
+
+    After an `Unavailable` error, iteration can be resumed without missing a change.
     """
 
     def __init__(
         self, gateways: Gateways, within_s: float, prefixes: Sequence[str], from_revision: int | None
     ) -> None:
-        """As `AsyncClient.watch`."""
+        """Create the watch without opening it (see `AsyncClient.watch`)."""
         self.revision = 0 if from_revision is None else from_revision - 1
-        """All changes up to here were told: a program that starts again watches from the next one."""
+        """The revision up to which all changes have been delivered.
+
+        After a restart, watch from the next one.
+        """
         self._gateways: Final = gateways
         self._within_s: Final = within_s
         self._request: Final = schema.WatchRequest(
@@ -106,9 +111,10 @@ class AsyncWatch:
 
     async def _follow(self) -> AsyncGenerator[schema.WatchResponse, None]:
         attempts = Attempts(self._gateways, self._within_s)
-        # A gateway that has lost the store opens a watch and then fails it. Reopening is no progress then.
+        # A gateway that has lost the store opens a watch and then fails it, so reopening does not always
+        # count as progress.
         opening_counts, is_open = True, False
-        is_slow = False  # the last stream fell silent, so a large message may be due
+        is_slow = False  # the last stream timed out, so a large message may be due
 
         def next_timeout_s() -> float:
             wait_s = attempts.transfer_s() if is_open and is_slow else attempts.patience_s(SILENCE_S)
@@ -124,7 +130,8 @@ class AsyncWatch:
                     gateway, "StorageService/Watch", self._request, metadata, next_timeout_s=next_timeout_s
                 )
                 async with aclosing(stream) as responses:
-                    parts: list[schema.Change] = []  # of a revision with many changes: it is told whole
+                    # the changes of a large revision, collected so that it is delivered whole
+                    parts: list[schema.Change] = []
                     async for response in responses:
                         is_slow &= not is_open or response.is_part
                         is_progress, is_open = is_open or opening_counts, True
