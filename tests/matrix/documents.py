@@ -22,7 +22,7 @@ SLOW_DISK_S: Final = 0.5  # for each access
 
 @contextlib.contextmanager
 def slow_disk(thread: PatientThread, fault: Fault) -> Iterator[None]:
-    """Make the work on `thread` hang until the end of the block, or trickle."""
+    """Make work on `thread` hang until the end of the block, or run slowly."""
     run, repaired = thread.run, asyncio.Event()
 
     async def run_late(work: Callable[[], Any]) -> Any:
@@ -35,7 +35,10 @@ def slow_disk(thread: PatientThread, fault: Fault) -> Iterator[None]:
 
 
 class _Writer(peers.Peer):
-    """Writes a file every five seconds. One that has left the folder is accepted, unless it was refused."""
+    """Writes a file every five seconds.
+
+    A file that has left the folder counts as accepted, unless it was rejected.
+    """
 
     def __init__(self, path: Path) -> None:
         super().__init__()
@@ -54,7 +57,7 @@ class _Writer(peers.Peer):
 
 
 class FolderPlant(Plant):
-    """The gateway reaches the folder through a symbolic link, which stands for a mount."""
+    """A plant whose gateway reaches the folder through a symbolic link that simulates a mount."""
 
     def __init__(self, folder: Path) -> None:
         self._writer: Final = _Writer(folder / "share")

@@ -1,6 +1,6 @@
 """The plant with a DICOM source, a scanner that stores images, and a viewer that queries them.
 
-The DICOM process and pynetdicom are real. While they work, the clock runs at the real pace.
+The DICOM process and pynetdicom are real. While they work, the clock runs in real time.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ EVERY_S: Final = 15
 
 
 class _Scanner(peers.Peer):
-    """Stores one image of a new patient at a time. Then `viewer` gets the patients that a query finds."""
+    """Stores one image of a new patient at a time, then queries the patients and passes them to `viewer`."""
 
     def __init__(self, viewer: peers.Peer, is_listening: Callable[[], object]) -> None:
         super().__init__()
@@ -75,13 +75,13 @@ def _patients(gateway: Association) -> list[str]:
     association = gateway.associate([build_context(PATIENT_ROOT_FIND)])
     if association is None:
         return []
-    found = [match.PatientID for _, match in association.send_c_find(query, PATIENT_ROOT_FIND) if match]
+    patient_ids = [match.PatientID for _, match in association.send_c_find(query, PATIENT_ROOT_FIND) if match]
     association.release()
-    return found
+    return patient_ids
 
 
 class ImagePlant(Plant):
-    """The index is owed every image that the source has accepted."""
+    """A plant with a DICOM source. Its index must contain every image that the source has accepted."""
 
     def __init__(self, folder: Path) -> None:
         viewer = peers.Peer()
@@ -127,7 +127,7 @@ class ImagePlant(Plant):
             repairs.enter_context(slow_disk(receiver._thread, fault))
 
     def _restart(self, component: str) -> None:
-        """Restart its task once, as an update does."""
+        """Restart the component's task once, as an update does."""
         self._crash(component)
         asyncio.get_running_loop().call_later(0.1, self._crashing.clear)
 

@@ -1,4 +1,4 @@
-"""Every kind of component in the product, with the row that stands for it.
+"""Every kind of component in the product, with the matrix row that covers it.
 
 `test_matrix_rows.py` compares these tables with the code, so that a new kind fails until it is listed.
 """
@@ -65,7 +65,7 @@ VARIANTS: Final[Mapping[str, str | Gap]] = {
     "service sync": _NO_PLANT,
     "service windows": _NO_PLANT,
 }
-"""By driver, kind of uplink, way to notify, and service."""
+"""The row for each driver, kind of uplink, notification channel and service."""
 
 REPORTERS: Final[Mapping[str, tuple[str | Gap, ...]]] = {
     "drivers/dicom/index_keeper.py": ("index/ct",),
@@ -95,4 +95,4 @@ REPORTERS: Final[Mapping[str, tuple[str | Gap, ...]]] = {
     "gateway/pipeline/status/model.py": ("task/new feature", "service/alarms", "service/alarms"),
     "gateway/features/shadows/service.py": (_NO_PLANT,),
 }
-"""By file: one entry for each call of `Component`."""
+"""The rows for each source file, with one entry for each call of `Component`."""

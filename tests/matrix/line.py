@@ -17,10 +17,10 @@ GARBAGE: Final = bytes(range(255, 127, -1))
 
 
 class Line:
-    """Passes connections from `port` to `target`. Trickle and poison affect the responses."""
+    """A TCP proxy from `port` to `target`. The trickle and poison faults affect only the responses."""
 
     def __init__(self, target: int, *, is_symmetric: bool = False) -> None:
-        """With `is_symmetric` they affect both directions: cluster members send no responses."""
+        """With `is_symmetric`, faults affect both directions, because cluster members send no responses."""
         self._is_symmetric: Final = is_symmetric
         self.port: Final = free_port()
         self.fault: Fault | None = None
@@ -30,7 +30,7 @@ class Line:
         self._tasks: Final[set[asyncio.Task[None]]] = set()
 
     async def repair(self) -> None:
-        """Work normally. Connections that have suffered from the fault are reset."""
+        """Clear the fault and reset the connections that it affected."""
         self.fault = None
         self._reset()
         if self._server is None:
@@ -88,7 +88,7 @@ class Line:
 
 
 class DatagramLine(Line):
-    """The same for UDP and one client. A refusal is the kernel's "port unreachable"."""
+    """A UDP proxy for one client. The refuse fault produces the kernel's "port unreachable"."""
 
     def __init__(self, target: int) -> None:
         super().__init__(target)
@@ -114,7 +114,7 @@ class DatagramLine(Line):
             self._far.sendto(data)
 
     def _respond(self, data: bytes, _server: object) -> None:
-        if self.fault is Fault.TRICKLE:  # a datagram arrives whole, so it is only late
+        if self.fault is Fault.TRICKLE:  # a datagram cannot be split, so it is only delayed
             asyncio.get_running_loop().call_later(TRICKLE_S * len(data), self._send, data, self._client)
         else:
             self._send(GARBAGE if self.fault is Fault.POISON else data, self._client)

@@ -62,11 +62,14 @@ class _Levels(peers.Subscriber):
 
 class _Witness:
     def shows(self, *_args: object, **_options: object) -> None:
-        """Ignore it: the soak test compares the values."""
+        """Do nothing: only the soak test compares the values."""
 
 
 class LinkPlant(Plant):
-    """The link is named after its driver. Its progress is the good values that reach a broker."""
+    """A plant with an extra link, named after its driver.
+
+    Progress is measured in good values that reach a broker.
+    """
 
     def __init__(self, folder: Path, *, driver: str) -> None:
         device, key = peers.Peer(), f"link/{driver}"
@@ -106,7 +109,9 @@ class LinkPlant(Plant):
         await asyncio.sleep(1)  # until it listens
 
     def _paced(self, method: Any) -> Any:
-        """The simulated S7 controller has threads: wait for it in real time, unless it is blocked."""
+        """Wrap `method` to run in real time unless the link is blocked, because the simulated S7 controller
+        uses threads.
+        """
         paced = _at_the_real_pace(method)
 
         def call(*args: Any, **options: Any) -> Any:

@@ -38,11 +38,14 @@ def hl7(control_id: str) -> bytes:
 
 
 class Peer:
-    """`items` has what it has received, or what the gateway has accepted from it."""
+    """A peer of the gateway.
+
+    `items` holds what the peer has received, or what the gateway has accepted from it.
+    """
 
     def __init__(self) -> None:
         self.items: Final[set[str]] = set()
-        self.refused: Final[set[str]] = set()  # documents that the gateway has refused
+        self.refused: Final[set[str]] = set()  # documents that the gateway has rejected
         self.is_next_poison = False
 
     def next_id(self, ids: Iterator[str]) -> str:
@@ -113,7 +116,7 @@ class HttpClient(Peer):
 
 
 class Sender(Peer):
-    """Sends HL7 messages. Those that the gateway acknowledges are accepted."""
+    """Sends HL7 messages and records which ones the gateway accepts or rejects."""
 
     def __init__(self, name: str) -> None:
         super().__init__()
@@ -122,10 +125,10 @@ class Sender(Peer):
     async def exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         control_id = self.next_id(self._ids)
         writer.write(hl7(control_id))
-        answer = await reader.readuntil(END)
-        if f"MSA|AA|{control_id}".encode() in answer:
+        response = await reader.readuntil(END)
+        if f"MSA|AA|{control_id}".encode() in response:
             self.items.add(control_id)
-        elif f"MSA|AE|{control_id}".encode() in answer:
+        elif f"MSA|AE|{control_id}".encode() in response:
             self.refused.add(control_id)
 
 

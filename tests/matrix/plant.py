@@ -1,7 +1,7 @@
 """One gateway with links, a server, documents, uplinks and recipients, in virtual time.
 
 All peers use real sockets on loopback. The journal and the workers run in the event loop, as in the soak
-tests. While a webhook is called on its thread, the clock runs at the real pace.
+tests. While a webhook is called on its thread, the clock runs in real time.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ _REQUESTS: Final = {
 
 
 class InjectedCrash(Exception):
-    """Stands for a bug in a task."""
+    """Simulates a bug in a task."""
 
 
 def is_poison(data: bytes) -> bool:
@@ -66,7 +66,7 @@ def is_poison(data: bytes) -> bool:
 def raising(
     owner: type, name: str, is_affected: Callable[..., bool]
 ) -> contextlib.AbstractContextManager[Any]:
-    """Plant a bug in a method: it raises if `is_affected` is true for its arguments."""
+    """Inject a bug into a method: it raises if `is_affected` is true for its arguments."""
     method = getattr(owner, name)
 
     def faulty(*args: Any) -> Any:
@@ -78,7 +78,7 @@ def raising(
 
 
 class _JournalDisk(SmallDisk):
-    """Only the journal of values runs out of room, as if it had a partition of its own."""
+    """A disk on which only the value journal runs out of space, as if it had a separate partition."""
 
     def create(self, path: Path) -> File:
         return super().create(path) if "journal" in path.parts else SmallDisk().create(path)
@@ -88,7 +88,10 @@ class _JournalDisk(SmallDisk):
 
 
 class Plant:
-    """Use `running`. The peers are listed by the id of the component that they talk to."""
+    """A gateway and its peers, started with `running`.
+
+    The peers are keyed by the id of the component that they talk to.
+    """
 
     def __init__(
         self,
@@ -294,7 +297,7 @@ class Plant:
             repairs.callback(asyncio.create_task(self._misbehave(component, fault)).cancel)
 
     def _poison(self, component: str, repairs: contextlib.AsyncExitStack) -> None:
-        """Send one HL7 message on which the component raises. The repair stands for an update."""
+        """Send one HL7 message on which the component raises. The repair simulates a software update."""
         if component.startswith("source/"):
             repairs.callback(self._check_refused, component)
             repairs.enter_context(raising(Hl7Documents, "look", lambda _kind, data: is_poison(data)))
@@ -317,8 +320,8 @@ class Plant:
         assert self._peers[source].refused == {peers.POISON}
 
     async def _retry(self, destination: str) -> None:
-        words = ["documents", "retry", destination, "--state", str(self._folder / "state")]
-        result = await asyncio.to_thread(CliRunner().invoke, cli, words)
+        args = ["documents", "retry", destination, "--state", str(self._folder / "state")]
+        result = await asyncio.to_thread(CliRunner().invoke, cli, args)
         assert result.exit_code == 0, result.output
 
     def _crash(self, component: str) -> None:
@@ -366,7 +369,7 @@ class Plant:
         return {key: len(peer.items) for key, peer in self._peers.items()}
 
     def accepted(self) -> dict[str, set[str]]:
-        """Return what each receiver is owed, from the records of the devices and senders."""
+        """Return the items that each receiver must get, from the records of the devices and senders."""
         items = {key: peer.items for key, peer in self._peers.items()}
         raised = range(1, min(peers.ALARMS + 1, self._servers["link/meters"].count // peers.ALARM_EVERY))
         owed = {

@@ -24,23 +24,23 @@ class Fault(enum.StrEnum):
 
 @dataclass(frozen=True)
 class Named:
-    """The component, and no other, is a finding after `within_s` and until the repair."""
+    """Outcome: the component, and no other, is reported as a finding from `within_s` until the repair."""
 
     within_s: int
     stops: tuple[str, ...] = ()  # other components whose data passes through it
-    may_name: tuple[str, ...] = ()  # those of them that notice the fault earlier
+    may_name: tuple[str, ...] = ()  # components in `stops` that may detect the fault earlier
     keeps_working: bool = False  # its own data flows too, except for one document
     is_steady: bool = True  # if not, each frame that gets through interrupts the finding
 
 
 @dataclass(frozen=True)
 class Contained:
-    """The component goes on working, and there is no finding."""
+    """Outcome: the component keeps working, and there is no finding."""
 
 
 @dataclass(frozen=True)
 class Skipped:
-    """The fault does not apply to the component."""
+    """Outcome: the fault does not apply to the component."""
 
     why: str
 

@@ -37,7 +37,10 @@ OBJECT_BYTES: Final = 100_000
 
 
 class Stores:
-    """What both plants share. `members` is the observer's cluster; `far` has the last copy of each key."""
+    """Base class of the real-time plants.
+
+    `members` is the observer's cluster; `far` is the last storage process to receive each key.
+    """
 
     members: Members
     near: Storage
@@ -71,7 +74,11 @@ class Stores:
 
     def findings(self) -> dict[str, str]:
         """Return the reason of each component that is degraded or down."""
-        return {one["id"]: one["reason"] for one in self.components() if one["state"] in {"degraded", "down"}}
+        return {
+            component["id"]: component["reason"]
+            for component in self.components()
+            if component["state"] in {"degraded", "down"}
+        }
 
     def write(self) -> None:
         """Write one more key to the observer's cluster."""
@@ -97,8 +104,8 @@ class Stores:
                 entries = stub.Query(request, timeout=patience(10), metadata=self._token()).entries
         except grpc.RpcError as error:
             return [f"all: {error.code()}"]
-        found = {entry.address.key for entry in entries}
-        return [key for key in self._keys if key not in found]
+        stored_keys = {entry.address.key for entry in entries}
+        return [key for key in self._keys if key not in stored_keys]
 
     @contextlib.contextmanager
     def _lines_blocked(self, fault: Fault) -> Iterator[None]:
@@ -123,17 +130,17 @@ def _process_blocked(storage: Storage, fault: Fault) -> Iterator[None]:
 
 
 class Cluster(Stores):
-    """Three members. All connections to and from member 3 pass through lines."""
+    """A cluster of three members. All connections to and from member 3 pass through fault proxies."""
 
     def __init__(self, folder: Path, stack: contextlib.ExitStack) -> None:
         super().__init__(stack)
         self._objects: Final[dict[str, Content]] = {}
-        ways: dict[tuple[int, int], MemberAddress] = {}
+        routes: dict[tuple[int, int], MemberAddress] = {}
         self.members = members = Members(
-            folder, ways=lambda *pair: ways.get(pair), site={"storage": {"listen": f"{LOOPBACK}:0"}}
+            folder, ways=lambda *pair: routes.get(pair), site={"storage": {"listen": f"{LOOPBACK}:0"}}
         )
-        for here, there in ((1, 3), (2, 3), (3, 1), (3, 2)):
-            ways[here, there] = MemberAddress(LOOPBACK, self._line(members.places[there].port))
+        for source, target in ((1, 3), (2, 3), (3, 1), (3, 2)):
+            routes[source, target] = MemberAddress(LOOPBACK, self._line(members.places[target].port))
         for number in members.numbers:
             members.configure(number)
         stack.callback(members.stop)
@@ -185,21 +192,25 @@ class Cluster(Stores):
 
 
 class Sites(Stores):
-    """North, the observer, and south, which keeps a copy of its recipes."""
+    """Two sites: north is the observer, and south keeps a copy of north's recipes."""
 
     def __init__(self, folder: Path, stack: contextlib.ExitStack) -> None:
         super().__init__(stack)
         sites = RealSites(
             folder,
             rules=[{"match": "recipes/*", "at": ["north", "south"]}],
-            ways=lambda _here, _there, port: f"{LOOPBACK}:{self._line(port)}",
+            ways=lambda _source, _target, port: f"{LOOPBACK}:{self._line(port)}",
         )
         stack.push(sites)
         sites.start()
         self.members = sites["north"].members
         self.near, self.far = sites["north"].storages[1], sites["south"].storages[1]
         until(
-            lambda: "site/south" in [one["id"] for one in self.components() if one["state"] == "ok"], "south"
+            lambda: (
+                "site/south"
+                in [component["id"] for component in self.components() if component["state"] == "ok"]
+            ),
+            "south",
         )
 
     @contextlib.contextmanager
@@ -226,7 +237,9 @@ class Sites(Stores):
 
 
 class Cache(Stores):
-    """A gateway with `write: back`, the observer, and its line to a cluster of one member."""
+    """A gateway with `write: back` (the observer), connected through a fault proxy to a cluster of one
+    member.
+    """
 
     def __init__(self, folder: Path, stack: contextlib.ExitStack) -> None:
         super().__init__(stack)

@@ -25,39 +25,39 @@ DRIVER_PARTS = {
 }
 
 
-def test_each_driver_service_and_way_to_notify_has_a_row() -> None:
-    ways = Recipient.model_construct(mail=["a"], webhook="b", mqtt="c").ways
-    found = {
+def test_each_driver_service_and_notification_channel_has_a_row() -> None:
+    channels = Recipient.model_construct(mail=["a"], webhook="b", mqtt="c").ways
+    variants = {
         *(f"{kind} {driver}" for kind, part in DRIVER_PARTS.items() for driver in drivers_with(part)),
         *(f"uplink {kind}" for kind in UplinkModels()),
-        *(f"recipient {way}" for way in ways),
+        *(f"recipient {channel}" for channel in channels),
         *(f"service {service.name}" for service in service_kinds()),
     }
-    assert found == VARIANTS.keys(), "add a row to tests/matrix/rows.py, and name it in kinds.py"
+    assert variants == VARIANTS.keys(), "add a row to tests/matrix/rows.py, and name it in kinds.py"
 
 
-def test_each_place_that_reports_a_component_has_a_row() -> None:
-    found = {
+def test_each_file_that_reports_a_component_has_a_row() -> None:
+    calls_by_file = {
         path.relative_to(ROOT).as_posix(): count
         for package in ("gateway", "drivers")
         for path in (ROOT / package).rglob("*.py")
         if (count := len(re.findall(rb"Component\(\s*kind=", path.read_bytes())))
     }
     listed = {path: len(rows) for path, rows in REPORTERS.items()}
-    assert found == listed, "add a row to tests/matrix/rows.py, and name it in kinds.py"
+    assert calls_by_file == listed, "add a row to tests/matrix/rows.py, and name it in kinds.py"
 
 
-def test_the_rows_that_the_kinds_name_exist() -> None:
+def test_rows_referenced_by_kinds_exist() -> None:
     named = [*VARIANTS.values(), *(key for keys in REPORTERS.values() for key in keys)]
     assert without_row(key for key in named if not isinstance(key, Gap)) == []
 
 
-def test_each_component_with_documents_gets_one_that_raises() -> None:
+def test_each_document_component_is_tested_with_a_document_that_raises() -> None:
     keys = [key for key in ALL if key.partition("/")[0] in {"source", "destination", "index"}]
     assert [key for key in keys if ALL[key][Fault.RAISES] == NO_DOCUMENTS] == []
 
 
-def test_each_kind_of_component_is_blocked_and_named() -> None:
+def test_each_kind_of_component_is_blocked_and_reported() -> None:
     blocked = [key for key, row in ALL.items() if any(isinstance(cell, Named) for cell in row.values())]
     assert {key.partition("/")[0] for key in blocked} == set(ComponentKind)
 

@@ -1,4 +1,4 @@
-"""Block each component of a plant in turn: it alone is named, the rest flows, and nothing is lost."""
+"""Block each component of a plant in turn: only it is reported, other data flows, and nothing is lost."""
 
 from __future__ import annotations
 

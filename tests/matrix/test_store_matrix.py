@@ -1,4 +1,6 @@
-"""Block a member, replica, cache, index or site: it alone is named, writes continue, and nothing is lost."""
+"""Block a member, replica, cache, index or site: only it is reported, writes continue, and
+nothing is lost.
+"""
 
 from __future__ import annotations
 
@@ -27,9 +29,9 @@ def test_cell(tmp_path: Path, component: str, fault: Fault) -> None:
         plant = (Cluster if component in CLUSTER else Cache if component in CACHE else Sites)(tmp_path, stack)
 
         def write_and_check() -> bool:
-            """Return whether the component is named. No other one may be."""
+            """Write once and return whether the component is reported. No other component may be."""
             plant.write()
-            time.sleep(1)  # the pace of the load
+            time.sleep(1)  # limits the write rate
             findings = plant.findings()
             assert findings.keys() <= {component}, findings
             return bool(findings)
@@ -38,13 +40,13 @@ def test_cell(tmp_path: Path, component: str, fault: Fault) -> None:
         until(
             lambda: not (plant.findings() or plant.missing()), lambda: f"{plant.findings()} {plant.missing()}"
         )
-        assert without_row(one["id"] for one in plant.components()) == []
+        assert without_row(item["id"] for item in plant.components()) == []
         with plant.blocked(component, fault):
             until(write_and_check, f"{component} is named", within_s=outcome.within_s)
             for _ in range(HOLD_WRITES):
                 assert write_and_check()
             result = gateway("status", "--json", "--url", "http://{}:{}".format(*plant.observer.http))
-            states = {one["id"]: one["state"] for one in json.loads(result.stdout)["components"]}
+            states = {item["id"]: item["state"] for item in json.loads(result.stdout)["components"]}
             assert (result.returncode, states[component] in {"degraded", "down"}) == (1, True)
         until(lambda: not plant.findings(), lambda: f"no finding: {plant.findings()}", within_s=RECOVERY_S)
         until(lambda: not plant.missing(), lambda: f"arrival of {plant.missing()}", within_s=RECOVERY_S)

@@ -1,4 +1,4 @@
-"""`script/package`, as tests run it."""
+"""Helpers that run `script/package` for the tests."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).parents[2]
-ONE_TIME: Final = "1790000000"  # so that a commit between two builds does not date them differently
+ONE_TIME: Final = "1790000000"  # fixed, so that a commit between two builds does not change their timestamps
 
 
 def build(output: Path, *options: str) -> Path:
-    """Returns the folder `output`."""
+    """Run `script/package` and return the folder `output`."""
     command = [ROOT / "script/package", "--output", output, *options]
     subprocess.run(command, env=os.environ | {"SOURCE_DATE_EPOCH": ONE_TIME}, check=True)
     return output
 
 
 def the(folder: Path, pattern: str) -> Path:
-    """The only file that matches."""
-    (found,) = folder.glob(pattern)
-    return found
+    """Return the only file in `folder` that matches `pattern`."""
+    (path,) = folder.glob(pattern)
+    return path

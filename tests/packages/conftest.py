@@ -1,4 +1,4 @@
-"""Built files, once for all long tests."""
+"""Package files that are built once and shared by all long tests."""
 
 from __future__ import annotations
 

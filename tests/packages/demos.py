@@ -1,4 +1,6 @@
-"""What every way of installing must be able to do: the small demo and the plant, with the embedded broker."""
+"""Checks that every installation method must pass: the small demo and the plant demo, with the embedded
+broker.
+"""
 
 from __future__ import annotations
 
@@ -8,25 +10,30 @@ from collections.abc import Callable
 from tests.patience import slowness
 
 Gateway = Callable[..., str]
-"""Runs the installed command with these words, and returns what it said. Raises if it fails."""
+"""Runs the installed command with the given arguments and returns its output. Raises if it fails."""
 
 
 def _lasting(seconds: int) -> str:
-    """Longer on a slow machine. The time begins once everything has started."""
+    """Return a value for `--for`, scaled up on a slow machine.
+
+    The duration counts from the end of start-up.
+    """
     return f"{seconds * min(slowness(), 6):.0f}s"
 
 
 def runs_the_demo(gateway: Gateway) -> str:
-    """Returns the fact that shows it."""
-    said = gateway("demo", "--broker", "iotcore", "--for", _lasting(5))
-    found = re.search(r"(?s)demo ended.*\n  tags +([1-9]\d* arrived at the broker).* 0 gaps.*verified", said)
-    assert found, said
-    return found[1]
+    """Run the small demo and return the part of its summary that shows success."""
+    output = gateway("demo", "--broker", "iotcore", "--for", _lasting(5))
+    match = re.search(
+        r"(?s)demo ended.*\n  tags +([1-9]\d* arrived at the broker).* 0 gaps.*verified", output
+    )
+    assert match, output
+    return match[1]
 
 
 def runs_the_plant(gateway: Gateway) -> str:
-    """Returns the fact that shows it."""
-    said = gateway("demo", "plant", "--broker", "iotcore", "--for", _lasting(10))
-    found = re.findall(r"(?m)^  (values|documents) +([1-9].*?) right, 0 wrong, 0 missing", said)
-    assert len(found) == 2, said
-    return ", ".join(f"{count} {what} right" for what, count in found)
+    """Run the plant demo and return the part of its summary that shows success."""
+    output = gateway("demo", "plant", "--broker", "iotcore", "--for", _lasting(10))
+    counts = re.findall(r"(?m)^  (values|documents) +([1-9].*?) right, 0 wrong, 0 missing", output)
+    assert len(counts) == 2, output
+    return ", ".join(f"{count} {kind} right" for kind, count in counts)

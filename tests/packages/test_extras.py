@@ -1,4 +1,4 @@
-"""Extras: what needs a missing one says how to install it, and the lists of them agree."""
+"""Extras: a feature that needs a missing extra explains how to install it, and all lists of extras agree."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ NEEDS = [  # a module, and a configuration that needs it
 
 
 def uninstall(monkeypatch: pytest.MonkeyPatch, *modules: str) -> None:
-    """As if these had never been there, with what is below them."""
-    for name in [name for name in sys.modules if name.startswith(tuple(f"{one}." for one in modules))]:
+    """Simulate that `modules` and their submodules are not installed."""
+    for name in [name for name in sys.modules if name.startswith(tuple(f"{module}." for module in modules))]:
         monkeypatch.delitem(sys.modules, name)
     for module in modules:
         monkeypatch.setitem(sys.modules, module, None)
@@ -43,11 +43,11 @@ def uninstall(monkeypatch: pytest.MonkeyPatch, *modules: str) -> None:
 
 @pytest.fixture
 def gateway(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], tmp_path: Path):
-    """Runs the command in an empty directory, and returns its exit code and all that it said."""
+    """A function that runs the command in an empty directory and returns its exit code and output."""
 
-    def run(*words: str) -> tuple[int, str]:
+    def run(*args: str) -> tuple[int, str]:
         monkeypatch.chdir(tmp_path)
-        monkeypatch.setattr(sys, "argv", ["gateway", *words])
+        monkeypatch.setattr(sys, "argv", ["gateway", *args])
         monkeypatch.setattr("logging.lastResort", None)  # the command sets its own
         with pytest.raises(SystemExit) as ended:
             main()
@@ -57,22 +57,22 @@ def gateway(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str],
 
 
 @pytest.mark.parametrize(("module", "text"), NEEDS, ids=[module for module, _ in NEEDS])
-def test_a_configuration_is_told_which_extra_it_needs(module, text, gateway, tmp_path, monkeypatch):
+def test_check_names_the_extra_that_a_configuration_needs(module, text, gateway, tmp_path, monkeypatch):
     package, extra = LIBRARIES[module]
     (tmp_path / "gateway.yaml").write_text(f"version: 1\ngateway: {{name: gw1}}\n{text}\n")
     uninstall(monkeypatch, module)
-    _, said = gateway("check", ".")
+    _, output = gateway("check", ".")
     assert re.search(
-        rf"gateway.yaml:\d+:\d+: found no package {package}, expected the extra {extra}: pip ", said
+        rf"gateway.yaml:\d+:\d+: found no package {package}, expected the extra {extra}: pip ", output
     )
-    assert f"install 'edge-gateway[{extra}]'" in said
+    assert f"install 'edge-gateway[{extra}]'" in output
 
 
 @pytest.mark.parametrize(
     ("module", "words"),
     [("pydicom", "dicom conformance"), ("grpc", "storage"), ("tuf", "fleet init repository")],
 )
-def test_a_command_is_told_which_extra_it_needs(module, words, gateway, monkeypatch):
+def test_command_names_the_extra_that_it_needs(module, words, gateway, monkeypatch):
     monkeypatch.delitem(sys.modules, "drivers.dicom.tools.conformance", raising=False)
     uninstall(monkeypatch, module)
     package, extra = LIBRARIES[module]
@@ -85,13 +85,13 @@ def test_other_missing_modules_are_not_blamed_on_an_extra(module):
     assert what_to_install(module, LIBRARIES) is None
 
 
-def test_the_debian_package_is_not_told_to_use_pip(tmp_path, monkeypatch):
+def test_debian_installation_gets_no_pip_advice(tmp_path, monkeypatch):
     (tmp_path / "launcher.py").touch()
     monkeypatch.setattr(sys, "prefix", str(tmp_path))
-    assert how_to_install("s7", "can").startswith("install a Debian package that has s7,can ")
+    assert how_to_install("s7", "can").startswith("install a Debian package that was built with s7,can ")
 
 
-def test_the_table_of_libraries_is_that_of_the_project():
+def test_library_table_matches_pyproject():
     always = {Requirement(need).name for need in PROJECT["dependencies"]}
     declared = {(Requirement(need).name, extra) for extra, needs in EXTRAS.items() for need in needs}
     assert set(LIBRARIES.values()) == {(name, extra) for name, extra in declared if name not in always}
@@ -99,7 +99,7 @@ def test_the_table_of_libraries_is_that_of_the_project():
         assert f"\n{module}/" in "\n" + distribution(package).read_text("RECORD"), module
 
 
-def test_all_has_every_extra_and_the_manual_lists_them():
+def test_extra_all_includes_every_extra_and_the_manual_lists_them():
     (everything,) = PROJECT["optional-dependencies"]["all"]
     assert Requirement(everything).extras == set(EXTRAS)
     assert re.findall(r"(?m)^\| extra `(\w+)`", (ROOT / "docs/appliance.md").read_text()) == list(EXTRAS)

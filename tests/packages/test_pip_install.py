@@ -1,4 +1,6 @@
-"""The wheel, the sdist and a git address: each in an empty environment, with libraries that pip chooses."""
+"""Install from the wheel, the sdist and a git URL, each into an empty environment with dependencies resolved
+by pip.
+"""
 
 from __future__ import annotations
 
@@ -21,23 +23,23 @@ pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(600)]
 
 
 class Environment:
-    """A virtual environment with nothing in it, and an empty directory in which its commands run."""
+    """An empty virtual environment, and an empty directory in which its commands run."""
 
-    def __init__(self, home: Path) -> None:
-        self.programs = home / "venv/bin"
-        self._directory = home / "empty"
+    def __init__(self, base_dir: Path) -> None:
+        self.programs = base_dir / "venv/bin"
+        self._directory = base_dir / "empty"
         self._directory.mkdir()
-        venv.create(home / "venv", symlinks=True)
+        venv.create(base_dir / "venv", symlinks=True)
 
-    def pip(self, *words: str) -> None:
-        """Modules are compiled when they are first used: most of them never are."""
-        self._run(sys.executable, "-m", "pip", *words, "--quiet", "--no-compile")
+    def pip(self, *args: str) -> None:
+        """Run pip without byte-compiling, because most installed modules are never imported."""
+        self._run(sys.executable, "-m", "pip", *args, "--quiet", "--no-compile")
 
     def install(self, requirement: str) -> None:
         self.pip("--python", str(self.programs / "python"), "install", requirement)
 
-    def gateway(self, *words: str, code: int = 0) -> str:
-        return self._run(str(self.programs / "gateway"), *words, code=code)
+    def gateway(self, *args: str, code: int = 0) -> str:
+        return self._run(str(self.programs / "gateway"), *args, code=code)
 
     def _run(self, *command: str, code: int = 0) -> str:
         variables = {key: value for key, value in os.environ.items() if not key.startswith("PYTHON")}
@@ -48,13 +50,13 @@ class Environment:
         return done.stdout + done.stderr
 
 
-def test_the_wheel_runs_the_demo_alone_and_the_plant_after_its_own_advice(python_files, tmp_path):
+def test_wheel_runs_demo_and_runs_plant_after_installing_suggested_extras(python_files, tmp_path):
     environment = Environment(tmp_path)
     environment.install(str(the(python_files, "*.whl")))
     runs_the_demo(environment.gateway)
-    refusal = environment.gateway("demo", "plant", code=1)
-    advice = re.search(r": pip (--python .+)", refusal)
-    assert advice, refusal
+    error_output = environment.gateway("demo", "plant", code=1)
+    advice = re.search(r": pip (--python .+)", error_output)
+    assert advice, error_output
     environment.pip(*shlex.split(advice[1]))
     runs_the_plant(environment.gateway)
 
@@ -63,21 +65,21 @@ def test_the_sdist_has_nothing_that_git_ignores(python_files):
     with tarfile.open(the(python_files, "*.tar.gz")) as sdist:
         names = "\n".join(name.partition("/")[2] for name in sdist.getnames())
     command = ["git", "-C", ROOT, "check-ignore", "--stdin"]
-    asked = subprocess.run(command, input=names, capture_output=True, text=True, check=False)
-    assert (asked.returncode, asked.stdout) == (1, "")
+    result = subprocess.run(command, input=names, capture_output=True, text=True, check=False)
+    assert (result.returncode, result.stdout) == (1, "")
 
 
-def test_the_sdist_runs_both(python_files, tmp_path):
+def test_sdist_runs_both_demos(python_files, tmp_path):
     environment = Environment(tmp_path)
     environment.install(f"{the(python_files, '*.tar.gz')}[all]")
     runs_the_demo(environment.gateway)
     runs_the_plant(environment.gateway)
 
 
-def test_the_last_commit_runs_both_from_git(tmp_path):
+def test_install_from_git_runs_both_demos(tmp_path):
     environment = Environment(tmp_path)
     environment.install(
         f"edge-gateway[all] @ git+file://localhost{quote(str(ROOT))}"
-    )  # older pip wants a host
+    )  # older versions of pip require a host
     runs_the_demo(environment.gateway)
     runs_the_plant(environment.gateway)

@@ -36,13 +36,13 @@ def report(names: list[str], state: Path) -> int:
     findings = []
     for name in names:
         folder = state / name
-        totals, found = read_totals(folder), sorted(folder.glob("findings/*.input"))
+        totals, inputs = read_totals(folder), sorted(folder.glob("findings/*.input"))
         edges = (folder / "edges").read_text() if (folder / "edges").exists() else "-"
         print(
             f"{name:16}{totals['cpu_s'] / 60:12.1f}{totals['executions']:14,}{edges:>8}"
-            f"{len(list(folder.glob('corpus/*'))):8}{len(found):10}"
+            f"{len(list(folder.glob('corpus/*'))):8}{len(inputs):10}"
         )
-        findings += found
+        findings += inputs
     for path in findings:
         print(path)
     return len(findings)

@@ -1,7 +1,8 @@
-"""For the `cluster` target: a group in memory elects a leader and commits, while one member sends an input.
+"""For the `cluster` target: an in-memory group elects a leader and commits, while one member sends a fuzzed
+input.
 
-The first byte of an input is the number of messages that are delivered before it. Its pieces then take the
-place of the next message, or are edits to it. Under PBFT their sender has valid keys.
+The first byte of an input is the number of messages that are delivered before it. Its chunks then replace the
+next message, or are edits to it. Under PBFT their sender has valid keys.
 """
 
 from __future__ import annotations
@@ -32,8 +33,8 @@ class _Keys(ToyKeys):
 
     liar = 0
 
-    def is_signature(self, who: int, body: bytes, signature: bytes) -> bool:
-        return who == self.liar or super().is_signature(who, body, signature)
+    def is_signature(self, signer: int, body: bytes, signature: bytes) -> bool:
+        return signer == self.liar or super().is_signature(signer, body, signature)
 
 
 def _algorithm(name: str, keys: _Keys) -> Algorithm:
@@ -43,7 +44,10 @@ def _algorithm(name: str, keys: _Keys) -> Algorithm:
 
 
 class Group:
-    """Members whose disks write at once. Time passes only while no message waits."""
+    """A group of members whose disk writes complete immediately.
+
+    Time advances only while no message is pending.
+    """
 
     def __init__(self, name: str) -> None:
         members = Members((1, 2, 3, 4) if name == "pbft" else (1, 2, 3))
@@ -51,14 +55,14 @@ class Group:
         algorithms = {node: _algorithm(name, keys) for node, keys in self.keys.items()}
         self.decode, self.encode = algorithms[1].decode, algorithms[1].encode
         self.cores = {
-            node: each.start(node, each.fold(members), seed=node, now_ns=0)
-            for node, each in algorithms.items()
+            node: algorithm.start(node, algorithm.fold(members), seed=node, now_ns=0)
+            for node, algorithm in algorithms.items()
         }
         self.waiting: deque[tuple[int, int, Any]] = deque()
         self.now_ns = self._turn = 0
 
     def next_message(self) -> tuple[int, int, Any] | None:
-        """Return sender, receiver and message, or None if the group has become silent."""
+        """Return the next (sender, receiver, message), or None if the group has become idle."""
         for _ in range(20):
             if self.waiting:
                 return self.waiting.popleft()
@@ -71,8 +75,8 @@ class Group:
 
     def run(self, count: int) -> None:
         for _ in range(count):
-            if found := self.next_message():
-                self.deliver(*found)
+            if delivery := self.next_message():
+                self.deliver(*delivery)
 
     def _act(self) -> None:
         """Make the next request of the scenario, or let the next timer expire."""
@@ -109,14 +113,14 @@ def consensus(name: str, data: bytes, *, is_edit: bool = False) -> None:
     """Run one input."""
     group = Group(name)
     group.run(int.from_bytes(data[:1]) % MESSAGES_MAX)
-    found = group.next_message()
-    assert found is not None
-    sender, to, original = found
+    delivery = group.next_message()
+    assert delivery is not None
+    sender, to, original = delivery
     body = original.body if name == "pbft" else group.encode(original)
     for keys in group.keys.values():
         keys.liar = sender
-    for piece in [edited(body, edits) for edits in pieces(data[1:])] if is_edit else pieces(data[1:]):
-        sealed = group.encode(Sealed(piece, group.keys[sender].code(to, piece))) if name == "pbft" else piece
+    for chunk in [edited(body, edits) for edits in pieces(data[1:])] if is_edit else pieces(data[1:]):
+        sealed = group.encode(Sealed(chunk, group.keys[sender].code(to, chunk))) if name == "pbft" else chunk
         try:
             message = group.decode(sealed)
         except DECODE_ERRORS:
@@ -129,9 +133,9 @@ def consensus_seeds(name: str) -> list[bytes]:
     """Return the first message of each type and size class in an undisturbed run."""
     group, seeds = Group(name), dict[object, bytes]()
     for number in range(MESSAGES_MAX):
-        found = group.next_message()
-        assert found is not None
-        body = found[2].body if name == "pbft" else group.encode(found[2])
+        delivery = group.next_message()
+        assert delivery is not None
+        body = delivery[2].body if name == "pbft" else group.encode(delivery[2])
         seeds.setdefault((body[:2], len(body) // 8), bytes([number]) + body)
-        group.deliver(*found)
+        group.deliver(*delivery)
     return list(seeds.values())

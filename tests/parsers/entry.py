@@ -1,7 +1,7 @@
-"""What a fuzz target consists of. Nothing here needs atheris.
+"""The building blocks of a fuzz target. This module does not need atheris.
 
-A target is a module in `targets/` with `COVERS`, the packages and modules that it fuzzes, and `ENTRIES`.
-The first byte of an input selects the entry. Append new entries, so that a stored corpus stays useful.
+A target is a module in `targets/` with `COVERS`, the packages and modules that it fuzzes, and `ENTRIES`. The
+first byte of an input selects the entry. Append new entries, so that a stored corpus stays useful.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ EXTREMES = (-1, 1 << 31, 1 << 32, (1 << 63) - 1, (1 << 64) - 1)
 
 
 class Entry(NamedTuple):
-    """One way into a parser: a function, valid inputs for it, and the errors that it documents."""
+    """An entry point of a parser: a function, valid inputs for it, and the errors that it documents."""
 
     parse: Callable[[bytes], object]
     seeds: Sequence[bytes]
@@ -56,7 +56,7 @@ def feed(entries: Sequence[Entry], data: bytes) -> None:
 
 def pieces(data: bytes) -> list[bytes]:
     """Split an input into reads or frames. The fuzzer moves the boundaries by moving `SEPARATOR`."""
-    return [piece for piece in data.split(SEPARATOR, PIECES_MAX) if piece]
+    return [chunk for chunk in data.split(SEPARATOR, PIECES_MAX) if chunk]
 
 
 def joined(parts: Iterable[bytes]) -> bytes:
@@ -70,9 +70,9 @@ def edited(message: bytes, edits: bytes) -> bytes:
     Unlike most changes to the bytes of a message, this gives one that can be decoded.
     """
     root = msgspec.msgpack.decode(message)
-    places = list(_scalars(root))
-    for place, choice in zip(edits[::2], edits[1::2], strict=False) if places else ():
-        array, index = places[place % len(places)]
+    positions = list(_scalars(root))
+    for selector, choice in zip(edits[::2], edits[1::2], strict=False) if positions else ():
+        array, index = positions[selector % len(positions)]
         match array[index]:
             case bool():
                 array[index] = bool(choice & 1)

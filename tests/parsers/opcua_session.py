@@ -51,15 +51,17 @@ def _make_server(folder: Path, *, launch: Any, clock: Any, **_: Any) -> Any:
 
 
 def services(data: bytes) -> None:
-    """Send each piece to a new server, with the token of a session that has a subscription."""
+    """Send each chunk to a new server, with the token of a session that has a subscription."""
     with tempfile.TemporaryDirectory() as folder, raising_logged_errors():
         server = AttachedServer(Path(folder), make=_make_server)
         client = server.connect()
         assert not isinstance(client.log_in(), int)
-        own = client.ask(structures.CreateSubscriptionRequest(publishing_enabled=True)).subscription_id
-        for piece in pieces(data):
-            message_words("received", piece, "client", "")
-            client.say(client.client.ask_raw(_in_session(piece, client.client.token, own)))
+        subscription_id = client.ask(
+            structures.CreateSubscriptionRequest(publishing_enabled=True)
+        ).subscription_id
+        for chunk in pieces(data):
+            message_words("received", chunk, "client", "")
+            client.say(client.client.ask_raw(_in_session(chunk, client.client.token, subscription_id)))
         client.say(client.client.ask(structures.PublishRequest()))
         if server.tasks:
             server.finish()
@@ -79,7 +81,7 @@ def _in_session(body: bytes, token: NodeId, subscription_id: int) -> bytes:
     if getattr(request, "subscription_id", None) == OWN_SUBSCRIPTION:
         request.subscription_id = subscription_id
     if ids := getattr(request, "subscription_ids", None):
-        request.subscription_ids = [subscription_id if each == OWN_SUBSCRIPTION else each for each in ids]
+        request.subscription_ids = [subscription_id if id_ == OWN_SUBSCRIPTION else id_ for id_ in ids]
     return structures.encode(request)
 
 
@@ -121,7 +123,9 @@ def data_value(data: bytes) -> None:
 def data_value_seeds() -> list[bytes]:
     """Return a scalar and an array of each built-in type, and some standard structures."""
     names = {name.upper(): name for name in ua.VariantType.__members__}
-    variants = [Variant(BuiltInType.EXTENSION_OBJECT, each) for each in values_of("ExtensionObject", 0)]
+    variants = [
+        Variant(BuiltInType.EXTENSION_OBJECT, extension) for extension in values_of("ExtensionObject", 0)
+    ]
     for kind in list(BuiltInType)[1:]:
         name = names[kind.name.replace("_", "")]
         value = values_of("String" if name == "XmlElement" else name, 3)[-1]
@@ -147,8 +151,8 @@ def _convert_within(part: Any) -> None:
     if isinstance(part, DataValue):
         _convert(part)
     elif isinstance(part, list):
-        for each in part:
-            _convert_within(each)
+        for item in part:
+            _convert_within(item)
     elif isinstance(part, structures.Structure):
         for name in ("results", "notification_message", "notification_data", "monitored_items", "value"):
             _convert_within(getattr(part, name, None))

@@ -1,6 +1,6 @@
 """For the `cluster` target: two sites replicate in virtual time, and an input replaces one of their messages.
 
-The first byte of an input is the number of the request or answer that it replaces or edits.
+The first byte of an input is the number of the request or response that it replaces or edits.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ RULES = [
 AFTER_S = 0.3  # virtual time for the consequences of an input
 
 
-async def _ask(ask: Any, site: str, request: SiteRequest, **options: Any) -> Any:
-    """Refuse an unknown site, as the real lines do."""
+async def _ask(send: Any, site: str, request: SiteRequest, **options: Any) -> Any:
+    """Reject an unknown site, as the real site connections do."""
     if site not in SITES:
         raise SiteSilent(f"there is no site {site}", may_have_happened=False)
-    return await ask(site, request, **options)
+    return await send(site, request, **options)
 
 
 class _Exchange:
@@ -52,8 +52,10 @@ class _Exchange:
     async def run(self) -> None:
         async with Plant(1, partial(parts_with, RULES), names=SITES) as plant:
             for site in plant.sites.values():
-                site.hear = partial(self._hear, site.hear)  # type: ignore[method-assign]  # every message passes here
-                site.ask = partial(_ask, site.ask)  # type: ignore[method-assign]  # an input can name any site
+                # every message passes here
+                site.hear = partial(self._hear, site.hear)  # type: ignore[method-assign]
+                # an input can name any site
+                site.ask = partial(_ask, site.ask)  # type: ignore[method-assign]
             writing = asyncio.create_task(self._write(plant))
             await self._is_over.wait()
             await asyncio.sleep(AFTER_S)
@@ -76,9 +78,9 @@ class _Exchange:
         finally:
             self._is_over.set()
 
-    async def _hear(self, hear: Any, sender: str, request: SiteRequest) -> Any:
+    async def _hear(self, handle: Any, sender: str, request: SiteRequest) -> Any:
         try:
-            return self._pass(await hear(sender, self._pass(request)))
+            return self._pass(await handle(sender, self._pass(request)))
         except GatewayError:
             raise
         except Exception as error:

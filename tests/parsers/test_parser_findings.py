@@ -1,4 +1,4 @@
-"""Regression tests for what the fuzz targets found."""
+"""Regression tests for bugs that the fuzz targets found."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_a_management_frame_with_invalid_utf8_is_a_protocol_error() -> None:
         list(management.FrameReader().receive(frame.replace(b"GET", b"\xffET")))
 
 
-def test_signed_claims_with_invalid_utf8_are_a_wrong_token() -> None:
+def test_signed_claims_with_invalid_utf8_are_an_invalid_token() -> None:
     with pytest.raises(WrongToken, match="lacks"):
         payloads.signed_token(joined([b'{"alg":"EdDSA","typ":"JWT","kid":"k1"}', b'{"iss":"\xff"}']))
 
@@ -72,10 +72,10 @@ def test_a_damaged_deflated_data_set_is_a_value_error() -> None:
     assert validate(data).findings
 
 
-def test_a_file_request_without_an_object_is_not_answered() -> None:
+def test_a_file_request_without_an_object_gets_no_response() -> None:
     server = FileServer({}, read=None, fragment_size=2048)
-    asked = objects.decode(bytes.fromhex("46000701"), Function.OPEN_FILE)
-    assert asyncio.run(server.answer(Function.OPEN_FILE, asked)) is None
+    request_objects = objects.decode(bytes.fromhex("46000701"), Function.OPEN_FILE)
+    assert asyncio.run(server.answer(Function.OPEN_FILE, request_objects)) is None
 
 
 @pytest.mark.parametrize("type_id", [120, 121, 123])
@@ -92,7 +92,7 @@ def test_the_fhir_server_ignores_bytes_after_its_last_response() -> None:
     assert session.receive(b"more", 0) == []
 
 
-def test_a_write_of_zero_times_is_refused(tmp_path: Path) -> None:
+def test_a_time_write_without_a_time_object_is_rejected(tmp_path: Path) -> None:
     async def work(_site: OutstationSite, centre: Centre) -> None:
         no_time = objects.decode(bytes.fromhex("32010700"), Function.WRITE)
         assert (await centre.ask(Request(function=Function.WRITE, objects=tuple(no_time)))).refusal
@@ -100,18 +100,18 @@ def test_a_write_of_zero_times_is_refused(tmp_path: Path) -> None:
     served(tmp_path, work)
 
 
-def test_a_null_command_of_an_unknown_datatype_is_refused() -> None:
+def test_a_null_command_of_an_unknown_datatype_is_rejected() -> None:
     payload = encode_payload(Payload(metrics=[Metric(name="t", datatype=35, is_null=True)]))
-    (refused,) = read_commands(payload, lambda _: sparkplug.POINTS[0])
-    assert "no value (datatype 35)" in refused.reason
+    (rejection,) = read_commands(payload, lambda _: sparkplug.POINTS[0])
+    assert "no value (datatype 35)" in rejection.reason
 
 
-def test_an_hl7_header_that_ends_after_msh_is_refused() -> None:
+def test_an_hl7_header_that_ends_after_msh_is_rejected() -> None:
     with pytest.raises(ValueError, match="no delimiters"):
         hl7.message(b"MSH\n||^~\\&")
 
 
-def test_a_refused_head_request_is_not_answered_with_a_body() -> None:
+def test_response_to_a_rejected_head_request_has_no_body() -> None:
     """h11 raises if a response to HEAD has a body."""
     asyncio.run(
         http.status_api(b"HEAD / HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n")
@@ -124,7 +124,7 @@ def test_dnp3_objects_with_fewer_columns_than_fields_are_described() -> None:
     )
 
 
-def test_deeply_nested_json_from_a_fleet_server_is_refused() -> None:
+def test_deeply_nested_json_from_a_fleet_server_is_rejected() -> None:
     nested = b"[" * 4000 + b"]" * 4000
     with pytest.raises(SourceUnavailable):
         fleet.orders(b'{"unknown":%s}' % nested)
@@ -138,14 +138,14 @@ def test_deeply_nested_json_from_a_fleet_server_is_refused() -> None:
 @pytest.mark.parametrize("kind", [Kind.MEMBERS, Kind.TRUNCATE, -1, 2**63 - 1])
 def test_an_entry_of_unknown_kind_or_with_unreadable_members_is_dropped(name: str, kind: int) -> None:
     group = Group(name)
-    while (found := group.next_message()) and not getattr(found[2], "entries", ()):
-        group.deliver(*found)
-    assert found is not None
-    sender, to, message = found
+    while (delivery := group.next_message()) and not getattr(delivery[2], "entries", ()):
+        group.deliver(*delivery)
+    assert delivery is not None
+    sender, to, message = delivery
     entry = msgspec.structs.replace(message.entries[0], kind=kind, data=b"\1")
     group.cores[to].step(sender, msgspec.structs.replace(message, entries=(entry,)), group.now_ns)
     assert group.cores[to].ready(group.now_ns) is None
-    group.deliver(*found)
+    group.deliver(*delivery)
     group.run(60)
     assert group.cores[to].audit().committed
 

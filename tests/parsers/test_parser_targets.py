@@ -69,5 +69,5 @@ run.execute(bytes([1]))
 @pytest.mark.long
 def test_endless_loops_and_large_allocations_are_findings(tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-c", LIMITS, str(tmp_path)], cwd=ROOT, check=True)
-    found = sorted(path.stem for path in tmp_path.glob("findings/*.input"))
-    assert found == ["LargeAllocation-entry1", "SlowInput-entry0"]
+    findings = sorted(path.stem for path in tmp_path.glob("findings/*.input"))
+    assert findings == ["LargeAllocation-entry1", "SlowInput-entry0"]

@@ -1,6 +1,6 @@
 """Fuzz one target in this process: `python -m tests.parsers.worker NAME FOLDER CPU_SECONDS`.
 
-A finding does not end the run. The shortest input for each exception type and place is saved in
+A finding does not end the run. The shortest input for each exception type and source location is saved in
 `FOLDER/findings`. All limits are in CPU time, so a busy machine causes no findings.
 """
 
@@ -80,12 +80,12 @@ class Run:
         (self._folder / "totals.new").replace(self._folder / "totals.json")
 
     def _record(self, data: bytes, error: BaseException) -> None:
-        place = f"entry{data[0] % len(self._entries)}"
+        location = f"entry{data[0] % len(self._entries)}"
         if not isinstance(error, SlowInput | RecursionError):  # these end at arbitrary lines
             for frame, line in traceback.walk_tb(error.__traceback__):
                 if frame.f_globals.get("__name__", "").startswith(OWN_PACKAGES):
-                    place = f"{frame.f_globals['__name__']}-{line}"
-        path = self._folder / "findings" / f"{type(error).__name__}-{place}.input"
+                    location = f"{frame.f_globals['__name__']}-{line}"
+        path = self._folder / "findings" / f"{type(error).__name__}-{location}.input"
         if not path.exists() or len(data) < path.stat().st_size:
             path.parent.mkdir(exist_ok=True)
             path.write_bytes(data)

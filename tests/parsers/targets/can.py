@@ -19,7 +19,7 @@ VALUE = b"Pump drive, second floor"
 
 
 def _frames(data: bytes) -> list[bytes]:
-    return [piece[:8] for piece in pieces(data)]
+    return [chunk[:8] for chunk in pieces(data)]
 
 
 def _sdo_server() -> SdoServer:
@@ -35,12 +35,12 @@ def _sdo_clients() -> tuple[SdoClient, SdoClient]:
 
 def _sdo_transfers() -> Iterator[bytes]:
     for client in _sdo_clients():
-        server, asked, answers = _sdo_server(), [], []
+        server, requests, responses = _sdo_server(), [], []
         while frames := client.to_send():
-            asked.append(frames[0])
-            answers.append(server.receive(frames[0]) or b"")
-            client.receive(answers[-1], 0)
-        yield from (joined(asked), joined(answers))
+            requests.append(frames[0])
+            responses.append(server.receive(frames[0]) or b"")
+            client.receive(responses[-1], 0)
+        yield from (joined(requests), joined(responses))
 
 
 def canopen(data: bytes) -> None:
@@ -56,13 +56,13 @@ def canopen(data: bytes) -> None:
 
 
 def j1939(data: bytes) -> None:
-    """Each piece is an identifier and a frame. A transfer of ours to address 2 is under way."""
+    """Feed chunks of an identifier and a frame, while an outgoing transfer to address 2 is in progress."""
     transport, now_ns = Transport(), 0
     transport.set_address(1)
     transport.send(0xEF00, VALUE, destination=2, now_ns=0)
-    for piece in pieces(data):
+    for chunk in pieces(data):
         now_ns += 100_000_000
-        transport.receive(split(int.from_bytes(piece[:4]) & 0x1FFF_FFFF), piece[4:12], now_ns, now_ns)
+        transport.receive(split(int.from_bytes(chunk[:4]) & 0x1FFF_FFFF), chunk[4:12], now_ns, now_ns)
         if (deadline_ns := transport.deadline_ns()) is not None and deadline_ns <= now_ns:
             transport.on_deadline(now_ns)
         transport.to_send()
@@ -83,7 +83,7 @@ TRANSFERS = (
 )
 ENTRIES = [
     Entry(canopen, list(_sdo_transfers())),
-    Entry(j1939, [joined(map(bytes.fromhex, one.split())) for one in TRANSFERS]),
+    Entry(j1939, [joined(map(bytes.fromhex, transfer.split())) for transfer in TRANSFERS]),
     Entry(fast_packets, [joined([b"\x20\x09abcdef", b"\x21ghi\xff\xff\xff\xff"])]),
     Entry(
         trouble_codes.parse, [trouble_codes.encode([trouble_codes.TroubleCode(spn=100, fmi=1, count=2)] * 2)]

@@ -55,8 +55,8 @@ def _site() -> line_session.LineSession:
 
 def site(data: bytes) -> None:
     session = _site()
-    for piece in pieces(data):
-        session.receive(piece, 0)
+    for chunk in pieces(data):
+        session.receive(chunk, 0)
         session.to_send(0)
     session.lost(0)
 
@@ -80,8 +80,8 @@ def site_changes(data: bytes) -> None:
 
 def own_process(data: bytes) -> None:
     reader = management.FrameReader()
-    for piece in pieces(data):
-        list(reader.receive(piece))
+    for chunk in pieces(data):
+        list(reader.receive(chunk))
 
 
 def _handling(run: Callable[..., object], seeds: list[bytes], *errors: type[Exception]) -> list[Entry]:
@@ -91,7 +91,10 @@ def _handling(run: Callable[..., object], seeds: list[bytes], *errors: type[Exce
 
 
 def _group(name: str) -> list[Entry]:
-    """Only PBFT tolerates a member that lies. The others stop rather than store a contradiction."""
+    """Return the entries for one algorithm.
+
+    Only PBFT tolerates a Byzantine member; the others stop rather than store a contradiction.
+    """
     errors = () if name == "pbft" else (InvariantError,)
     return _handling(partial(consensus, name), consensus_seeds(name), *errors)
 
@@ -115,7 +118,7 @@ ENTRIES = [
     ),
     Entry(request, [commands.encode_request(commands.Request(id=1, operation=CHANGE))], DECODE_ERRORS),
     Entry(site, [joined(_site().to_send(0))], (RemoteProtocolError,)),
-    Entry(site_changes, [encode_units([], is_compressed=one) for one in (False, True)]),
+    Entry(site_changes, [encode_units([], is_compressed=is_compressed) for is_compressed in (False, True)]),
     Entry(
         own_process,
         [management.frame_of(management.Ask(number=1, method="GET", path="/"))],

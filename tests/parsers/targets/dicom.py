@@ -42,10 +42,10 @@ FILES = [
 
 
 def data_set(data: bytes) -> None:
-    found = dataset.read(START + data)
-    for tag in found.elements:
-        found.values(tag)
-    KIND.title(found)
+    parsed = dataset.read(START + data)
+    for tag in parsed.elements:
+        parsed.values(tag)
+    KIND.title(parsed)
 
 
 def name_match(data: bytes) -> None:

@@ -47,10 +47,10 @@ def master(*, is_secure: bool) -> MasterSession:
     return SecureMasterSession(7, USER, REPEATABLE) if is_secure else MasterSession()
 
 
-def _recorded(way: str, *, is_secure: bool) -> list[bytes]:
+def _recorded(wanted_direction: str, *, is_secure: bool) -> list[bytes]:
     pair = Pair(master(is_secure=is_secure), outstation(is_secure=is_secure))
     pair.ask(*ASKED)
-    return [octets for direction, octets in pair.wire if direction == way]
+    return [octets for direction, octets in pair.wire if direction == wanted_direction]
 
 
 def application(make: Callable[..., Any], data: bytes, *, is_secure: bool) -> None:
@@ -63,15 +63,15 @@ def application(make: Callable[..., Any], data: bytes, *, is_secure: bool) -> No
 
 
 def channel(data: bytes) -> None:
-    one = Channel()
-    one.join(outstation(is_secure=False), local=10, remote=1, now_ns=0)
-    one.connected(0)
-    drive(one, pieces(data))
+    link_channel = Channel()
+    link_channel.join(outstation(is_secure=False), local=10, remote=1, now_ns=0)
+    link_channel.connected(0)
+    drive(link_channel, pieces(data))
 
 
 def link_frames(data: bytes) -> None:
-    """Add the checksums, which the fuzzer cannot guess. Each piece is a control octet and user data."""
-    frames = [link.Frame(piece[0], 10, 1, piece[1:251]) for piece in pieces(data)]
+    """Add the checksums, which the fuzzer cannot guess. Each chunk is a control octet and user data."""
+    frames = [link.Frame(chunk[0], 10, 1, chunk[1:251]) for chunk in pieces(data)]
     for frame in frames:
         describe_frame(frame)
     channel(b"".join(map(link.encode, frames)))
@@ -79,12 +79,12 @@ def link_frames(data: bytes) -> None:
 
 def object_headers(data: bytes) -> None:
     describe_fragment(data)
-    for found in objects.decode(data[4:], Function.RESPONSE):
-        found.times_ms()
+    for header in objects.decode(data[4:], Function.RESPONSE):
+        header.times_ms()
 
 
 def free_format(data: bytes) -> None:
-    """The first byte is the variation."""
+    """Parse free-format objects. The first byte is the variation."""
     if data:
         for parse in (
             partial(files.decode, data[0]),
@@ -107,19 +107,21 @@ def _responses() -> Iterator[bytes]:
                 break
 
 
-SEGMENTS = [transport.segments(one, 0)[0] for one in _recorded(">", is_secure=False)]
+SEGMENTS = [transport.segments(fragment, 0)[0] for fragment in _recorded(">", is_secure=False)]
 ENTRIES = [
     *(
         Entry(
             partial(application, make, is_secure=is_secure),
-            [joined(_recorded(way, is_secure=is_secure)), *_recorded(way, is_secure=is_secure)],
+            [joined(_recorded(direction, is_secure=is_secure)), *_recorded(direction, is_secure=is_secure)],
         )
-        for make, way in ((outstation, ">"), (master, "<"))
+        for make, direction in ((outstation, ">"), (master, "<"))
         for is_secure in (False, True)
     ),
     Entry(channel, link.encode_all(0xC4, 10, 1, SEGMENTS), (RemoteProtocolError,)),
     Entry(
-        link_frames, [joined([b"\xc0", b"\xf3" + one, b"\xc9"]) for one in SEGMENTS], (RemoteProtocolError,)
+        link_frames,
+        [joined([b"\xc0", b"\xf3" + segment, b"\xc9"]) for segment in SEGMENTS],
+        (RemoteProtocolError,),
     ),
     Entry(object_headers, list(_responses()), (RemoteProtocolError,)),
     Entry(

@@ -36,7 +36,7 @@ def search(type_: str, data: bytes) -> None:
 ENTRIES = [
     Entry(
         lambda data: read_xml(data, DEFINITIONS),
-        [write_xml(read_json(one), DEFINITIONS) for one in RESOURCES],
+        [write_xml(read_json(resource), DEFINITIONS) for resource in RESOURCES],
         (UnreadableResource,),
     ),
     Entry(

@@ -78,17 +78,17 @@ def _source(data: bytes) -> Any:
 
 def requests(data: bytes) -> None:
     session = FleetSession(1000)
-    for piece in filter(None, pieces(data)):
-        session.receive(piece)
+    for chunk in filter(None, pieces(data)):
+        session.receive(chunk)
         while not session.is_over and session.next_request():
             session.respond(204, ())
 
 
 def reports(data: bytes) -> None:
-    """The server must also be able to show the reports, and to load what it stored of them."""
+    """Check in the reports. The server must also be able to display them and to reload its stored state."""
     fleet = CoordinatedFleet(["g1", "g2"], rollout(stages=("1", "all")))
-    for piece in pieces(data):
-        if report := _decoded(piece, Report):
+    for chunk in pieces(data):
+        if report := _decoded(chunk, Report):
             encode(fleet.check_in(report))
             fleet.wait(1000)
     encode(fleet.coordinator.view())
@@ -111,11 +111,11 @@ def _report(gateway: str, phase: Any) -> bytes:
 
 
 def hello(data: bytes) -> None:
-    if found := _decoded(data, Hello):
+    if message := _decoded(data, Hello):
         uninvited: Any = None
-        Pairings(SteppedClock(), check=uninvited, admit=uninvited).hello(found, "127.0.0.1", b"")
-        if found.code == CODE.public_part:
-            ServerSide(CODE, found, b"")
+        Pairings(SteppedClock(), check=uninvited, admit=uninvited).hello(message, "127.0.0.1", b"")
+        if message.code == CODE.public_part:
+            ServerSide(CODE, message, b"")
 
 
 def _gateway() -> GatewaySide:
@@ -127,19 +127,19 @@ SERVER = ServerSide(CODE, HELLO, b"")
 
 
 def proof(data: bytes) -> None:
-    """No stored proof fits a new exchange, so each must be refused."""
+    """Check that each proof is rejected, because no stored proof is valid for a new exchange."""
     try:
-        if found := _decoded(data, Challenge):
-            _gateway().confirm(found, b"")
-        elif found := _decoded(data, Confirmation):
-            SERVER.check(found)
+        if message := _decoded(data, Challenge):
+            _gateway().confirm(message, b"")
+        elif message := _decoded(data, Confirmation):
+            SERVER.check(message)
     except NotProved:
         return
-    assert found is None
+    assert message is None
 
 
 def offers(data: bytes) -> None:
-    """The first piece is the plan of the group, the second each of its manifests."""
+    """Read offers. The first chunk is the group's plan; the second is used for each of its manifests."""
     plan, manifest, *_ = *pieces(data), b"", b""
     signed: Any = SimpleNamespace(
         find=lambda path: SimpleNamespace(path=path, hashes={"sha256": HASH}),
@@ -165,10 +165,10 @@ def orders(data: bytes) -> None:
 
 
 def claims(data: bytes) -> None:
-    known = Claims()
-    for piece in pieces(data):
-        if claim := _decoded(piece, Claim):
-            known.holder(HASH, claim).encode()
+    registry = Claims()
+    for chunk in pieces(data):
+        if claim := _decoded(chunk, Claim):
+            registry.holder(HASH, claim).encode()
 
 
 def metadata(data: bytes) -> None:

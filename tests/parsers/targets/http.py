@@ -47,9 +47,9 @@ async def status_api(data: bytes) -> None:
     )
     try:
         connection.connection_made(wire)
-        for piece in pieces(data):
+        for chunk in pieces(data):
             if not wire.is_closed:
-                connection.data_received(piece)
+                connection.data_received(chunk)
         assert not wire.written or wire.written.startswith(b"HTTP/1.1 ")
         assert not wire.written.startswith(b"HTTP/1.1 500"), wire.written
     finally:
@@ -59,16 +59,16 @@ async def status_api(data: bytes) -> None:
 
 def fleet(data: bytes) -> None:
     session = FleetSession(1024)
-    for piece in filter(None, pieces(data)):
-        session.receive(piece)
+    for chunk in filter(None, pieces(data)):
+        session.receive(chunk)
         while not session.is_over and session.next_request():
             session.respond(204, ())
 
 
 def fhir_server(data: bytes) -> None:
     session = ServerSession()
-    for piece in pieces(data):
-        requests = session.receive(piece, 0)
+    for chunk in pieces(data):
+        requests = session.receive(chunk, 0)
         while requests:
             request = requests.pop(0)
             requests += session.answer(Response(status=request.fault or 200))

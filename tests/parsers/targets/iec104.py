@@ -34,11 +34,11 @@ ASDUS = list(_shortest_asdus())
 
 
 def session(role: Role, data: bytes) -> None:
-    one = Session(role, gathers=role is Role.CONTROLLING)
-    one.connected(0)
+    endpoint = Session(role, gathers=role is Role.CONTROLLING)
+    endpoint.connected(0)
     if role is Role.CONTROLLING:
-        one.start()
-    drive(one, pieces(data))
+        endpoint.start()
+    drive(endpoint, pieces(data))
 
 
 def asdu(data: bytes) -> None:
@@ -51,14 +51,15 @@ def asdu(data: bytes) -> None:
 def file_transfer(data: bytes) -> None:
     fetch = Fetch(common_address=1, address=1, name=0)
     fetch.begin()
-    for piece in pieces(data):
-        for answer in fetch.take(CODEC.decode(piece)):
-            CODEC.encode(answer)
+    for chunk in pieces(data):
+        for response in fetch.take(CODEC.decode(chunk)):
+            CODEC.encode(response)
 
 
 def _streams(start: bytes) -> list[bytes]:
     return [
-        joined([start, apci.i_frame(0, 0, one) + apci.i_frame(1, 0, one), apci.s_frame(0)]) for one in ASDUS
+        joined([start, apci.i_frame(0, 0, octets) + apci.i_frame(1, 0, octets), apci.s_frame(0)])
+        for octets in ASDUS
     ]
 
 
@@ -66,5 +67,7 @@ ENTRIES = [
     Entry(partial(session, Role.CONTROLLING), _streams(STARTED), (RemoteProtocolError,)),
     Entry(partial(session, Role.CONTROLLED), _streams(START), (RemoteProtocolError,)),
     Entry(asdu, ASDUS, (RemoteProtocolError,)),
-    Entry(file_transfer, [one for one in ASDUS if one[0] == TypeId.F_FR_NA_1], (RemoteProtocolError,)),
+    Entry(
+        file_transfer, [octets for octets in ASDUS if octets[0] == TypeId.F_FR_NA_1], (RemoteProtocolError,)
+    ),
 ]

@@ -22,7 +22,7 @@ def server(data: bytes) -> None:
 
 
 def client(data: bytes) -> None:
-    """The first byte selects the request that is answered."""
+    """Feed responses to a client session. The first byte selects the pending request."""
     if data:
         for has_datagrams in (True, False):
             session = ClientSession(has_datagrams=has_datagrams)

@@ -30,9 +30,9 @@ DICTIONARY = b"""<o:TypeDictionary xmlns:o="http://opcfoundation.org/BinarySchem
 
 def _conversation() -> bytes:
     client, server = client_of(), Server()
-    said = [client.hello(), client.open()]
-    talk(client, server, *said)
-    return joined([*said, client.ask(read()), client.open(renew=True)])
+    handshake = [client.hello(), client.open()]
+    talk(client, server, *handshake)
+    return joined([*handshake, client.ask(read()), client.open(renew=True)])
 
 
 def channel(data: bytes) -> None:
@@ -58,20 +58,20 @@ def _client() -> ClientChannel:
 
 
 def _server_answers() -> bytes:
-    client, server, answers = _client(), Server().channel, []
+    client, server, responses = _client(), Server().channel, []
     for request in (client.hello, client.open):
         server.receive(request(), 0)
-        answers.append(b"".join(server.to_send(0)))
-        client.take(answers[-1], 0)
+        responses.append(b"".join(server.to_send(0)))
+        client.take(responses[-1], 0)
     server.send(2, structures.encode(structures.ReadResponse()))
-    return joined([*answers, *server.to_send(0)])
+    return joined([*responses, *server.to_send(0)])
 
 
 def client_channel(data: bytes) -> None:
     client = _client()
     client.hello()
-    for piece in pieces(data):
-        if any(isinstance(one, Acknowledge) for one in client.take(piece, 0)):
+    for chunk in pieces(data):
+        if any(isinstance(event, Acknowledge) for event in client.take(chunk, 0)):
             client.open()
 
 

@@ -1,4 +1,4 @@
-"""What applications send: commands in every format, shadow changes, JWTs, and storage requests."""
+"""Payloads that applications send: commands in every format, shadow changes, JWTs, and storage requests."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ COMMANDS = [{"id": "a", "v": value, "t": 1700000000000, "ttl": 5} for value in (
     {"v": 1, "t": "2026-01-02T03:04:05Z"}
 ]
 COMMAND_SEEDS = {
-    Format.JSON: [json.dumps(one).encode() for one in COMMANDS],
-    Format.MSGPACK: [msgpack.packb(one) for one in COMMANDS],
-    Format.CBOR: [cbor2.dumps(one) for one in COMMANDS],
+    Format.JSON: [json.dumps(fields).encode() for fields in COMMANDS],
+    Format.MSGPACK: [msgpack.packb(fields) for fields in COMMANDS],
+    Format.CBOR: [cbor2.dumps(fields) for fields in COMMANDS],
     Format.SENML: [b'[{"bn":"p1/","n":"sp","v":1.5,"t":1700000000}]', b'[{"vd":"AAE"}]'],
     Format.SENML_CBOR: [cbor2.dumps([{0: "sp", 2: 1.5, 6: 1700000000}])],
     Format.RAW: [b"1.5e3", b"true", b"auto"],

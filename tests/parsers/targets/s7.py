@@ -37,7 +37,7 @@ LONG_STRING = Variable(Area.DATA_BLOCK, 2, 0, 0, "string", 254)
 
 
 class _Discard:
-    """The sending half of a connection."""
+    """A stream writer that discards all data."""
 
     def write(self, data: bytes) -> None: ...
     def close(self) -> None: ...

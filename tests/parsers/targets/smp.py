@@ -21,9 +21,9 @@ ANSWERS = [write_message(Message(1, 0, 0, 0, body), version=1) for body in BODIE
 
 
 def session(line_byte_ns: int | None, data: bytes) -> None:
-    one, request = SmpSession(line_byte_ns=line_byte_ns), Request(group=0, command=0)
-    one.ask(request)
-    drive(one, pieces(data))
+    smp_session, request = SmpSession(line_byte_ns=line_byte_ns), Request(group=0, command=0)
+    smp_session.ask(request)
+    drive(smp_session, pieces(data))
     if request.error is not None:
         request.refusal()
 
@@ -32,5 +32,5 @@ ENTRIES = [
     Entry(cbor.decode, [cbor.encode(body) for body in BODIES], (cbor.CborError,)),
     Entry(read_message, ANSWERS, (RemoteProtocolError,)),
     Entry(partial(session, None), ANSWERS),
-    Entry(partial(session, 1), [b"boot\n" + b"".join(write_lines(one)) for one in ANSWERS]),
+    Entry(partial(session, 1), [b"boot\n" + b"".join(write_lines(response)) for response in ANSWERS]),
 ]

@@ -1,4 +1,6 @@
-"""Commands on what a server shows calculated reach the tag behind it, in its own unit, with selections."""
+"""Commands on a calculated value that a server exposes reach the source tag, in the tag's unit, including
+selections.
+"""
 
 from __future__ import annotations
 
@@ -39,8 +41,8 @@ class Commands:
     async def cancel(self, selection: str) -> None:
         self.seen.append(("cancel", selection))
 
-    async def refuse(self, refusal: Refusal, *, issuer: str) -> None:
-        self.refused.append((refusal.target, refusal.reason, issuer))
+    async def refuse(self, rejection: Refusal, *, issuer: str) -> None:
+        self.refused.append((rejection.target, rejection.reason, issuer))
 
 
 def halved(value: Value) -> Value:
@@ -68,13 +70,16 @@ def test_select_operate_and_cancel_go_to_the_tag() -> None:
             ("command", "a", "x", 10, "hmi", "", None),
         ]
         assert bridged.offline_reason("bridge:a") == "a is away"
-        for refused in (
+        for rejected in (
             await bridged.command("bridge:a", "x = value * 2", "ten", issuer="hmi"),
             await bridged.select("bridge:a", "x = value * 2", "ten", issuer="hmi"),
         ):
-            assert refused.outcome is Outcome.REJECTED
-            assert refused.reason == "a/x: found 'ten', for which its expression has no value (no number)"
+            assert rejected.outcome is Outcome.REJECTED
+            assert (
+                rejected.reason
+                == "a/x: found 'ten', for which its expression cannot be evaluated (no number)"
+            )
         assert len(commands.seen) == 5
-        assert commands.refused == [("a/x", refused.reason, "hmi")] * 2, "each is in the audit file"
+        assert commands.refused == [("a/x", rejected.reason, "hmi")] * 2, "each is in the audit file"
 
     run(script())

@@ -1,4 +1,4 @@
-"""Bridges: the newest value, once; each target device by itself; nothing repeated blindly."""
+"""Bridges write the newest value once, handle each target device independently, and never retry blindly."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ S = 1_000_000_000
 
 
 class Commands:
-    """A gatekeeper before devices that take their time, or are away."""
+    """A fake gatekeeper whose devices can be slow or offline."""
 
     def __init__(self) -> None:
         self.written: list[tuple[str, Value]] = []
@@ -60,7 +60,7 @@ RESULTS = {
 
 
 class Rig:
-    """Bridges from the points of one layout."""
+    """A test rig with bridges from the points of one layout."""
 
     def __init__(self, *routes: Route) -> None:
         self.commands = Commands()
@@ -81,10 +81,10 @@ class Rig:
     def launch(self, name: str, work: Coroutine[Any, Any, None]) -> None:
         self.tasks.append(asyncio.get_running_loop().create_task(work, name=name))
 
-    def report(self, value: Value, quality: int = 0, *, tag: str = "x", **given: Any) -> None:
+    def report(self, value: Value, quality: int = 0, *, tag: str = "x", **options: Any) -> None:
         column = self.layout.index[tag]
         batch = Batch(
-            layout=self.layout, values=(value,), columns=(column,), quality=quality, received_ns=0, **given
+            layout=self.layout, values=(value,), columns=(column,), quality=quality, received_ns=0, **options
         )
         self.bridges.offer(batch, "b")
 
@@ -92,7 +92,7 @@ class Rig:
         return self.readings.get(f"{device}/{tag}")
 
     def scan(self, name: str, value: Value, quality: int = 0) -> None:
-        """The target is read."""
+        """Simulate a scan that reads the target."""
         device, _, tag = name.partition("/")
         self.readings[name] = Reading(
             point=Point(device=device, tag=tag, type=ValueType.INT), value=value, quality=quality,
@@ -107,9 +107,9 @@ SOURCE = Point(device="a", tag="x", type=ValueType.INT)
 OTHER = Point(device="a", tag="y", type=ValueType.INT)
 
 
-def to(name: str, kind: ValueType = ValueType.INT, source: Point = SOURCE, **given: Any) -> Route:
+def to(name: str, kind: ValueType = ValueType.INT, source: Point = SOURCE, **options: Any) -> Route:
     device, _, tag = name.partition("/")
-    return Route(source=source, target=Point(device=device, tag=tag, type=kind, writable=True), **given)
+    return Route(source=source, target=Point(device=device, tag=tag, type=kind, writable=True), **options)
 
 
 def played(script: Callable[[Rig], Awaitable[None]], *routes: Route) -> Rig:
@@ -123,7 +123,7 @@ def played(script: Callable[[Rig], Awaitable[None]], *routes: Route) -> Rig:
     return run(main())
 
 
-def test_while_a_target_is_slow_only_the_newest_waits() -> None:
+def test_only_the_newest_value_is_queued_for_a_slow_target() -> None:
     async def script(rig: Rig) -> None:
         rig.commands.takes_s["b"] = 1.0
         for value in range(10):
@@ -137,7 +137,7 @@ def test_while_a_target_is_slow_only_the_newest_waits() -> None:
     played(script, to("b/t"))
 
 
-def test_a_target_that_is_away_holds_up_nobody_and_gets_what_is_then() -> None:
+def test_offline_target_blocks_no_other_and_gets_the_latest_value_on_return() -> None:
     async def script(rig: Rig) -> None:
         rig.commands.away.add("b")
         for value in (1, 2, 3):
@@ -153,7 +153,7 @@ def test_a_target_that_is_away_holds_up_nobody_and_gets_what_is_then() -> None:
     played(script, to("b/t"), to("c/t"))
 
 
-def test_what_is_no_longer_so_is_not_written_when_the_target_comes_back() -> None:
+def test_outdated_value_is_not_written_when_the_target_returns() -> None:
     async def script(rig: Rig) -> None:
         rig.commands.away.add("b")
         rig.report(1)
@@ -166,8 +166,8 @@ def test_what_is_no_longer_so_is_not_written_when_the_target_comes_back() -> Non
     played(script, to("b/t"))
 
 
-def test_nothing_is_written_before_there_is_somebody_to_write_it() -> None:
-    """At a start, what people substituted is reported before any task may run."""
+def test_nothing_is_written_before_the_bridges_are_opened() -> None:
+    """At start-up, operators' substitute values are reported before any task may run."""
 
     async def script(rig: Rig) -> None:
         early = Bridges(commands=rig.commands, read=rig.read, clock=rig.clock, launch=rig.launch)
@@ -183,7 +183,7 @@ def test_nothing_is_written_before_there_is_somebody_to_write_it() -> None:
 
 
 @pytest.mark.parametrize(("takes_s", "passed_s"), [(0.2, 0.2), (5.0, 0.5)])
-def test_what_is_under_way_at_the_end_has_a_moment(takes_s: float, passed_s: float) -> None:
+def test_close_waits_briefly_for_a_command_in_flight(takes_s: float, passed_s: float) -> None:
     async def script(rig: Rig) -> None:
         rig.commands.takes_s["b"] = takes_s
         rig.report(1)
@@ -199,7 +199,7 @@ def test_what_is_under_way_at_the_end_has_a_moment(takes_s: float, passed_s: flo
 
 
 @pytest.mark.parametrize("end", ["bad", "reload"])
-def test_what_was_busy_is_not_written_later_when_it_is_no_longer_so(end: str) -> None:
+def test_busy_command_is_not_retried_once_it_is_outdated(end: str) -> None:
     async def script(rig: Rig) -> None:
         rig.commands.takes_s["b"] = 1.0
         rig.commands.answers = [RESULTS["busy"]]
@@ -228,7 +228,7 @@ def test_a_source_that_goes_bad_during_its_command_is_held() -> None:
     played(script, to("b/t"))
 
 
-def test_a_value_may_wait_only_so_long() -> None:
+def test_queued_value_expires() -> None:
     async def script(rig: Rig) -> None:
         rig.commands.away.add("b")
         rig.report(1)
@@ -258,10 +258,10 @@ def test_a_value_may_wait_only_so_long() -> None:
         (to("b/t", ValueType.BOOL, shows_quality=True), 5, q.UNCERTAIN, False),
     ],
 )
-def test_what_a_quality_makes_of_a_value(route: Route, value: Value, quality: int, written: Value) -> None:
-    found = route.wanted(value, quality)
-    assert found == written
-    assert type(found) is type(written)
+def test_value_to_write_depends_on_quality(route: Route, value: Value, quality: int, written: Value) -> None:
+    result = route.wanted(value, quality)
+    assert result == written
+    assert type(result) is type(written)
 
 
 def test_the_quality_is_written_when_it_changes_and_again_with_a_heartbeat() -> None:
@@ -274,7 +274,7 @@ def test_the_quality_is_written_when_it_changes_and_again_with_a_heartbeat() -> 
     played(script, to("b/ok", shows_quality=True))
 
 
-def test_only_what_was_never_sent_is_asked_for_again(caplog: pytest.LogCaptureFixture) -> None:
+def test_only_commands_that_were_never_sent_are_retried(caplog: pytest.LogCaptureFixture) -> None:
     async def script(rig: Rig) -> None:
         rig.commands.answers = [
             CommandResult(id="", outcome=Outcome.REJECTED, reason="busy", is_passing=True),
@@ -302,7 +302,7 @@ def test_only_what_was_never_sent_is_asked_for_again(caplog: pytest.LogCaptureFi
     ]
 
 
-def test_what_a_newer_command_overtook_is_neither_a_fault_nor_written_again(
+def test_superseded_command_is_not_an_error_and_is_not_retried(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def script(rig: Rig) -> None:
@@ -318,7 +318,7 @@ def test_what_a_newer_command_overtook_is_neither_a_fault_nor_written_again(
     played(script, to("b/t"))
 
 
-def test_without_an_answer_the_target_itself_says_whether_to_write_again() -> None:
+def test_read_back_decides_on_retry_after_an_unknown_outcome() -> None:
     async def script(rig: Rig) -> None:
         rig.scan("b/t", 0)
         rig.commands.answers = [RESULTS["unknown"]]
@@ -342,7 +342,7 @@ def test_without_an_answer_the_target_itself_says_whether_to_write_again() -> No
     played(script, to("b/t"))
 
 
-def test_a_target_that_went_away_over_a_command_is_looked_at_when_it_is_back() -> None:
+def test_target_that_disconnects_during_a_command_is_read_back_on_return() -> None:
     async def script(rig: Rig) -> None:
         rig.scan("b/t", 0)
         rig.commands.answers = [RESULTS["unknown"]]
@@ -362,7 +362,7 @@ def test_a_target_that_went_away_over_a_command_is_looked_at_when_it_is_back() -
 
 
 @reaches("gateway.pipeline.bridges.lane.TRIES_MAX")
-def test_what_never_answers_is_given_up() -> None:
+def test_retries_stop_at_the_limit_if_the_target_never_responds() -> None:
     async def script(rig: Rig) -> None:
         rig.commands.answers = [RESULTS["unknown"]] * 100
         rig.scan("b/t", 0)
@@ -379,7 +379,7 @@ def test_what_never_answers_is_given_up() -> None:
     played(script, to("b/t"))
 
 
-def test_a_busy_tag_holds_up_no_other_of_its_device() -> None:
+def test_busy_tag_does_not_block_other_tags_of_its_device() -> None:
     async def script(rig: Rig) -> None:
         rig.commands.answers = [
             CommandResult(id="", outcome=Outcome.REJECTED, reason="busy", is_passing=True)
@@ -388,15 +388,15 @@ def test_a_busy_tag_holds_up_no_other_of_its_device() -> None:
         rig.report(2, tag="y")
         await asyncio.sleep(0.5)
         assert rig.commands.written == [("b/t", 1), ("b/u", 2)]
-        assert [one.trouble for one in rig.bridges.active_routes.values()] == ["busy", ""]
+        assert [active.trouble for active in rig.bridges.active_routes.values()] == ["busy", ""]
         await asyncio.sleep(1)
         assert rig.commands.written[2:] == [("b/t", 1)]
-        assert [one.trouble for one in rig.bridges.active_routes.values()] == ["", ""]
+        assert [active.trouble for active in rig.bridges.active_routes.values()] == ["", ""]
 
     played(script, to("b/t"), to("b/u", source=OTHER))
 
 
-def test_an_event_is_written_each_time_an_answer_to_a_question_only_when_it_is_news() -> None:
+def test_events_are_always_written_and_poll_responses_only_on_change() -> None:
     async def script(rig: Rig) -> None:
         for cause in (Cause.EVENT, Cause.EVENT, Cause.INTERROGATION, Cause.INTEGRITY):
             rig.report(1, kind=Kind.EVENT, cause=cause)
@@ -409,7 +409,7 @@ def test_an_event_is_written_each_time_an_answer_to_a_question_only_when_it_is_n
     played(script, to("b/t"))
 
 
-def test_a_reload_keeps_what_waits_for_a_bridge_that_stays() -> None:
+def test_reload_keeps_the_queued_values_of_an_unchanged_route() -> None:
     async def script(rig: Rig) -> None:
         rig.commands.away = {"b", "c"}
         rig.report(1)
@@ -424,11 +424,11 @@ def test_a_reload_keeps_what_waits_for_a_bridge_that_stays() -> None:
     played(script, to("b/t"), to("c/t"))
 
 
-def test_a_value_that_comes_back_to_where_it_started_stops_its_bridge(
+def test_feedback_loop_stops_its_bridge(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def script(rig: Rig) -> None:
-        """A controller that counts up what is written to it."""
+        """Simulate a controller that increments each value written to it."""
         count = 0
         rig.report(0)
         for _ in range(3000):
@@ -452,25 +452,27 @@ def test_a_value_that_comes_back_to_where_it_started_stops_its_bridge(
 @pytest.mark.parametrize(
     "route", [to("b/t", has_feedback=True), to("b/t", shows_quality=True), to("b/t", ValueType.BOOL)]
 )
-def test_a_control_loop_is_never_held_up(route: Route) -> None:
-    """Where the source may react, and for states: a pump that a level switches."""
+def test_control_loop_is_never_delayed(route: Route) -> None:
+    """This applies where the source is allowed to react, and to states, such as a pump that is switched by a
+    level.
+    """
 
     async def script(rig: Rig) -> None:
-        for turn in range(1000):
-            rig.report(turn % 2, q.UNCERTAIN * (turn % 2) if route.shows_quality else q.GOOD)
+        for step in range(1000):
+            rig.report(step % 2, q.UNCERTAIN * (step % 2) if route.shows_quality else q.GOOD)
             await asyncio.sleep(0.1)
-            assert len(rig.commands.written) == turn + 1
+            assert len(rig.commands.written) == step + 1
 
     played(script, route)
 
 
-def test_nobody_asks_for_a_device_while_nothing_waits_for_it() -> None:
+def test_device_is_not_polled_while_no_value_is_queued() -> None:
     async def script(rig: Rig) -> None:
         rig.report(1)
         await asyncio.sleep(1)
-        asked = rig.commands.asked
+        checks = rig.commands.asked
         await asyncio.sleep(3600)
-        assert rig.commands.asked == asked
+        assert rig.commands.asked == checks
         assert all(task.done() for task in rig.tasks)
 
     played(script, to("b/t"))
@@ -485,10 +487,10 @@ STEPS = st.one_of(
 
 
 @given(steps=st.lists(STEPS, max_size=60), takes_ms=st.integers(0, 500))
-def test_whatever_happens_the_target_is_told_the_newest_value_and_nothing_twice(
+def test_target_always_ends_with_the_newest_value_and_gets_no_duplicates(
     steps: list[tuple[str, Any]], takes_ms: int
 ) -> None:
-    """A command is repeated only where nothing was sent; the last value reported is the last one written."""
+    """A command is retried only if it was never sent, and the last value reported is the last one written."""
 
     async def script(rig: Rig) -> None:
         rig.commands.takes_s["b"] = takes_ms / 1000
@@ -516,7 +518,7 @@ def test_whatever_happens_the_target_is_told_the_newest_value_and_nothing_twice(
     played(script, to("b/t"))
 
 
-def test_nothing_is_set_to_what_was() -> None:
+def test_historical_values_are_not_written() -> None:
     async def script(rig: Rig) -> None:
         rig.report(1)
         await asyncio.sleep(1)

@@ -35,7 +35,7 @@ class Clock:
 
 
 class Route:
-    """Answers at once, or when told to."""
+    """A fake route that responds immediately, or when released after `hold`."""
 
     def __init__(self, outcome: Outcome = Outcome.VERIFIED) -> None:
         self.outcome = outcome
@@ -56,13 +56,16 @@ class Route:
         return CommandResult(id=command.id, outcome=self.outcome, value=command.value)
 
     def hold(self) -> tuple[asyncio.Event, asyncio.Event]:
-        """From now on commands wait; what tells that one does, and what lets it go on."""
+        """Make commands block from now on.
+
+        Return an event that is set when one blocks, and an event that releases it.
+        """
         self.reached, self.gate = asyncio.Event(), asyncio.Event()
         return self.reached, self.gate
 
 
 class Site:
-    """A gatekeeper with everything around it."""
+    """A gatekeeper with its disk, clock, audit log and route."""
 
     def __init__(self, disk: FaultyFileSystem | None = None, clock: Clock | None = None) -> None:
         self.disk = disk or FaultyFileSystem()
@@ -94,13 +97,13 @@ class Site:
         slow = Point(device="p1", tag="slow", type=ValueType.INT, writable=True)
         points.append(Writable(point=slow, interval_ns_min=SECOND))
         points.append(Writable(point=Point(device="p1", tag="pv", type=ValueType.INT)))
-        self.gatekeeper.use_points({one.point.name: one for one in points})
+        self.gatekeeper.use_points({writable.point.name: writable for writable in points})
 
     async def in_thread(self, work: Callable[[], None]) -> None:
         await asyncio.sleep(0)
         work()
 
-    def command(self, tag: str = "sp", value: Value = 5.0, **given: Any) -> Command:
+    def command(self, tag: str = "sp", value: Value = 5.0, **options: Any) -> Command:
         fields: dict[str, Any] = {
             "id": "a",
             "device": "p1",
@@ -108,19 +111,19 @@ class Site:
             "received_ns": self.clock.wall_ns(),
             "deadline_monotonic_ns": self.clock.now_ns + 5 * SECOND,
         }
-        return Command(tag=tag, value=value, **(fields | given))
+        return Command(tag=tag, value=value, **(fields | options))
 
-    async def execute(self, command: Command, **given: Any) -> CommandResult:
+    async def execute(self, command: Command, **options: Any) -> CommandResult:
         return await self.gatekeeper.execute(
-            command, self.route, lambda result: self.progress.append(result.outcome), **given
+            command, self.route, lambda result: self.progress.append(result.outcome), **options
         )
 
-    def do(self, command: Command, **given: Any) -> CommandResult:
-        return asyncio.run(self.execute(command, **given))
+    def do(self, command: Command, **options: Any) -> CommandResult:
+        return asyncio.run(self.execute(command, **options))
 
 
 class LoopClock(Clock):
-    """Goes with the loop."""
+    """A clock that follows the event loop's time."""
 
     def monotonic_ns(self) -> int:
         return round(asyncio.get_running_loop().time() * SECOND)

@@ -1,4 +1,6 @@
-"""The audit file: cut at every byte, crashed at every operation, full, failing, flooded."""
+"""The audit file under truncation at every byte, crashes at every operation, a full or failing disk, and
+floods.
+"""
 
 from __future__ import annotations
 
@@ -36,19 +38,19 @@ def result(identity: str, outcome: Outcome = Outcome.VERIFIED, reason: str = "")
     return CommandResult(id=identity, outcome=outcome, reason=reason, value=5)
 
 
-def outcomes(known: list[KnownCommand]) -> dict[str, Outcome]:
-    return {one.key[1]: one.result.outcome for one in known}
+def outcomes(commands: list[KnownCommand]) -> dict[str, Outcome]:
+    return {entry.key[1]: entry.result.outcome for entry in commands}
 
 
-def test_lines_are_what_a_person_reads(tmp_path: Path) -> None:
+def test_audit_lines_are_human_readable_json(tmp_path: Path) -> None:
     audit = Audit(RealFileSystem(), tmp_path / "audit")
     assert audit.open(NOW).problems == []
     audit.accept(command("a", b"\xff"), NOW)
     audit.finish(command("a", b"\xff"), result("a"), NOW + 1_000_000)
     audit.refuse(command("b", 0.0), CommandResult(id="b", outcome=Outcome.REJECTED, reason="read-only"), NOW)
     audit.close()
-    taken = (tmp_path / "audit" / "commands-000001.jsonl").read_text().splitlines()
-    assert taken == [
+    accepted_lines = (tmp_path / "audit" / "commands-000001.jsonl").read_text().splitlines()
+    assert accepted_lines == [
         (
             '{"time":"2023-11-14T22:13:20.000Z","id":"a","issuer":"uplink:cloud","target":"p1/sp","value":"/w==",'
             '"outcome":"accepted"}'
@@ -58,8 +60,8 @@ def test_lines_are_what_a_person_reads(tmp_path: Path) -> None:
             '"outcome":"verified","result":5}'
         ),
     ]
-    refused = (tmp_path / "audit" / "refused-000001.jsonl").read_text().splitlines()
-    assert refused == [
+    rejected_lines = (tmp_path / "audit" / "refused-000001.jsonl").read_text().splitlines()
+    assert rejected_lines == [
         (
             '{"time":"2023-11-14T22:13:20.000Z","id":"b","issuer":"uplink:cloud","target":"p1/sp","value":0.0,'
             '"outcome":"rejected","reason":"read-only"}'
@@ -67,13 +69,13 @@ def test_lines_are_what_a_person_reads(tmp_path: Path) -> None:
     ]
 
 
-def test_what_a_crash_left_open_is_unknown_and_written_down_as_such() -> None:
+def test_command_interrupted_by_a_crash_is_recorded_as_unknown() -> None:
     disk = FaultyFileSystem()
     audit = Audit(disk, DIRECTORY)
     audit.open(NOW)
     audit.accept(command("a"), NOW)
-    again = Audit(disk, DIRECTORY).open(NOW + 1)
-    assert [(one.result.outcome, one.result.reason) for one in again.taken] == [
+    reopened = Audit(disk, DIRECTORY).open(NOW + 1)
+    assert [(entry.result.outcome, entry.result.reason) for entry in reopened.taken] == [
         (Outcome.UNKNOWN, INTERRUPTED)
     ]
     last = bytes(disk.entries[DIRECTORY / "commands-000001.jsonl"].durable).splitlines()[-1]
@@ -81,7 +83,7 @@ def test_what_a_crash_left_open_is_unknown_and_written_down_as_such() -> None:
     assert json.loads(last)["value"] == 5
 
 
-def test_cut_at_every_byte_every_whole_line_is_known() -> None:
+def test_every_complete_line_survives_truncation_at_any_byte() -> None:
     disk = FaultyFileSystem()
     audit = Audit(disk, DIRECTORY)
     audit.open(NOW)
@@ -93,11 +95,11 @@ def test_cut_at_every_byte_every_whole_line_is_known() -> None:
         ends.append((len(disk.entries[path].content), identity, Outcome.UNKNOWN))
         audit.finish(command(identity), result(identity), NOW)
         ends.append((len(disk.entries[path].content), identity, Outcome.VERIFIED))
-    whole = bytes(disk.entries[path].content)
-    for cut in range(len(whole) + 1):
+    content = bytes(disk.entries[path].content)
+    for cut in range(len(content) + 1):
         broken = FaultyFileSystem()
         broken.make_directory(DIRECTORY)
-        broken.create(path).append(whole[:cut])
+        broken.create(path).append(content[:cut])
         reopened = Audit(broken, DIRECTORY)
         opened = reopened.open(NOW)
         expected = {identity: outcome for end, identity, outcome in ends if end <= cut}
@@ -111,7 +113,7 @@ def test_cut_at_every_byte_every_whole_line_is_known() -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_crashed_at_every_operation_what_was_accepted_is_known(seed: int) -> None:
+def test_accepted_commands_survive_a_crash_at_any_operation(seed: int) -> None:
     def run(disk: FaultyFileSystem) -> tuple[list[str], list[str]]:
         accepted: list[str] = []
         finished: list[str] = []
@@ -137,13 +139,13 @@ def test_crashed_at_every_operation_what_was_accepted_is_known(seed: int) -> Non
         opened = Audit(
             disk.after_crash(crash_at * 7 + seed), DIRECTORY, file_bytes_max=400, files_max=50
         ).open(NOW)
-        known = outcomes(opened.taken)
-        assert set(accepted) <= set(known)
-        assert all(known[identity] is Outcome.VERIFIED for identity in finished)
-        assert Outcome.ACCEPTED not in known.values()
+        recovered = outcomes(opened.taken)
+        assert set(accepted) <= set(recovered)
+        assert all(recovered[identity] is Outcome.VERIFIED for identity in finished)
+        assert Outcome.ACCEPTED not in recovered.values()
 
 
-def test_files_rotate_and_a_flood_of_refusals_forgets_no_command() -> None:
+def test_files_rotate_and_a_flood_of_rejections_evicts_no_command() -> None:
     disk = FaultyFileSystem()
     audit = Audit(disk, DIRECTORY, file_bytes_max=1_000, files_max=3)
     audit.open(NOW)
@@ -159,7 +161,7 @@ def test_files_rotate_and_a_flood_of_refusals_forgets_no_command() -> None:
     assert opened.refused[-1].key == ("uplink:cloud", "r199")
 
 
-def test_a_full_disk_is_said_and_recovers() -> None:
+def test_full_disk_raises_and_the_audit_recovers() -> None:
     disk = FaultyFileSystem()
     audit = Audit(disk, DIRECTORY)
     audit.open(NOW)
@@ -174,7 +176,7 @@ def test_a_full_disk_is_said_and_recovers() -> None:
     assert opened.problems == []
 
 
-def test_a_failing_sync_is_said_and_the_file_is_not_trusted_again() -> None:
+def test_failed_sync_raises_and_starts_a_new_file() -> None:
     disk = FaultyFileSystem()
     audit = Audit(disk, DIRECTORY)
     audit.open(NOW)
@@ -203,7 +205,7 @@ def test_a_damaged_line_is_reported_and_the_rest_is_kept() -> None:
     assert "line 2" in opened.problems[0]
 
 
-def test_a_name_of_another_kind_is_left_alone(tmp_path: Path) -> None:
+def test_unrelated_file_is_not_touched(tmp_path: Path) -> None:
     (tmp_path / "commands-old.jsonl").write_text("mine")
     audit = Audit(RealFileSystem(), tmp_path)
     assert audit.open(NOW).problems == []
@@ -211,7 +213,7 @@ def test_a_name_of_another_kind_is_left_alone(tmp_path: Path) -> None:
     assert (tmp_path / "commands-old.jsonl").read_text() == "mine"
 
 
-def test_ids_belong_to_their_issuer() -> None:
+def test_ids_are_scoped_to_their_issuer() -> None:
     disk = FaultyFileSystem()
     audit = Audit(disk, DIRECTORY)
     audit.open(NOW)

@@ -1,6 +1,7 @@
-"""What a command costs the whole gateway: turns of the loop, hand-overs to a thread, and packets.
+"""The cost of a command in the whole gateway: event loop iterations, hand-offs to a thread, and packets.
 
-A turn takes milliseconds while much is read. Here disk, device and broker answer within one, as they do then.
+Under a high read load, an iteration takes milliseconds. Here the disk, device and broker respond within one
+iteration, as they do under such a load.
 """
 
 from __future__ import annotations
@@ -22,21 +23,24 @@ RULE = 'commands: [{uplink: broker, topic: "set/{device}/{tag}", reply: "ack/{de
 
 
 class Steps:
-    """What happened, each with the turn of the loop. Also stands in for the thread of a worker."""
+    """Records events with their event loop iteration. Also acts as the thread pool of a worker."""
 
     def __init__(self) -> None:
         self.seen: list[tuple[int, str]] = []
-        self._turn: int | None = None  # None while nobody counts
+        self._turn: int | None = None  # None while not counting
         self._jobs: list[Callable[[], None]] = []
 
-    def note(self, what: str) -> None:
+    def note(self, event: str) -> None:
         if self._turn is not None:
-            self.seen.append((self._turn, what))
+            self.seen.append((self._turn, event))
 
     async def count(self, turns: int) -> None:
-        """What the thread is given meanwhile is done at the end of the turn."""
-        for turn in range(turns):
-            self._turn = turn
+        """Record events for `turns` loop iterations.
+
+        Jobs submitted to the thread run at the end of each iteration.
+        """
+        for iteration in range(turns):
+            self._turn = iteration
             await asyncio.sleep(0)
             while self._jobs:
                 self._jobs.pop(0)()
@@ -50,35 +54,39 @@ class Steps:
             self._jobs.pop()()
         return job
 
-    def shutdown(self, **_how) -> None: ...
+    def shutdown(self, **_options) -> None: ...
 
 
 def watch(site: virtual.VirtualSite, steps: Steps) -> None:
-    """Note what the device and the broker get; the device confirms each write."""
+    """Record what the device and the broker receive. The device confirms each write."""
     device, broker = site.plant.network.wire, site.subscriber.network.wire
     write = broker.write
 
-    def asked(frame: bytes) -> None:
+    def on_request(frame: bytes) -> None:
         steps.note(f"to the device: {frame[7:].hex(' ')}")
-        device.feed(frame)  # the answer to function 6 is its request
+        device.feed(frame)  # the response to function 6 echoes the request
 
     def written(data: bytes) -> None:
-        said = [word for word in ("accepted", "sent") if f'"{word}"'.encode() in data]
-        steps.note("to the broker: " + ", ".join(["PUBACK"] * data.startswith(b"\x40\2") + said))
+        outcomes = [outcome for outcome in ("accepted", "sent") if f'"{outcome}"'.encode() in data]
+        steps.note("to the broker: " + ", ".join(["PUBACK"] * data.startswith(b"\x40\2") + outcomes))
         write(data)
 
-    device.write, broker.write = asked, written
+    device.write, broker.write = on_request, written
     site.subscriber._message = lambda *_, **__: None
 
 
-def test_a_command_is_at_the_device_in_the_next_turn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is on disk before it is sent, and its outcome before it is told: two hand-overs are the fewest."""
+def test_command_reaches_the_device_in_the_next_loop_iteration(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A command is persisted before it is sent, and its outcome before it is reported, so two hand-offs are
+    the minimum.
+    """
     steps = Steps()
 
     def worker(name: str) -> Worker:
-        made = Worker(name)
-        made._pool = steps
-        return made
+        instance = Worker(name)
+        instance._pool = steps
+        return instance
 
     monkeypatch.setattr(virtual, "LoopWorker", worker)
     site = virtual.VirtualSite(tmp_path, units=1, scan="1h")
@@ -90,8 +98,8 @@ def test_a_command_is_at_the_device_in_the_next_turn(tmp_path: Path, monkeypatch
         async with site.running():
             await asyncio.sleep(2.5)
             watch(site, steps)
-            topic, said = b"set/d1/sp", {"id": "a", "v": 7, "t": site.clock.wall_ns() // 1_000_000}
-            body = len(topic).to_bytes(2) + topic + b"\0\1" + json.dumps(said).encode()
+            topic, payload = b"set/d1/sp", {"id": "a", "v": 7, "t": site.clock.wall_ns() // 1_000_000}
+            body = len(topic).to_bytes(2) + topic + b"\0\1" + json.dumps(payload).encode()
             site.subscriber.network.wire.feed(bytes([0x32, len(body)]) + body)  # PUBLISH, QoS 1
             await steps.count(30)
             assert steps.seen == [

@@ -1,4 +1,4 @@
-"""A flood of commands: refused with a line in the audit file, bounded, and then counted."""
+"""In a flood of commands, the excess is rejected and audited up to a limit, and beyond that only counted."""
 
 from __future__ import annotations
 
@@ -18,116 +18,119 @@ from tests.virtual_time import run
 
 
 class Gate:
-    """Writes down what is refused; the rest is carried out."""
+    """A fake gatekeeper that records rejections and executes all other commands."""
 
     def __init__(self) -> None:
         self.refused: list[Refusal] = []
 
-    async def refuse(self, refusal: Refusal, *, issuer: str) -> CommandResult:
-        await asyncio.sleep(0)  # for the disk
-        self.refused.append(refusal)
-        return CommandResult(id=refusal.id or "", outcome=Outcome.REJECTED, reason=refusal.reason)
+    async def refuse(self, rejection: Refusal, *, issuer: str) -> CommandResult:
+        await asyncio.sleep(0)  # simulates the disk write
+        self.refused.append(rejection)
+        return CommandResult(id=rejection.id or "", outcome=Outcome.REJECTED, reason=rejection.reason)
 
     async def execute_parsed(self, parsed: ParsedCommand, *_rest: object, **_more: object) -> CommandResult:
         await asyncio.sleep(0)
         return CommandResult(id=parsed.id or "", outcome=Outcome.SENT)
 
 
-def test_beyond_the_limit_commands_are_refused_and_audited_and_a_flood_is_counted() -> None:
+def test_excess_commands_are_rejected_and_audited_and_a_flood_is_counted() -> None:
     gate = Gate()
     launched: list[Coroutine[Any, Any, None]] = []
-    desk = CommandDispatcher(
-        gatekeeper=gate,  # type: ignore[arg-type]  # a stand-in
-        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]  # a stand-in
+    dispatcher = CommandDispatcher(
+        gatekeeper=gate,  # type: ignore[arg-type]  # a test double
+        # a stand-in
+        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]
         launch=lambda _name, work: launched.append(work),
         target_of=lambda _device: None,
         hold=lambda: None,
         release=lambda: None,
     )
     rule = mock.MagicMock()
-    said = ParsedCommand(
+    parsed = ParsedCommand(
         device="d", tag="t", value=1, id="a", issued_ns=None, ttl_ns=None, reply_topic=b"ack"
     )
     message = mock.MagicMock(uplink="u", skipped_bytes=0)
-    with mock.patch.object(desk, "understood", return_value=(rule, said)):
+    with mock.patch.object(dispatcher, "understood", return_value=(rule, parsed)):
         for _ in range(REFUSED_AT_ONCE_MAX + 3):
-            desk.on_message(message)
-    assert len(launched) == desk.under_way == REFUSED_AT_ONCE_MAX
-    assert desk.unaudited == message.reply.call_count == message.acknowledge.call_count == 3
+            dispatcher.on_message(message)
+    assert len(launched) == dispatcher.under_way == REFUSED_AT_ONCE_MAX
+    assert dispatcher.unaudited == message.reply.call_count == message.acknowledge.call_count == 3
 
     async def main() -> None:
         for work in launched:
             await work
 
     run(main())
-    assert desk.under_way == 0
+    assert dispatcher.under_way == 0
     assert len(gate.refused) == REFUSED_AT_ONCE_MAX - AT_ONCE_MAX
-    assert {(one.target, one.id) for one in gate.refused} == {("d/t", "a")}
+    assert {(rejected.target, rejected.id) for rejected in gate.refused} == {("d/t", "a")}
     assert "256 commands" in gate.refused[0].reason
 
 
-def test_readers_go_on_while_a_servers_command_waits_for_a_slow_device() -> None:
-    held: list[int] = []
+def test_reading_continues_while_a_server_command_waits_for_a_slow_device() -> None:
+    holds: list[int] = []
 
     class Slow(Gate):
         async def execute_parsed(
             self, parsed: ParsedCommand, _route: object, on_progress: Progress, **_more: object
         ) -> CommandResult:
-            assert sum(held) == 1
+            assert sum(holds) == 1
             on_progress(CommandResult(id="a", outcome=Outcome.ACCEPTED))
             on_progress(CommandResult(id="a", outcome=Outcome.SENT))
-            assert sum(held) == 0
-            assert desk.under_way == 1
+            assert sum(holds) == 0
+            assert dispatcher.under_way == 1
             return CommandResult(id="a", outcome=Outcome.SENT)
 
-    desk = CommandDispatcher(
-        gatekeeper=Slow(),  # type: ignore[arg-type]  # a stand-in
-        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]  # a stand-in
+    dispatcher = CommandDispatcher(
+        gatekeeper=Slow(),  # type: ignore[arg-type]  # a test double
+        # a stand-in
+        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]
         launch=lambda _name, work: work.close(),
         target_of=lambda _device: None,
-        hold=lambda: held.append(1),
-        release=lambda: held.append(-1),
+        hold=lambda: holds.append(1),
+        release=lambda: holds.append(-1),
     )
-    assert run(desk.command("d", "t", 1, issuer="server:hmi")).outcome is Outcome.SENT
-    assert held == [1, -1]
+    assert run(dispatcher.command("d", "t", 1, issuer="server:hmi")).outcome is Outcome.SENT
+    assert holds == [1, -1]
 
 
-def test_a_servers_client_selects_and_what_it_forgets_is_watched() -> None:
-    asked: list[tuple[str, str]] = []
+def test_selection_by_a_server_client_is_watched_for_expiry() -> None:
+    calls: list[tuple[str, str]] = []
 
     class Selecting(Gate):
         async def select(self, parsed: ParsedCommand, _route: object, *, issuer: str) -> CommandResult:
-            asked.append((parsed.tag, issuer))
+            calls.append((parsed.tag, issuer))
             outcome = Outcome.ACCEPTED if parsed.tag == "t" else Outcome.REJECTED
             return CommandResult(id="s1", outcome=outcome)
 
         async def watch_selection(self, selection: str) -> None:
-            asked.append(("watch", selection))
+            calls.append(("watch", selection))
 
-    held: list[int] = []
+    holds: list[int] = []
     launched: list[Coroutine[Any, Any, None]] = []
-    desk = CommandDispatcher(
-        gatekeeper=Selecting(),  # type: ignore[arg-type]  # a stand-in
-        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]  # a stand-in
+    dispatcher = CommandDispatcher(
+        gatekeeper=Selecting(),  # type: ignore[arg-type]  # a test double
+        # a stand-in
+        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]
         launch=lambda _name, work: launched.append(work),
         target_of=lambda _device: None,
-        hold=lambda: held.append(1),
-        release=lambda: held.append(-1),
+        hold=lambda: holds.append(1),
+        release=lambda: holds.append(-1),
     )
 
     async def main() -> None:
-        assert (await desk.select("d", "t", 1, issuer="server:hmi")).id == "s1"
-        assert (await desk.select("d", "other", 1, issuer="server:hmi")).outcome is Outcome.REJECTED
+        assert (await dispatcher.select("d", "t", 1, issuer="server:hmi")).id == "s1"
+        assert (await dispatcher.select("d", "other", 1, issuer="server:hmi")).outcome is Outcome.REJECTED
         for work in launched:
             await work
 
     run(main())
-    assert asked == [("t", "server:hmi"), ("other", "server:hmi"), ("watch", "s1")]
-    assert held == [1, -1, 1, -1]
-    assert desk.under_way == 0
+    assert calls == [("t", "server:hmi"), ("other", "server:hmi"), ("watch", "s1")]
+    assert holds == [1, -1, 1, -1]
+    assert dispatcher.under_way == 0
 
 
-def test_a_person_below_the_role_of_a_tag_is_refused_unless_it_was_carried_out_before() -> None:
+def test_user_with_too_low_a_role_is_rejected_unless_the_id_was_executed() -> None:
     class Judge(Gate):
         def known(self, identity: str, *, issuer: str) -> CommandResult | None:
             return CommandResult(id=identity, outcome=Outcome.SENT) if identity == "old" else None
@@ -141,8 +144,9 @@ def test_a_person_below_the_role_of_a_tag_is_refused_unless_it_was_carried_out_b
 
     gate = Judge()
     service = CommandDispatcher(
-        gatekeeper=gate,  # type: ignore[arg-type]  # a stand-in
-        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]  # a stand-in
+        gatekeeper=gate,  # type: ignore[arg-type]  # a test double
+        # a stand-in
+        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]
         launch=lambda _name, _work: None,
         target_of=lambda _device: None,
         hold=lambda: None,
@@ -150,15 +154,15 @@ def test_a_person_below_the_role_of_a_tag_is_refused_unless_it_was_carried_out_b
     )
 
     def outcome(identity: str | None, role: Role | None) -> tuple[Outcome, RefusalCause | None]:
-        said = ParsedCommand(
+        parsed = ParsedCommand(
             device="d", tag="t", value=1, id=identity, issued_ns=None, ttl_ns=None, reply_topic=None
         )
-        result = run(service.execute(said, issuer="user:otto", role=role))
+        result = run(service.execute(parsed, issuer="user:otto", role=role))
         return result.outcome, result.cause
 
     assert outcome(None, Role.OPERATOR) == (Outcome.REJECTED, RefusalCause.ROLE)
     assert outcome("new", Role.OPERATOR) == (Outcome.REJECTED, RefusalCause.ROLE)
     assert outcome("old", Role.OPERATOR) == (Outcome.SENT, None)
     assert outcome(None, Role.ENGINEER) == (Outcome.SENT, None)
-    assert outcome(None, None) == (Outcome.SENT, None)  # a program
-    assert [one.reason for one in gate.refused] == ["d/t: not for operator"] * 2
+    assert outcome(None, None) == (Outcome.SENT, None)  # a program, which has no role
+    assert [rejected.reason for rejected in gate.refused] == ["d/t: not for operator"] * 2

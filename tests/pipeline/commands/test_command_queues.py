@@ -1,4 +1,4 @@
-"""Which tags' commands wait for their turn: those that set a number or a text, of every protocol."""
+"""In every protocol, only commands that set a number or a string are queued."""
 
 from __future__ import annotations
 
@@ -55,16 +55,16 @@ expose: [{link: scada, points: {m/relay: {at: "bo:0", write: true}}}]
 """
 
 
-def test_what_switches_never_waits_whatever_its_write_says(tmp_path: Path) -> None:
+def test_switching_commands_are_never_queued_whatever_their_write_options(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE)
     compiled = compile_site(load(tmp_path, kinds()))
-    found: dict[Queue, set[str]] = {}
-    for one in Writables(compiled.site, compiled.layouts).values():
-        if one.point.writable:
-            found.setdefault(one.queue, set()).add(one.point.name)
-    assert found[Queue.EVERY] == {"m/every", "m/text", "m/part", "d/every", "i/every"}
-    assert found[Queue.LATEST] == {"m/latest", "d/latest", "i/latest"}
-    assert found[Queue.NEVER] == {
+    names_by_queue: dict[Queue, set[str]] = {}
+    for writable in Writables(compiled.site, compiled.layouts).values():
+        if writable.point.writable:
+            names_by_queue.setdefault(writable.queue, set()).add(writable.point.name)
+    assert names_by_queue[Queue.EVERY] == {"m/every", "m/text", "m/part", "d/every", "i/every"}
+    assert names_by_queue[Queue.LATEST] == {"m/latest", "d/latest", "i/latest"}
+    assert names_by_queue[Queue.NEVER] == {
         "m/coil", "m/coils", "m/bit", "m/relay", "d/selected", "d/output",
         "i/selected", "i/single", "i/double", "i/step",
     }  # fmt: skip

@@ -1,4 +1,4 @@
-"""The gatekeeper: every reason exact, nothing carried out twice, nothing carried out unaudited."""
+"""The gatekeeper gives exact reasons, and never executes a command twice or without auditing it."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_a_command_is_on_disk_before_it_is_sent_and_reported_step_by_step() -> N
         durable.append(site.disk.entries[DIRECTORY / "commands-000001.jsonl"].durable)
         return CommandResult(id=command.id, outcome=Outcome.VERIFIED, value=5.0)
 
-    site.route.execute = execute  # type: ignore[method-assign]  # a route that looks at the disk
+    site.route.execute = execute  # type: ignore[method-assign]  # a route that inspects the disk
     result = site.do(site.command())
     assert result == CommandResult(id="a", outcome=Outcome.VERIFIED, value=5.0)
     assert b'"id":"a"' in durable[0]
@@ -57,7 +57,7 @@ def test_writing_zero_and_false_works() -> None:
     site = Site()
     assert site.do(site.command("sp", 0.0, id="1")).outcome is Outcome.VERIFIED
     assert site.do(site.command("on", False, id="2")).outcome is Outcome.VERIFIED
-    assert [one.value for one in site.route.seen] == [0.0, False]
+    assert [seen.value for seen in site.route.seen] == [0.0, False]
 
 
 @pytest.mark.parametrize(
@@ -71,28 +71,28 @@ def test_writing_zero_and_false_works() -> None:
         ("level", None, "p1/level: found None, expected a value of type int"),
         ("name", b"x", "p1/name: found b'x', expected a value of type string"),
         ("sp", float("nan"), "p1/sp: found nan, expected a finite number"),
-        ("sp", 2000.5, "p1/sp: 2000.5 rpm is above 2000 rpm, the most that may be written"),
-        ("sp", -1, "p1/sp: -1 rpm is below 0 rpm, the least that may be written"),
+        ("sp", 2000.5, "p1/sp: 2000.5 rpm is above the maximum of 2000 rpm"),
+        ("sp", -1, "p1/sp: -1 rpm is below the minimum of 0 rpm"),
     ],
 )
-def test_what_may_not_be_written_says_why(tag: str, value: Value, reason: str) -> None:
+def test_invalid_write_is_rejected_with_its_reason(tag: str, value: Value, reason: str) -> None:
     site = Site()
     result = site.do(site.command(tag, value))
     assert (result.id, result.outcome, result.reason) == ("a", Outcome.REJECTED, reason)
     assert result.cause is (RefusalCause.NOT_WRITABLE if tag in {"nope", "pv"} else RefusalCause.VALUE)
     assert site.route.seen == []
-    refused = bytes(site.disk.entries[DIRECTORY / "refused-000001.jsonl"].content)
-    assert b'"id":"a"' in refused
-    assert b'"outcome":"rejected"' in refused
+    rejected_lines = bytes(site.disk.entries[DIRECTORY / "refused-000001.jsonl"].content)
+    assert b'"id":"a"' in rejected_lines
+    assert b'"outcome":"rejected"' in rejected_lines
 
 
 @pytest.mark.parametrize("value", [0, 2000, 2000.0])
-def test_limits_belong_to_the_range(value: float) -> None:
+def test_limits_are_inclusive(value: float) -> None:
     site = Site()
     assert site.do(site.command("sp", value)).outcome is Outcome.VERIFIED
 
 
-def test_a_retained_message_is_refused() -> None:
+def test_a_retained_message_is_rejected() -> None:
     site = Site()
     result = site.do(site.command(issued_ns=WALL), arrival=Arrival(retained=True), policy=TTL)
     assert result.outcome is Outcome.REJECTED
@@ -100,7 +100,7 @@ def test_a_retained_message_is_refused() -> None:
     assert site.route.seen == []
 
 
-def test_a_redelivery_without_an_id_is_refused() -> None:
+def test_a_redelivery_without_an_id_is_rejected() -> None:
     site = Site()
     result = site.do(site.command(), arrival=Arrival(redelivered=True, has_own_id=False))
     assert result.outcome is Outcome.REJECTED
@@ -115,7 +115,14 @@ def test_a_redelivery_without_an_id_is_refused() -> None:
         (-6, True, TTL, Arrival(), Outcome.EXPIRED, "issued 6 s ago, may be 5 s old at most"),
         (1, True, TTL, Arrival(), Outcome.VERIFIED, ""),
         (3, True, TTL, Arrival(), Outcome.REJECTED, "issued 3 s in the future by our synchronised clock"),
-        (0, False, TTL, Arrival(), Outcome.REJECTED, "cannot be verified: our clock is not synchronised"),
+        (
+            0,
+            False,
+            TTL,
+            Arrival(),
+            Outcome.REJECTED,
+            "cannot be verified: the gateway's clock is not synchronised",
+        ),
         (
             None,
             True,
@@ -142,7 +149,7 @@ def test_a_redelivery_without_an_id_is_refused() -> None:
         (-9999, True, Policy(), Arrival(), Outcome.VERIFIED, ""),
     ],
 )
-def test_age(
+def test_command_age_is_checked(
     issued_s: int | None, synchronised: bool, policy: Policy, arrival: Arrival, outcome: Outcome, reason: str
 ) -> None:
     site = Site()
@@ -154,13 +161,13 @@ def test_age(
     assert len(site.route.seen) == (outcome is Outcome.VERIFIED)
 
 
-def test_an_old_command_has_only_the_rest_of_its_time() -> None:
+def test_command_age_shortens_its_deadline() -> None:
     site = Site()
     site.do(site.command(issued_ns=WALL - 4 * SECOND), policy=TTL)
     assert site.route.seen[0].deadline_monotonic_ns == SECOND
 
 
-def test_a_deadline_that_has_passed() -> None:
+def test_command_past_its_deadline_expires() -> None:
     site = Site()
     site.clock.now_ns = 10 * SECOND
     result = site.do(site.command(deadline_monotonic_ns=9 * SECOND))
@@ -181,7 +188,7 @@ def test_a_slow_disk_lets_a_command_expire_before_it_is_sent() -> None:
     assert b'"expired"' in bytes(site.disk.entries[DIRECTORY / "commands-000001.jsonl"].durable)
 
 
-def test_who_inhibits_a_control_is_named_also_where_the_command_was_on_its_way_to_the_disk() -> None:
+def test_inhibit_names_its_author_even_if_set_during_the_audit_write() -> None:
     site = Site()
     inhibited = {"p1/sp": "p1/sp is inhibited by anna"}
     site.gatekeeper.inhibition = lambda target: inhibited.get(target, "")
@@ -200,54 +207,54 @@ def test_who_inhibits_a_control_is_named_also_where_the_command_was_on_its_way_t
     assert [command.tag for command in site.route.seen] == ["level"]
 
 
-def test_an_offline_device_rejects() -> None:
+def test_command_to_an_offline_device_is_rejected() -> None:
     site = Site()
     site.offline = "no answer since 08:00"
     assert site.do(site.command()).reason == "p1 is offline: no answer since 08:00"
 
 
-def test_the_same_id_gets_the_same_answer_and_is_carried_out_once() -> None:
+def test_duplicate_id_gets_the_same_result_and_is_executed_once() -> None:
     site = Site()
     first = site.do(site.command())
     site.clock.now_ns += (
         3600 * SECOND
-    )  # the second is long too old, and retained: still it is the first answer
-    again = site.do(site.command(issued_ns=WALL), arrival=Arrival(retained=True), policy=TTL)
-    assert again == first
+    )  # the duplicate is far too old and retained, but still gets the first result
+    repeated = site.do(site.command(issued_ns=WALL), arrival=Arrival(retained=True), policy=TTL)
+    assert repeated == first
     assert len(site.route.seen) == 1
 
 
-def test_a_refused_command_stays_refused() -> None:
+def test_a_rejected_command_stays_rejected() -> None:
     site = Site()
     site.offline = "gone"
     first = site.do(site.command())
     site.offline = ""
     assert site.do(site.command()) == first
-    reborn = Site(site.disk)
-    again = reborn.do(reborn.command())
-    assert (again.id, again.outcome, again.reason) == (first.id, first.outcome, first.reason)
-    assert reborn.route.seen == []
+    restarted = Site(site.disk)
+    repeated = restarted.do(restarted.command())
+    assert (repeated.id, repeated.outcome, repeated.reason) == (first.id, first.outcome, first.reason)
+    assert restarted.route.seen == []
 
 
-def test_an_id_used_for_another_value_is_told_so_and_forgets_nothing() -> None:
+def test_id_reused_for_another_value_is_rejected_and_keeps_the_first_result() -> None:
     site = Site()
     first = site.do(site.command())
     other = site.do(site.command(value=6.0))
     assert other.outcome is Outcome.REJECTED
-    assert "the id was used before, for p1/sp = 5.0; expected" in other.reason
+    assert "the id was already used for p1/sp = 5.0; expected" in other.reason
     assert site.do(site.command()) == first
     assert site.do(site.command(value=6.0, issuer="console")).outcome is Outcome.VERIFIED
 
 
-def test_after_a_restart_the_answer_is_the_same() -> None:
+def test_result_is_the_same_after_a_restart() -> None:
     site = Site()
     first = site.do(site.command())
-    reborn = Site(site.disk)
-    assert reborn.do(reborn.command()) == first
-    assert reborn.route.seen == []
+    restarted = Site(site.disk)
+    assert restarted.do(restarted.command()) == first
+    assert restarted.route.seen == []
 
 
-def test_after_a_crash_midway_the_answer_is_unknown_and_nothing_is_sent() -> None:
+def test_command_interrupted_by_a_crash_is_unknown_and_not_resent() -> None:
     site = Site()
 
     async def main() -> None:
@@ -261,13 +268,13 @@ def test_after_a_crash_midway_the_answer_is_unknown_and_nothing_is_sent() -> Non
         running.cancel()
         with pytest.raises(asyncio.CancelledError):
             await running
-        here = await site.execute(site.command())
-        assert here.outcome is Outcome.UNKNOWN
+        after_cancel = await site.execute(site.command())
+        assert after_cancel.outcome is Outcome.UNKNOWN
 
     asyncio.run(main())
 
 
-def test_a_duplicate_of_a_running_command_waits_for_its_answer_and_another_is_told_to_wait() -> None:
+def test_duplicate_waits_for_the_running_command_and_another_is_rejected_as_busy() -> None:
     site = Site()
 
     async def main() -> None:
@@ -286,7 +293,7 @@ def test_a_duplicate_of_a_running_command_waits_for_its_answer_and_another_is_to
     asyncio.run(main())
 
 
-def test_two_of_the_same_id_at_once_are_one() -> None:
+def test_concurrent_commands_with_the_same_id_are_executed_once() -> None:
     site = Site()
 
     async def main() -> None:
@@ -297,18 +304,18 @@ def test_two_of_the_same_id_at_once_are_one() -> None:
     assert len(site.route.seen) == 1
 
 
-def test_commands_to_one_point_keep_their_distance() -> None:
+def test_minimum_interval_between_commands_to_a_point_is_enforced() -> None:
     site = Site()
     assert site.do(site.command("slow", 1, id="1")).outcome is Outcome.VERIFIED
     site.clock.now_ns += SECOND // 4
-    told = site.do(site.command("slow", 2, id="2"))
-    assert told.reason == "p1/slow: 0.25 s after the last command, expected at least 1 s"
+    too_soon = site.do(site.command("slow", 2, id="2"))
+    assert too_soon.reason == "p1/slow: 0.25 s after the last command, expected at least 1 s"
     site.clock.now_ns += SECOND
     assert site.do(site.command("slow", 2, id="3")).outcome is Outcome.VERIFIED
 
 
 @pytest.mark.parametrize("fault", ["full", "sync"])
-def test_what_cannot_be_audited_is_not_carried_out(fault: str) -> None:
+def test_command_that_cannot_be_audited_is_not_executed(fault: str) -> None:
     site = Site()
     if fault == "full":
         site.disk.room = 10
@@ -323,14 +330,14 @@ def test_what_cannot_be_audited_is_not_carried_out(fault: str) -> None:
     assert site.do(site.command(id="b")).outcome is Outcome.VERIFIED
 
 
-def test_a_disk_that_fails_after_the_write_changes_no_answer(caplog: pytest.LogCaptureFixture) -> None:
+def test_disk_failure_after_the_write_does_not_change_the_result(caplog: pytest.LogCaptureFixture) -> None:
     site = Site()
 
     async def execute(command: Command, _on_sent: Callable[[], None]) -> CommandResult:
         site.disk.sync_error = errno.EIO
         return CommandResult(id=command.id, outcome=Outcome.SENT)
 
-    site.route.execute = execute  # type: ignore[method-assign]  # a route during which the disk dies
+    site.route.execute = execute  # type: ignore[method-assign]  # the disk fails during the write
     assert site.do(site.command()).outcome is Outcome.SENT
     assert "outcome is not in the audit file" in caplog.text
 
@@ -345,13 +352,13 @@ def test_a_route_that_fails_leaves_the_command_unknown(caplog: pytest.LogCapture
     assert site.do(site.command()) == result
 
 
-def test_a_route_that_says_nothing_leaves_it_unknown() -> None:
+def test_route_without_a_final_outcome_leaves_the_command_unknown() -> None:
     site = Site()
     site.route.outcome = Outcome.ACCEPTED
     assert site.do(site.command()).outcome is Outcome.UNKNOWN
 
 
-def test_the_stricter_time_to_live_holds_and_a_missing_id_is_made() -> None:
+def test_stricter_ttl_applies_and_a_missing_id_is_generated() -> None:
     site = Site()
     parsed = ParsedCommand(
         device="p1",
@@ -378,15 +385,15 @@ def test_the_stricter_time_to_live_holds_and_a_missing_id_is_made() -> None:
     assert obey(longer, Arrival(redelivered=True)).outcome is Outcome.REJECTED
 
 
-def test_a_message_that_is_no_command_is_written_down() -> None:
+def test_malformed_command_is_audited() -> None:
     site = Site()
-    refusal = Refusal(reason="p1/sp: found 'x', expected a number", target="p1/sp", id="z")
-    result = asyncio.run(site.gatekeeper.refuse(refusal, issuer="uplink:cloud"))
-    assert result == CommandResult(id="z", outcome=Outcome.REJECTED, reason=refusal.reason)
+    rejection = Refusal(reason="p1/sp: found 'x', expected a number", target="p1/sp", id="z")
+    result = asyncio.run(site.gatekeeper.refuse(rejection, issuer="uplink:cloud"))
+    assert result == CommandResult(id="z", outcome=Outcome.REJECTED, reason=rejection.reason)
     assert b"expected a number" in bytes(site.disk.entries[DIRECTORY / "refused-000001.jsonl"].content)
 
 
-def test_the_oldest_ids_are_forgotten_and_never_one_under_way() -> None:
+def test_oldest_ids_are_evicted_but_never_one_in_flight() -> None:
     site = Site()
     site.gatekeeper._taken.limit = 3
     for number in range(5):
@@ -403,22 +410,24 @@ def test_the_oldest_ids_are_forgotten_and_never_one_under_way() -> None:
         site.route.gate = None
         for number in range(10, 16):
             await site.execute(site.command(id=str(number)))
-        again = asyncio.create_task(site.execute(site.command("level", 1, id="long")))
+        duplicate = asyncio.create_task(site.execute(site.command("level", 1, id="long")))
         await asyncio.sleep(0)
         gate.set()
-        assert await again == await running
+        assert await duplicate == await running
 
     asyncio.run(main())
-    assert [one.id for one in site.route.seen].count("long") == 1
+    assert [seen.id for seen in site.route.seen].count("long") == 1
 
 
-def test_a_person_below_the_role_of_a_point_may_not_write_it_and_a_program_may() -> None:
+def test_point_role_restricts_users_but_not_programs() -> None:
     site = Site()
-    kept = Writable(point=Point(device="p1", tag="kp", type=ValueType.INT, writable=True), role=Role.ENGINEER)
+    restricted = Writable(
+        point=Point(device="p1", tag="kp", type=ValueType.INT, writable=True), role=Role.ENGINEER
+    )
     other = Writable(point=Point(device="p1", tag="sp", type=ValueType.INT, writable=True))
-    site.gatekeeper.use_points({"p1/kp": kept, "p1/sp": other})
-    refused = site.gatekeeper.objection_to_role("p1/kp", Role.OPERATOR)
-    assert refused is not None
-    assert refused.reason == "p1/kp: found the role operator, expected engineer or above"
+    site.gatekeeper.use_points({"p1/kp": restricted, "p1/sp": other})
+    rejection = site.gatekeeper.objection_to_role("p1/kp", Role.OPERATOR)
+    assert rejection is not None
+    assert rejection.reason == "p1/kp: found the role operator, expected engineer or above"
     for target, role in (("p1/kp", Role.ENGINEER), ("p1/kp", None), ("p1/sp", Role.OPERATOR)):
         assert site.gatekeeper.objection_to_role(target, role) is None

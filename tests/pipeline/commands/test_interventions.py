@@ -1,4 +1,4 @@
-"""What people do to tags: in the batches, on the disk, and against commands."""
+"""Manual overrides of tags: their effect on batches and commands, and their storage on disk."""
 
 from __future__ import annotations
 
@@ -25,81 +25,81 @@ D = layout()
 
 
 def rig() -> Rig:
-    made = Rig(stream("all", D), layouts=(D,))
-    made.put(D, 1, 2)
-    return made
+    hub_rig = Rig(stream("all", D), layouts=(D,))
+    hub_rig.put(D, 1, 2)
+    return hub_rig
 
 
-def shown(made: Rig, tag: str) -> tuple[Any, int]:
-    found = made.hub.image.find("d", tag)
-    assert found is not None
-    return found.value, found.quality
+def shown(hub_rig: Rig, tag: str) -> tuple[Any, int]:
+    reading = hub_rig.hub.image.find("d", tag)
+    assert reading is not None
+    return reading.value, reading.quality
 
 
-def said(made: Rig) -> list[tuple[Any, ...]]:
+def said(hub_rig: Rig) -> list[tuple[Any, ...]]:
     return [
         (point.tag, value, quality, batch.kind)
-        for _, _, batch in made.paper.records[1:]
+        for _, _, batch in hub_rig.paper.records[1:]
         for point, value, quality, _ in batch.rows()
     ]
 
 
-def test_a_value_of_people_shows_at_once_stays_and_gives_way_to_the_newest_of_the_device() -> None:
-    made = rig()
-    made.hub.override({"d/t0": substituted(9)})
-    assert shown(made, "t0") == (9, HELD)
-    made.put(D, 5, 2)
-    made.put(D, 6, 3)
-    assert (shown(made, "t0"), shown(made, "t1")) == ((9, HELD), (3, 0))
-    made.hub.override({"d/t0": OUT_OF_SERVICE})
-    assert shown(made, "t0") == (None, q.BAD | q.BLOCKED)
-    made.hub.override({})
-    assert shown(made, "t0") == (6, 0)
-    assert said(made) == [
+def test_substitute_applies_at_once_and_release_restores_the_latest_device_value() -> None:
+    hub_rig = rig()
+    hub_rig.hub.override({"d/t0": substituted(9)})
+    assert shown(hub_rig, "t0") == (9, HELD)
+    hub_rig.put(D, 5, 2)
+    hub_rig.put(D, 6, 3)
+    assert (shown(hub_rig, "t0"), shown(hub_rig, "t1")) == ((9, HELD), (3, 0))
+    hub_rig.hub.override({"d/t0": OUT_OF_SERVICE})
+    assert shown(hub_rig, "t0") == (None, q.BAD | q.BLOCKED)
+    hub_rig.hub.override({})
+    assert shown(hub_rig, "t0") == (6, 0)
+    assert said(hub_rig) == [
         ("t0", 9, HELD, Kind.EVENT),
         ("t1", 3, 0, Kind.SCAN),
         ("t0", None, q.BAD | q.BLOCKED, Kind.EVENT),
         ("t0", 6, 0, Kind.EVENT),
     ]
-    made.put(D, 6, 3)
-    assert len(said(made)) == 4
+    hub_rig.put(D, 6, 3)
+    assert len(said(hub_rig)) == 4
 
 
-def test_the_time_of_the_device_does_not_go_with_a_value_of_people() -> None:
-    made = rig()
-    made.hub.override({"d/t0": substituted(9)})
-    made.hub.put(
+def test_substitute_does_not_carry_the_device_timestamp() -> None:
+    hub_rig = rig()
+    hub_rig.hub.override({"d/t0": substituted(9)})
+    hub_rig.hub.put(
         Batch(layout=D, values=(5, 3), source_time_ns=7 * S, native=4, received_ns=1, monotonic_ns=1)
     )
-    view = made.hub.image.snapshot(D).view()
+    view = hub_rig.hub.image.snapshot(D).view()
     assert (view.values, view.source_ns, view.native) == ((9, 3), (None, 7 * S), (None, 4))
 
 
-def test_events_of_the_device_are_left_out_while_people_hold_the_point() -> None:
-    made = rig()
-    made.hub.override({"d/t0": substituted(9)})
+def test_device_events_are_dropped_while_the_point_is_overridden() -> None:
+    hub_rig = rig()
+    hub_rig.hub.override({"d/t0": substituted(9)})
     event: dict[str, Any] = {"layout": D, "received_ns": 1, "monotonic_ns": 1, "kind": Kind.EVENT}
-    made.hub.put(Batch(values=(5, 7, 6), columns=(0, 1, 0), **event))
-    receipt = made.hub.put(Batch(values=(8,), columns=(0,), quality=q.UNCERTAIN, **event))
-    assert receipt.is_committed()  # nothing of it is to be kept
-    assert said(made)[1:] == [("t1", 7, 0, Kind.EVENT)]
-    made.hub.override({})
-    assert shown(made, "t0") == (8, q.UNCERTAIN)
+    hub_rig.hub.put(Batch(values=(5, 7, 6), columns=(0, 1, 0), **event))
+    receipt = hub_rig.hub.put(Batch(values=(8,), columns=(0,), quality=q.UNCERTAIN, **event))
+    assert receipt.is_committed()  # there is nothing to store
+    assert said(hub_rig)[1:] == [("t1", 7, 0, Kind.EVENT)]
+    hub_rig.hub.override({})
+    assert shown(hub_rig, "t0") == (8, q.UNCERTAIN)
 
 
-def test_a_tag_that_is_gone_is_held_again_once_it_is_back() -> None:
-    made = rig()
+def test_override_applies_again_when_a_removed_tag_returns() -> None:
+    hub_rig = rig()
     other = layout("e")
-    made.hub.override({"d/t0": substituted(9), "x/y": substituted(1)})
-    made.connect(stream("all", other), layouts=(other,))
-    made.hub.override({"d/t0": substituted(9)})
-    made.connect(stream("all", D), layouts=(D,))
-    made.hub.override({"d/t0": substituted(9)})
-    made.put(D, 5, 2)
-    assert shown(made, "t0") == (9, HELD)
+    hub_rig.hub.override({"d/t0": substituted(9), "x/y": substituted(1)})
+    hub_rig.connect(stream("all", other), layouts=(other,))
+    hub_rig.hub.override({"d/t0": substituted(9)})
+    hub_rig.connect(stream("all", D), layouts=(D,))
+    hub_rig.hub.override({"d/t0": substituted(9)})
+    hub_rig.put(D, 5, 2)
+    assert shown(hub_rig, "t0") == (9, HELD)
 
 
-# --- on the disk --------------------------------------------------------------------------------------------
+# --- storage ------------------------------------------------------------------------------------------------
 
 
 def one(tag: str, kind: Done = Done.INHIBITED, **more: Any) -> Intervention:
@@ -127,32 +127,34 @@ SOME = st.builds(
 
 
 @given(st.lists(SOME, max_size=5))
-def test_what_is_kept_comes_back(tmp_path_factory: pytest.TempPathFactory, some: list[Intervention]) -> None:
+def test_overrides_round_trip_through_the_file(
+    tmp_path_factory: pytest.TempPathFactory, some: list[Intervention]
+) -> None:
     file = InterventionFile(RealFileSystem(), tmp_path_factory.mktemp("state"))
     assert file.read().all() == ()
-    held = Interventions(some)
-    file.write(held)
-    assert file.read().all() == held.all()
+    overrides = Interventions(some)
+    file.write(overrides)
+    assert file.read().all() == overrides.all()
 
 
 @pytest.mark.parametrize("crash_at", range(1, 9))
-def test_a_power_cut_at_any_step_leaves_the_old_ones_or_the_new_ones(crash_at: int) -> None:
+def test_power_cut_at_any_step_leaves_the_old_or_the_new_overrides(crash_at: int) -> None:
     old, new = Interventions([one("d/a")]), Interventions([one("d/a"), one("d/b")])
-    home = Path("/state")
+    state_dir = Path("/state")
     for seed in range(20):
         disk = FaultyFileSystem(seed)
-        InterventionFile(disk, home).write(old)
+        InterventionFile(disk, state_dir).write(old)
         disk.operations.clear()
         disk.crash_at = crash_at
         is_done = False
         with contextlib.suppress(Crash):
-            InterventionFile(disk, home).write(new)
+            InterventionFile(disk, state_dir).write(new)
             is_done = True
-        again = disk.after_crash(seed)
-        found = InterventionFile(again, home).read().all()
-        assert found == new.all() or (found == old.all() and not is_done)
-        InterventionFile(again, home).write(new)  # whatever was left behind
-        assert InterventionFile(again, home).read().all() == new.all()
+        recovered = disk.after_crash(seed)
+        stored = InterventionFile(recovered, state_dir).read().all()
+        assert stored == new.all() or (stored == old.all() and not is_done)
+        InterventionFile(recovered, state_dir).write(new)  # must work despite any leftover files
+        assert InterventionFile(recovered, state_dir).read().all() == new.all()
 
 
 def test_a_full_disk_changes_nothing() -> None:
@@ -168,20 +170,20 @@ def test_a_full_disk_changes_nothing() -> None:
 @pytest.mark.parametrize(
     ("data", "found"), [(b"", "damaged"), (b"12345678\n[]", "damaged"), (b"00000002\n{}", "damaged")]
 )
-def test_what_is_damaged_is_not_taken_for_nothing(tmp_path: Path, data: bytes, found: str) -> None:
+def test_damaged_file_raises_instead_of_reading_as_empty(tmp_path: Path, data: bytes, found: str) -> None:
     (tmp_path / FILE).write_bytes(data)
     with pytest.raises(StorageError, match=found):
         InterventionFile(RealFileSystem(), tmp_path).read()
 
 
-def test_one_thing_is_done_to_a_value_and_one_to_a_control() -> None:
-    held = Interventions()
-    held = held.with_one(one("d/a", Done.SUBSTITUTED, value=4)).with_one(one("d/a", why="open"))
-    assert held.objection("d/a") == "d/a is inhibited by anna since 2026-01-01T00:00:00Z: open"
-    assert held.shown() == {"d/a": (4, HELD)}
-    held = held.with_one(one("d/a", Done.OUT_OF_SERVICE, until_ns=1_767_225_660 * S))
-    assert [found.kind for found in held.all()] == [Done.INHIBITED, Done.OUT_OF_SERVICE]
-    held = held.without([one("d/a")])
+def test_tag_has_at_most_one_value_override_and_one_control_override() -> None:
+    overrides = Interventions()
+    overrides = overrides.with_one(one("d/a", Done.SUBSTITUTED, value=4)).with_one(one("d/a", why="open"))
+    assert overrides.objection("d/a") == "d/a is inhibited by anna since 2026-01-01T00:00:00Z: open"
+    assert overrides.shown() == {"d/a": (4, HELD)}
+    overrides = overrides.with_one(one("d/a", Done.OUT_OF_SERVICE, until_ns=1_767_225_660 * S))
+    assert [override.kind for override in overrides.all()] == [Done.INHIBITED, Done.OUT_OF_SERVICE]
+    overrides = overrides.without([one("d/a")])
     until = "out-of-service by anna since 2026-01-01T00:00:00Z until 2026-01-01T00:01:00Z"
-    assert held.objection("d/a") == f"d/a is {until}"
-    assert held.objection("d/b") == ""
+    assert overrides.objection("d/a") == f"d/a is {until}"
+    assert overrides.objection("d/b") == ""

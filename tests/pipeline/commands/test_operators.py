@@ -1,4 +1,6 @@
-"""People's wishes on their whole way: command line, socket, desk, audit, disk and hub."""
+"""Operators' override requests end to end: command line, socket, override service, audit log,
+disk and hub.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +43,7 @@ USER = getpass.getuser()
 
 
 class Setup:
-    """A desk with a hub, an audit and a disk."""
+    """A `ManualOverrides` with a hub, an audit log and a disk."""
 
     def __init__(self, state: Path) -> None:
         self.state = state
@@ -68,14 +70,14 @@ class Setup:
         self.tasks.add(asyncio.get_running_loop().create_task(work))
 
     async def settle(self) -> None:
-        """Until nothing is under way."""
+        """Wait for all pending tasks."""
         await asyncio.gather(*self.tasks)
         self.tasks.clear()
 
     def shown(self, tag: str) -> tuple[Any, int]:
-        found = self.rig.hub.image.find("d", tag)
-        assert found is not None
-        return found.value, found.quality
+        reading = self.rig.hub.image.find("d", tag)
+        assert reading is not None
+        return reading.value, reading.quality
 
     def audited(self) -> list[Any]:
         files = sorted((self.state / "audit").glob("interventions-*.jsonl"))
@@ -85,19 +87,21 @@ class Setup:
 def served(
     state: Path, talk: Callable[[Setup, Callable[..., Awaitable[list[str]]]], Awaitable[None]]
 ) -> None:
-    """`talk(desk, tell)`: `tell` is what the command line does."""
+    """Run `talk(setup, request)` against a server, where `request` sends a request as the
+    command line does.
+    """
 
     async def main() -> None:
         setup = Setup(state)
         server = http_server(FakeSource(), intervention_routes(setup.setup), control=state / SOCKET)
         await server.start()
 
-        async def tell(method: str, tag: str | None, **fields: str) -> list[str]:
+        async def request(method: str, tag: str | None, **fields: str) -> list[str]:
             return await asyncio.to_thread(ask, method, tag, state, fields)
 
         try:
             async with asyncio.timeout(patience(20)):
-                await talk(setup, tell)
+                await talk(setup, request)
         finally:
             await server.close()
             setup.audit.close()
@@ -106,19 +110,19 @@ def served(
     asyncio.run(main())
 
 
-def test_what_people_say_is_done_and_answered_however_long_the_path_is(tmp_path: Path) -> None:
+def test_override_requests_work_even_with_a_long_socket_path(tmp_path: Path) -> None:
     state = tmp_path / ("long" * 30)
     state.mkdir()
 
-    async def talk(setup: Setup, tell: Callable[..., Awaitable[list[str]]]) -> None:
-        assert await tell("GET", None) == ["nothing is held"]
-        [said] = await tell("PUT", "d/mode", do="substitute", value="auto", by="anna", why="test")
-        assert said.startswith(f"d/mode substituted as 1 by anna ({USER}) since ")
+    async def talk(setup: Setup, request: Callable[..., Awaitable[list[str]]]) -> None:
+        assert await request("GET", None) == ["nothing is held"]
+        [line] = await request("PUT", "d/mode", do="substitute", value="auto", by="anna", why="test")
+        assert line.startswith(f"d/mode substituted as 1 by anna ({USER}) since ")
         assert setup.shown("mode") == (1, HELD)
-        await tell("PUT", "d/t", do="block", by=USER)
+        await request("PUT", "d/t", do="block", by=USER)
         assert setup.shown("t") == (None, BAD | BLOCKED)
-        assert len(await tell("GET", None)) == 2
-        assert await tell("DELETE", "*/*") == ["nothing is held"]
+        assert len(await request("GET", None)) == 2
+        assert await request("DELETE", "*/*") == ["nothing is held"]
         assert (setup.shown("t"), setup.shown("mode")) == ((1.5, 0), (1, 0))
         assert [line["by"] for line in setup.audited()] == [f"anna ({USER})", USER, USER, USER]
 
@@ -142,25 +146,25 @@ def test_what_people_say_is_done_and_answered_however_long_the_path_is(tmp_path:
         ("POST", "d/t", {}, "found POST, expected GET of"),
     ],
 )
-def test_what_cannot_be_done_is_said_and_changes_nothing(
+def test_invalid_request_gets_its_reason_and_changes_nothing(
     tmp_path: Path, method: str, tag: str, fields: dict[str, str], reason: str
 ) -> None:
-    async def talk(setup: Setup, tell: Callable[..., Awaitable[list[str]]]) -> None:
-        with pytest.raises(GatewayError) as refused:
-            await tell(method, tag, **fields)
-        assert reason in str(refused.value)
+    async def talk(setup: Setup, request: Callable[..., Awaitable[list[str]]]) -> None:
+        with pytest.raises(GatewayError) as raised:
+            await request(method, tag, **fields)
+        assert reason in str(raised.value)
         assert setup.audited() == []
         assert not (tmp_path / FILE).exists()
 
     served(tmp_path, talk)
 
 
-def test_over_the_network_nobody_changes_anything(tmp_path: Path) -> None:
+def test_overrides_cannot_be_changed_over_the_network(tmp_path: Path) -> None:
     async def main() -> None:
         setup = Setup(tmp_path)
         server = http_server(FakeSource(), intervention_routes(setup.setup))
         await server.start()
-        answers = []
+        statuses = []
         for line in (
             "PUT /v1/interventions/d/t?do=block",
             "DELETE /v1/interventions/d/t",
@@ -168,18 +172,20 @@ def test_over_the_network_nobody_changes_anything(tmp_path: Path) -> None:
         ):
             reader, writer = await asyncio.open_connection(*server.address)
             writer.write(f"{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n".encode())
-            answers.append((await reader.read()).split()[1])
+            statuses.append((await reader.read()).split()[1])
             writer.close()
         await server.close()
         setup.audit.close()
-        assert answers == [b"403", b"403", b"200"]
+        assert statuses == [b"403", b"403", b"200"]
         assert setup.shown("t") == (1.5, 0)
 
     asyncio.run(main())
 
 
-def test_where_no_gateway_answers_it_is_said_what_to_do(tmp_path: Path) -> None:
-    with pytest.raises(GatewayError, match=r"no gateway answers .*: say where its state is with --state"):
+def test_error_suggests_state_option_if_no_gateway_responds(tmp_path: Path) -> None:
+    with pytest.raises(
+        GatewayError, match=r"no gateway is responding .*: specify its state directory with --state"
+    ):
         ask("GET", None, tmp_path, {})
 
 
@@ -187,15 +193,17 @@ def wish(action: Any, tag: str = "d/t", **more: Any) -> OverrideRequest:
     return OverrideRequest(action=action, tag=tag, by="anna", **more)
 
 
-async def fulfilled(setup: Setup, wanted: OverrideRequest) -> InterventionList | tuple[int, str]:
-    said: list[Any] = []
-    setup.setup.execute(wanted, done=said.append, refused=lambda code, why: said.append((code, why)))
+async def fulfilled(setup: Setup, request: OverrideRequest) -> InterventionList | tuple[int, str]:
+    responses: list[Any] = []
+    setup.setup.execute(
+        request, done=responses.append, refused=lambda code, why: responses.append((code, why))
+    )
     await setup.settle()
-    [answer] = said
-    return answer  # type: ignore[no-any-return]  # one of the two
+    [response] = responses
+    return response  # type: ignore[no-any-return]  # a list or an error
 
 
-def test_what_has_run_out_ends_by_itself_also_over_a_restart(tmp_path: Path) -> None:
+def test_override_expires_automatically_even_across_a_restart(tmp_path: Path) -> None:
     async def main() -> None:
         setup = Setup(tmp_path)
         await fulfilled(setup, wish("substitute", value="9", for_ns=60 * S))
@@ -221,12 +229,12 @@ def test_what_has_run_out_ends_by_itself_also_over_a_restart(tmp_path: Path) -> 
     asyncio.run(main())
 
 
-def test_a_clock_that_is_set_ends_nothing_early(tmp_path: Path) -> None:
+def test_clock_step_does_not_expire_an_override_early(tmp_path: Path) -> None:
     async def main() -> None:
         setup = Setup(tmp_path)
         await fulfilled(setup, wish("substitute", value="9", for_ns=60 * S))
         set_ns = setup.rig.clock.now_ns + 1000 * S
-        setup.rig.clock.wall_ns = lambda: set_ns  # type: ignore[method-assign]  # somebody set it
+        setup.rig.clock.wall_ns = lambda: set_ns  # type: ignore[method-assign]  # the wall clock is stepped
         await fulfilled(setup, wish("inhibit", "d/mode"))
         setup.rig.clock.now_ns += 59 * S
         setup.setup.expire()
@@ -240,33 +248,33 @@ def test_a_clock_that_is_set_ends_nothing_early(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_what_cannot_be_kept_does_not_hold(tmp_path: Path) -> None:
+def test_override_that_cannot_be_stored_is_not_applied(tmp_path: Path) -> None:
     async def main() -> None:
         setup = Setup(tmp_path)
         (tmp_path / f"{FILE}.new").mkdir()  # so that the file cannot be written
-        answer = await fulfilled(setup, wish("inhibit", "d/mode"))
-        assert isinstance(answer, tuple)
-        assert answer[0] == 503
-        assert "nothing was changed" in answer[1]
+        response = await fulfilled(setup, wish("inhibit", "d/mode"))
+        assert isinstance(response, tuple)
+        assert response[0] == 503
+        assert "nothing was changed" in response[1]
         assert setup.setup.objection("d/mode") == ""
         assert [line["did"] for line in setup.audited()] == [
             "inhibited",
-            "not inhibited: it could not be kept",
+            "not inhibited: it could not be stored",
         ]
         setup.audit.close()
 
     asyncio.run(main())
 
 
-def test_where_it_is_not_known_what_is_inhibited_nothing_is_written(tmp_path: Path) -> None:
+def test_damaged_override_file_blocks_all_writes(tmp_path: Path) -> None:
     async def main() -> None:
         (tmp_path / FILE).write_bytes(b"torn")
         setup = Setup(tmp_path)
-        assert "it is not known whether d/mode is inhibited" in setup.setup.objection("d/mode")
+        assert "cannot determine whether d/mode is inhibited" in setup.setup.objection("d/mode")
         assert await fulfilled(setup, wish("release")) == (404, "nobody holds d/t")
-        refused = await fulfilled(setup, wish("inhibit", "d/mode"))
-        assert isinstance(refused, tuple)
-        assert refused[0] == 409
+        rejection = await fulfilled(setup, wish("inhibit", "d/mode"))
+        assert isinstance(rejection, tuple)
+        assert rejection[0] == 409
         assert await fulfilled(setup, wish("release", "*/*")) == InterventionList(interventions=())
         assert setup.setup.objection("d/mode") == ""
         assert setup.audited()[-1]["did"] == "released from what was not known"
@@ -276,8 +284,8 @@ def test_where_it_is_not_known_what_is_inhibited_nothing_is_written(tmp_path: Pa
 
 
 @given(st.sampled_from(["PUT", "DELETE"]), st.text(max_size=40), st.text(max_size=80))
-def test_any_request_is_a_wish_or_is_refused(method: str, path: str, query: str) -> None:
+def test_any_request_is_parsed_or_rejected(method: str, path: str, query: str) -> None:
     with contextlib.suppress(ValueError):
-        made = override_request_of(method, path, query, who="anna")
-        assert made.tag.count("/") == 1
-        assert "anna" in made.by
+        request = override_request_of(method, path, query, who="anna")
+        assert request.tag.count("/") == 1
+        assert "anna" in request.by

@@ -1,4 +1,4 @@
-"""Set-points for one point go out in order, or the newest wins; what switches never waits."""
+"""Set-points for one point are sent in order, or the newest wins. Switching commands are never queued."""
 
 from __future__ import annotations
 
@@ -21,16 +21,17 @@ from tests.virtual_time import run
 
 
 class SlowPlant(Site):
-    """Its device takes a second for each command."""
+    """A site whose device takes a second for each command."""
 
-    def __init__(self, **given: Any) -> None:
-        super().__init__(clock=LoopClock(), **given)
+    def __init__(self, **options: Any) -> None:
+        super().__init__(clock=LoopClock(), **options)
         self.written: list[Value] = []
         self.answers: list[CommandResult] = []
         self.room = 1000.0
         self.configure()
-        self.route.execute = self.write  # type: ignore[method-assign]  # a device that takes its time
-        self.route.value_objection = self.value_objection  # type: ignore[attr-defined]  # and knows its limits
+        self.route.execute = self.write  # type: ignore[method-assign]  # a slow device
+        # and knows its limits
+        self.route.value_objection = self.value_objection  # type: ignore[attr-defined]
 
     def configure(self, **changes: Any) -> None:
         queues = {"every": Queue.EVERY, "latest": Queue.LATEST, "switch": Queue.NEVER}
@@ -45,28 +46,29 @@ class SlowPlant(Site):
         )
 
     def value_objection(self, command: Command) -> str:
-        return "" if command.value <= self.room else "found too much"  # type: ignore[operator]  # numbers here
+        # numbers here
+        return "" if command.value <= self.room else "found too much"  # type: ignore[operator]
 
     async def write(self, command: Command, _on_sent: Callable[[], None]) -> CommandResult:
         self.written.append(command.value)
         await asyncio.sleep(1)
         return command.result(Outcome.SENT)
 
-    async def ask(self, tag: str, value: float, within_s: float = 10, **given: Any) -> CommandResult:
+    async def ask(self, tag: str, value: float, within_s: float = 10, **options: Any) -> CommandResult:
         deadline_ns = self.clock.monotonic_ns() + round(within_s * SECOND)
-        command = self.command(tag, value, id=f"{value:g}", deadline_monotonic_ns=deadline_ns, **given)
+        command = self.command(tag, value, id=f"{value:g}", deadline_monotonic_ns=deadline_ns, **options)
         return await self.gatekeeper.execute(command, self.route, self.answers.append)
 
     async def carry(self, tag: str, value: float) -> CommandResult:
-        said = ParsedCommand(
+        parsed = ParsedCommand(
             device="p1", tag=tag, value=value, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
         )
-        return await self.gatekeeper.execute_automatic(said, self.route, issuer="bridge:a/b")
+        return await self.gatekeeper.execute_automatic(parsed, self.route, issuer="bridge:a/b")
 
     def lines(self) -> list[tuple[str, str, str]]:
         content = bytes(self.disk.entries[DIRECTORY / "commands-000001.jsonl"].content)
-        said = [msgspec.json.decode(line) for line in content.splitlines()]
-        return [(one["id"], one["outcome"], one.get("reason", "")) for one in said]
+        records = [msgspec.json.decode(line) for line in content.splitlines()]
+        return [(record["id"], record["outcome"], record.get("reason", "")) for record in records]
 
 
 def played(script: Callable[[SlowPlant], Awaitable[None]]) -> SlowPlant:
@@ -80,32 +82,32 @@ def played(script: Callable[[SlowPlant], Awaitable[None]]) -> SlowPlant:
     return run(main())
 
 
-def test_every_set_point_goes_out_in_order_with_its_own_lines_in_the_audit_file() -> None:
+def test_every_set_point_is_sent_in_order_and_audited() -> None:
     async def script(plant: SlowPlant) -> None:
         results = await asyncio.gather(*(plant.ask("every", value) for value in (20, 21, 22)))
-        assert [(one.id, one.outcome) for one in results] == [
+        assert [(result.id, result.outcome) for result in results] == [
             ("20", Outcome.SENT), ("21", Outcome.SENT), ("22", Outcome.SENT),
         ]  # fmt: skip
 
     plant = played(script)
     assert plant.written == [20, 21, 22]
-    assert [(one.id, one.outcome, one.reason) for one in plant.answers] == [
+    assert [(result.id, result.outcome, result.reason) for result in plant.answers] == [
         ("20", Outcome.ACCEPTED, ""),
-        ("21", Outcome.ACCEPTED, "waits for the command 20"),
-        ("22", Outcome.ACCEPTED, "waits for the command 21"),
+        ("21", Outcome.ACCEPTED, "waiting for the command 20"),
+        ("22", Outcome.ACCEPTED, "waiting for the command 21"),
     ]
     assert [line for line in plant.lines() if line[0] == "22"] == [
-        ("22", "accepted", "waits for the command 21"),
+        ("22", "accepted", "waiting for the command 21"),
         ("22", "accepted", ""),  # from here on it may have been sent
         ("22", "sent", ""),
     ]
 
 
-def test_of_those_that_wait_the_newest_wins_and_the_others_are_told_by_whom() -> None:
+def test_newest_queued_command_supersedes_the_others_and_is_named_in_the_reason() -> None:
     async def script(plant: SlowPlant) -> None:
         results = await asyncio.gather(*(plant.ask("latest", value) for value in (20, 21, 22, 23)))
-        overtaken = "overtaken by the newer command {} before it was sent"
-        assert [(one.outcome, one.reason) for one in results] == [
+        overtaken = "superseded by the newer command {} before it was sent"
+        assert [(result.outcome, result.reason) for result in results] == [
             (Outcome.SENT, ""),
             (Outcome.REJECTED, overtaken.format(22)),
             (Outcome.REJECTED, overtaken.format(23)),
@@ -116,19 +118,19 @@ def test_of_those_that_wait_the_newest_wins_and_the_others_are_told_by_whom() ->
     assert played(script).written == [20, 23]
 
 
-def test_one_that_cannot_be_written_overtakes_nobody() -> None:
+def test_invalid_command_supersedes_nothing() -> None:
     async def script(plant: SlowPlant) -> None:
         results = await asyncio.gather(*(plant.ask("latest", value) for value in (20, 21, 70_000)))
-        assert [one.outcome for one in results] == [Outcome.SENT, Outcome.SENT, Outcome.REJECTED]
+        assert [result.outcome for result in results] == [Outcome.SENT, Outcome.SENT, Outcome.REJECTED]
         assert (results[2].reason, results[2].cause) == ("p1/latest: found too much", RefusalCause.VALUE)
 
     assert played(script).written == [20, 21]
 
 
-def test_what_switches_is_busy_and_never_waits() -> None:
+def test_switching_command_is_rejected_as_busy_and_never_queued() -> None:
     async def script(plant: SlowPlant) -> None:
         results = await asyncio.gather(*(plant.ask("switch", value) for value in (1, 2)))
-        assert [one.outcome for one in results] == [Outcome.SENT, Outcome.REJECTED]
+        assert [result.outcome for result in results] == [Outcome.SENT, Outcome.REJECTED]
         assert (results[1].reason, results[1].cause) == (
             "p1/switch is busy with the command 1", RefusalCause.BUSY,
         )  # fmt: skip
@@ -136,32 +138,32 @@ def test_what_switches_is_busy_and_never_waits() -> None:
     assert played(script).written == [1]
 
 
-def test_a_point_where_commands_wait_cannot_be_selected() -> None:
+def test_point_with_a_running_command_cannot_be_selected() -> None:
     async def script(plant: SlowPlant) -> None:
         running = asyncio.create_task(plant.ask("every", 20))
         await asyncio.sleep(0.5)
-        said = ParsedCommand(
+        parsed = ParsedCommand(
             device="p1", tag="every", value=1.0, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
         )
-        selected = await plant.gatekeeper.select(said, plant.route, issuer="hmi")
+        selected = await plant.gatekeeper.select(parsed, plant.route, issuer="hmi")
         assert (selected.outcome, selected.cause) == (Outcome.REJECTED, RefusalCause.BUSY)
         await running
 
     played(script)
 
 
-def test_each_has_its_own_deadline_and_the_next_takes_its_place() -> None:
+def test_queued_command_expires_and_the_next_one_proceeds() -> None:
     async def script(plant: SlowPlant) -> None:
-        asked = plant.ask("every", 20), plant.ask("every", 21, 0.5), plant.ask("every", 22, 5)
-        results = await asyncio.gather(*asked)
-        assert [one.outcome for one in results] == [Outcome.SENT, Outcome.EXPIRED, Outcome.SENT]
-        assert results[1].reason == "its time ran out while it waited: p1/every is busy with the command 20"
+        pending = plant.ask("every", 20), plant.ask("every", 21, 0.5), plant.ask("every", 22, 5)
+        results = await asyncio.gather(*pending)
+        assert [result.outcome for result in results] == [Outcome.SENT, Outcome.EXPIRED, Outcome.SENT]
+        assert results[1].reason == "expired while waiting: p1/every is busy with the command 20"
 
     assert played(script).written == [20, 22]
 
 
 @reaches("gateway.pipeline.commands.point_queue.WAITING_MAX")
-def test_only_so_many_wait_for_one_point_and_the_answer_names_the_way_out() -> None:
+def test_queue_per_point_is_bounded_and_the_rejection_suggests_queue_latest() -> None:
     async def script(plant: SlowPlant) -> None:
         values = range(WAITING_MAX + 2)
         *_, last = await asyncio.gather(*(plant.ask("every", value, 60) for value in values))
@@ -171,32 +173,32 @@ def test_only_so_many_wait_for_one_point_and_the_answer_names_the_way_out() -> N
     assert played(script).written == [*range(WAITING_MAX + 1)]
 
 
-def test_a_device_that_goes_away_gives_those_that_wait_a_final_answer() -> None:
+def test_queued_commands_are_rejected_when_the_device_goes_offline() -> None:
     async def script(plant: SlowPlant) -> None:
-        asked = asyncio.gather(*(plant.ask("every", value) for value in (20, 21, 22)))
+        pending = asyncio.gather(*(plant.ask("every", value) for value in (20, 21, 22)))
         await asyncio.sleep(0.5)
         plant.offline = "connection reset by peer"
-        results = await asked
-        assert [(one.outcome, one.reason) for one in results[1:]] == [
+        results = await pending
+        assert [(result.outcome, result.reason) for result in results[1:]] == [
             (Outcome.REJECTED, "p1 is offline: connection reset by peer")
         ] * 2
 
     assert played(script).written == [20]
 
 
-def test_what_a_reload_changed_counts_when_the_turn_comes() -> None:
+def test_reloaded_limits_apply_to_queued_commands() -> None:
     async def script(plant: SlowPlant) -> None:
-        asked = asyncio.gather(*(plant.ask("every", value) for value in (20, 21, 22)))
+        pending = asyncio.gather(*(plant.ask("every", value) for value in (20, 21, 22)))
         await asyncio.sleep(0.5)
         plant.configure(high=21)
-        results = await asked
-        assert [one.outcome for one in results] == [Outcome.SENT, Outcome.SENT, Outcome.REJECTED]
-        assert results[2].reason == "p1/every: 22 is above 21, the most that may be written"
+        results = await pending
+        assert [result.outcome for result in results] == [Outcome.SENT, Outcome.SENT, Outcome.REJECTED]
+        assert results[2].reason == "p1/every: 22 is above the maximum of 21"
 
     assert played(script).written == [20, 21]
 
 
-def test_the_same_id_again_waits_for_the_answer_of_the_one_that_waits() -> None:
+def test_duplicate_of_a_queued_command_gets_the_same_result() -> None:
     async def script(plant: SlowPlant) -> None:
         results = await asyncio.gather(*(plant.ask("every", value) for value in (20, 21, 21)))
         assert results[1] == results[2]
@@ -204,27 +206,27 @@ def test_the_same_id_again_waits_for_the_answer_of_the_one_that_waits() -> None:
     assert played(script).written == [20, 21]
 
 
-def test_after_a_crash_it_is_known_that_what_waited_was_not_sent() -> None:
+def test_queued_command_is_reported_as_never_sent_after_a_crash() -> None:
     async def main() -> None:
         plant = SlowPlant()
-        asked = asyncio.gather(*(plant.ask("every", value) for value in (20, 21)))
+        pending = asyncio.gather(*(plant.ask("every", value) for value in (20, 21)))
         await asyncio.sleep(0.5)
         crashed = SlowPlant(disk=plant.disk.after_crash(1))
         assert (await crashed.ask("every", 20)).outcome is Outcome.UNKNOWN
         waited = await crashed.ask("every", 21)
         assert (waited.outcome, waited.reason) == (Outcome.REJECTED, NEVER_SENT)
         assert crashed.written == []
-        await asked
+        await pending
 
     run(main())
 
 
 @pytest.mark.parametrize(("tag", "written"), [("every", [1, 2, 3]), ("latest", [1, 3])])
-def test_a_bridge_stands_in_the_same_queue(tag: str, written: list[float]) -> None:
+def test_bridge_commands_share_the_queue(tag: str, written: list[float]) -> None:
     async def script(plant: SlowPlant) -> None:
         first, bridge, last = await asyncio.gather(plant.ask(tag, 1), plant.carry(tag, 2), plant.ask(tag, 3))
         assert (first.outcome, last.outcome) == (Outcome.SENT, Outcome.SENT)
-        if tag == "latest":  # final: written a second later it would undo what came after it
+        if tag == "latest":  # final, because a retry a second later would undo the newer command
             assert (bridge.cause, bridge.is_passing) == (RefusalCause.OVERTAKEN, False)
 
     assert played(script).written == written

@@ -1,4 +1,4 @@
-"""Select before operate: kept for one issuer and one value, for a limited time, and never left behind."""
+"""Select before operate: a selection is for one issuer and one value, expires, and is never left dangling."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.virtual_time import run
 
 
 class Selecting(Route):
-    """A device that selects before it operates."""
+    """A fake device that supports select before operate."""
 
     def __init__(self) -> None:
         super().__init__(Outcome.SENT)
@@ -43,7 +43,7 @@ class Selecting(Route):
 
 
 class Plant(Site):
-    """A gatekeeper before a device that selects."""
+    """A gatekeeper with a device that supports select before operate."""
 
     route: Selecting
 
@@ -55,16 +55,16 @@ class Plant(Site):
         return await self.gatekeeper.select(said(tag, value), self.route, issuer=issuer)
 
     async def operate(
-        self, selection: str, tag: str = "sp", value: Value = 5.0, *, issuer: str = "hmi", **given: Any
+        self, selection: str, tag: str = "sp", value: Value = 5.0, *, issuer: str = "hmi", **options: Any
     ) -> CommandResult:
         command = self.command(
             tag, value, id=f"op-{len(self.route.seen)}-{value!r}", issuer=issuer, selection=selection,
-            **{"deadline_monotonic_ns": self.clock.monotonic_ns() + SECOND} | given,
+            **{"deadline_monotonic_ns": self.clock.monotonic_ns() + SECOND} | options,
         )  # fmt: skip
         return await self.execute(command)
 
     def lines(self, series: str = "commands") -> list[dict[str, Any]]:
-        """What the audit file says, without what every line has."""
+        """Return the decoded records of an audit file."""
         data = self.disk.entries[DIRECTORY / f"{series}-000001.jsonl"].content
         return [msgspec.json.decode(line) for line in data.splitlines()]
 
@@ -90,11 +90,14 @@ def test_select_then_operate_once_and_every_step_is_in_the_audit_file() -> None:
         assert selected.outcome is Outcome.ACCEPTED
         assert plant.route.selected == [(selected.id, 5.0)]
         assert (await plant.operate(selected.id)).outcome is Outcome.SENT
-        assert [one.selection for one in plant.route.seen] == [selected.id]
-        again = await plant.operate(selected.id)
-        assert again.outcome is Outcome.REJECTED
-        assert again.reason == f"no selection {selected.id} of p1/sp: it was used, cancelled or ran out"
-        steps = [(one.get("step", ""), one["id"], one["outcome"]) for one in plant.lines()]
+        assert [command.selection for command in plant.route.seen] == [selected.id]
+        repeated = await plant.operate(selected.id)
+        assert repeated.outcome is Outcome.REJECTED
+        assert (
+            repeated.reason
+            == f"no selection {selected.id} of p1/sp: it was used, was cancelled or has expired"
+        )
+        steps = [(record.get("step", ""), record["id"], record["outcome"]) for record in plant.lines()]
         assert steps == [
             ("select", selected.id, "accepted"),
             ("", "op-0-5.0", "accepted"),
@@ -105,7 +108,7 @@ def test_select_then_operate_once_and_every_step_is_in_the_audit_file() -> None:
     played(script)
 
 
-def test_a_selected_point_is_its_issuers_for_the_value_it_was_selected_for() -> None:
+def test_selection_is_bound_to_its_issuer_and_value() -> None:
     async def script(plant: Plant) -> None:
         selected = await plant.select()
         assert (await plant.select(issuer="other")).reason == "p1/sp is selected by hmi"
@@ -120,7 +123,7 @@ def test_a_selected_point_is_its_issuers_for_the_value_it_was_selected_for() -> 
     played(script)
 
 
-def test_a_selection_is_judged_like_a_command_and_its_refusal_is_written_down() -> None:
+def test_selection_is_validated_like_a_command_and_its_rejection_is_audited() -> None:
     async def script(plant: Plant) -> None:
         assert (
             await plant.select("pv", 1)
@@ -134,7 +137,7 @@ def test_a_selection_is_judged_like_a_command_and_its_refusal_is_written_down() 
     assert [line["step"] for line in plant.lines("refused")] == ["select"] * 3
 
 
-def test_a_selection_that_is_not_used_runs_out_and_is_cancelled_at_the_device() -> None:
+def test_unused_selection_expires_and_is_cancelled_at_the_device() -> None:
     async def script(plant: Plant) -> None:
         selected = await plant.select()
         began_ns = plant.clock.monotonic_ns()
@@ -163,13 +166,14 @@ def test_the_watch_ends_with_the_operate_and_cancels_nothing() -> None:
     played(script)
 
 
-def test_a_cancelled_selection_is_gone_at_the_device_too_and_cancelling_again_is_no_fault() -> None:
+def test_cancel_reaches_the_device_and_is_idempotent() -> None:
     async def script(plant: Plant) -> None:
         selected = await plant.select()
         plant.route.is_deaf = True
         began_ns = plant.clock.monotonic_ns()
         await plant.gatekeeper.cancel(selected.id)
-        assert plant.clock.monotonic_ns() - began_ns == CANCEL_S * SECOND  # a dead device holds nobody up
+        # an unresponsive device delays it only until the timeout
+        assert plant.clock.monotonic_ns() - began_ns == CANCEL_S * SECOND
         await plant.gatekeeper.cancel(selected.id)
         assert plant.route.cancelled == [selected.id]
         assert (await plant.operate(selected.id)).outcome is Outcome.REJECTED
@@ -180,12 +184,12 @@ def test_a_cancelled_selection_is_gone_at_the_device_too_and_cancelling_again_is
 @pytest.mark.parametrize(
     ("answer", "cancelled"), [(Outcome.REJECTED, 0), (Outcome.EXPIRED, 0), (Outcome.UNKNOWN, 1)]
 )
-def test_what_the_device_does_not_confirm_is_not_selected(answer: Outcome, cancelled: int) -> None:
+def test_selection_fails_unless_the_device_confirms_it(answer: Outcome, cancelled: int) -> None:
     async def script(plant: Plant) -> None:
         plant.route.answer = answer
         result = await plant.select()
         assert (result.outcome, result.reason) == (answer, "as it is")
-        assert len(plant.route.cancelled) == cancelled  # it may have selected
+        assert len(plant.route.cancelled) == cancelled  # after an unknown outcome, the device may be selected
         assert plant.lines()[-1]["outcome"] == answer.value
         assert (await plant.operate("")).outcome is Outcome.SENT
 
@@ -196,17 +200,17 @@ def test_a_route_that_fails_selects_nothing() -> None:
     async def script(plant: Plant) -> None:
         plant.route.fault = RuntimeError("boom")
         result = await plant.select()
-        assert (result.outcome, result.reason) == (Outcome.UNKNOWN, "its route failed: RuntimeError: boom")
+        assert (result.outcome, result.reason) == (Outcome.UNKNOWN, "driver error: RuntimeError: boom")
         plant.route.fault = None
         assert (await plant.select()).outcome is Outcome.ACCEPTED
 
     played(script)
 
 
-def test_a_device_that_cannot_select_is_checked_and_kept() -> None:
+def test_selection_is_kept_in_the_gateway_if_the_device_cannot_select() -> None:
     async def script(plant: Plant) -> None:
-        plain = Route(Outcome.SENT)
-        selected = await plant.gatekeeper.select(said("sp", 5.0), plain, issuer="hmi")
+        direct_route = Route(Outcome.SENT)
+        selected = await plant.gatekeeper.select(said("sp", 5.0), direct_route, issuer="hmi")
         assert selected.outcome is Outcome.ACCEPTED
         assert (await plant.operate("", issuer="other")).reason == "p1/sp is selected by hmi"
         assert (await plant.operate(selected.id)).outcome is Outcome.SENT
@@ -226,7 +230,7 @@ def test_an_operate_that_is_never_sent_leaves_no_selection_behind() -> None:
     played(script)
 
 
-def test_after_a_restart_a_selection_is_no_command_that_was_interrupted() -> None:
+def test_selection_is_not_recovered_as_an_interrupted_command() -> None:
     async def script(plant: Plant) -> None:
         await plant.select()
         opened = plant.audit.open(0)
@@ -236,21 +240,21 @@ def test_after_a_restart_a_selection_is_no_command_that_was_interrupted() -> Non
 
 
 @reaches("gateway.pipeline.commands.selections.SELECTIONS_MAX")
-def test_so_many_points_may_be_selected(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_number_of_selections_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     assert SELECTIONS_MAX == 64
     monkeypatch.setattr("gateway.pipeline.commands.selections.SELECTIONS_MAX", 1)
 
     async def script(plant: Plant) -> None:
         assert (await plant.select()).outcome is Outcome.ACCEPTED
-        refused = await plant.select("level", 1)
-        assert refused.reason == "64 points are selected already"
+        rejected = await plant.select("level", 1)
+        assert rejected.reason == "64 points are selected already"
         level = plant.gatekeeper.levels()[-1]
         assert (level.depth, level.lost) == (1, 1)
 
     played(script)
 
 
-def test_a_selection_is_turned_around_for_a_tag_with_an_expression() -> None:
+def test_selected_value_is_converted_for_a_tag_with_an_expression() -> None:
     async def script(plant: Plant) -> None:
         scaled = ScaledTarget(plant.route, {"p1/sp": lambda _value: 50.0}, {})
         selected = await plant.gatekeeper.select(said("sp", 5.0), scaled, issuer="hmi")

@@ -1,4 +1,6 @@
-"""Budgets last: rules spare them in time, what is left is carried over, and clocks may be wrong."""
+"""Data budgets last their period: rules throttle in time, the remainder is carried over, and clocks may be
+wrong.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,7 @@ def budget(**keys):
         ({"month": "1GB", "starts_on": 15}, "2024-12-15T00:00", "2024-12-15", "2025-01-15"),
         ({"month": "1GB", "starts_on": 31}, "2024-02-29T00:00", "2024-02-29", "2024-03-31"),
         ({"month": "1GB", "starts_on": 31}, "2024-03-30T00:00", "2024-02-29", "2024-03-31"),
-        ({"day": "1MB"}, "2024-03-31T12:00", "2024-03-31", "2024-04-01"),  # of 23 hours in Berlin
+        ({"day": "1MB"}, "2024-03-31T12:00", "2024-03-31", "2024-04-01"),  # a 23-hour day in Berlin
     ],
 )
 def test_a_budget_begins_at_midnight_of_its_day(keys, now, begin, end):
@@ -39,18 +41,18 @@ def test_a_budget_begins_at_midnight_of_its_day(keys, now, begin, end):
     assert bounds_ns(budget(**keys), at(now, zone), zone) == (at(begin, zone), at(end, zone))
 
 
-def test_a_month_of_too_much_is_spared_and_lasts_to_its_end():
+def test_excess_traffic_is_throttled_so_that_the_monthly_budget_lasts():
     meter = BudgetMeter(budget(month="300MB"), UTC)
     now, seen = at("2024-04-01T00:00"), set()
     for _ in range(30 * 24 * 10):
         seen.add(state := meter.sparing(now) if meter.use.end_ns else Sparing.NOTHING)
-        meter.add(MB // 10 if state is Sparing.NOTHING else MB // 100, now)  # 720 MB without sparing
+        meter.add(MB // 10 if state is Sparing.NOTHING else MB // 100, now)  # 720 MB without throttling
         now += H // 10
     assert seen == {Sparing.NOTHING, Sparing.AS_RULES_SAY}
     assert 290 * MB < meter.use.used < 310 * MB
 
 
-def test_a_month_that_is_enough_is_never_spared():
+def test_traffic_within_the_monthly_budget_is_never_throttled():
     meter = BudgetMeter(budget(month="300MB"), UTC)
     for hour in range(30 * 24):
         meter.add(400_000, at("2024-04-01T00:00") + hour * H)
@@ -58,7 +60,7 @@ def test_a_month_that_is_enough_is_never_spared():
     assert meter.is_short, "288 MB are used"
 
 
-def test_used_up_only_alarms_go_until_the_next_one():
+def test_exhausted_budget_allows_only_alarms_until_the_next_period():
     meter = BudgetMeter(budget(day="1MB"), UTC)
     assert meter.add(0, at("2024-04-01T08:00"))
     assert not meter.add(MB, at("2024-04-01T09:00"))
@@ -68,7 +70,7 @@ def test_used_up_only_alarms_go_until_the_next_one():
     assert meter.use.used == 10
 
 
-def test_what_is_left_is_carried_over_once():
+def test_unused_budget_is_carried_over_once():
     meter = BudgetMeter(budget(day="1MB", carry_over=True), UTC)
     meter.add(MB // 4, at("2024-04-01T08:00"))
     meter.add(0, at("2024-04-02T08:00"))
@@ -78,7 +80,7 @@ def test_what_is_left_is_carried_over_once():
     assert meter.limit == 2 * MB
 
 
-def test_a_clock_that_is_set_back_frees_nothing():
+def test_setting_the_clock_back_does_not_reset_usage():
     meter = BudgetMeter(budget(day="1MB"), UTC)
     meter.add(MB, at("2024-04-03T01:00"))
     meter.add(0, at("2024-04-02T23:00"))
@@ -87,14 +89,14 @@ def test_a_clock_that_is_set_back_frees_nothing():
     assert meter.use.begin_ns == at("2024-01-01T00:00")
 
 
-def test_classes_wait_for_their_hours():
+def test_traffic_classes_are_closed_outside_their_hours():
     meter = BudgetMeter(budget(month="1GB", hours={"bulk": "22:00-06:00"}), ZoneInfo("Europe/Berlin"))
-    assert meter.closed(at("2024-07-01T19:59")) == {"bulk"}  # 21:59 there
+    assert meter.closed(at("2024-07-01T19:59")) == {"bulk"}  # 21:59 in Berlin
     assert meter.closed(at("2024-07-01T20:00")) == frozenset()
     assert meter.closed(at("2024-07-02T04:00")) == {"bulk"}
 
 
-def test_a_clock_that_does_not_know_the_time_yet_forgets_nothing():
+def test_unsynchronised_clock_does_not_reset_usage():
     meter = BudgetMeter(budget(month="1GB"), UTC)
     meter.add(900 * MB, at("2024-04-20T00:00"))
     meter = BudgetMeter(budget(month="1GB"), UTC, meter.use)
@@ -113,7 +115,7 @@ def test_a_clock_that_does_not_know_the_time_yet_forgets_nothing():
         ({"month": "1GB"}, {"month": "1GB", "starts_on": 6}, 110),
     ],
 )
-def test_another_budget_begins_with_what_was_used_in_its_time(before, after, used):
+def test_changed_budget_starts_with_the_usage_that_falls_in_its_period(before, after, used):
     now = at("2024-04-11T12:00")
     meter = BudgetMeter(budget(**before), UTC)
     meter.add(210 * MB, now)

@@ -1,4 +1,4 @@
-"""Budgets over restarts, with their alarm, and what was held back before."""
+"""Data budgets across restarts, their alarm, and the backlog from the previous period."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Site:
             work()
 
         def report(device, faults):
-            self.alarms[device] = [one.code for one in faults]
+            self.alarms[device] = [fault.code for fault in faults]
 
         self.budgets = Budgets(
             clock=SimpleNamespace(
@@ -46,7 +46,8 @@ class Site:
 
     async def set(self, budgets):
         uplinks = {
-            name: SimpleNamespace(model=SimpleNamespace(data_budget=one)) for name, one in budgets.items()
+            name: SimpleNamespace(model=SimpleNamespace(data_budget=budget))
+            for name, budget in budgets.items()
         }
         await self.budgets.set_site(SimpleNamespace(uplinks=uplinks, time_zone="UTC"))
 
@@ -56,7 +57,7 @@ class Site:
         return self.budgets.look("u", report, [self.box])[0]
 
 
-def test_what_was_used_is_known_after_a_restart_and_told_from_80_percent_on(tmp_path):
+def test_usage_survives_a_restart_and_is_reported_from_80_percent(tmp_path):
     async def main():
         site = Site(tmp_path, {"day": "1MB"})
         await site.start()
@@ -79,7 +80,7 @@ def test_what_was_used_is_known_after_a_restart_and_told_from_80_percent_on(tmp_
     asyncio.run(main())
 
 
-def test_what_was_held_back_gets_a_tenth_of_the_next_budget(tmp_path):
+def test_backlog_gets_a_tenth_of_the_next_budget(tmp_path):
     async def main():
         site = Site(tmp_path, {"day": "1MB"})
         await site.start()
@@ -95,7 +96,7 @@ def test_what_was_held_back_gets_a_tenth_of_the_next_budget(tmp_path):
     asyncio.run(main())
 
 
-def test_a_budget_that_was_taken_away_goes_on_when_it_is_back(tmp_path):
+def test_removed_budget_resumes_when_it_is_added_again(tmp_path):
     async def main():
         site = Site(tmp_path, {"day": "1MB"})
         await site.start()

@@ -1,4 +1,4 @@
-"""Calculated counters over restarts and reloads."""
+"""Calculated counters across restarts and reloads."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ TAGS = (
 
 
 class Restarted:
-    """A plant whose counters are kept in a directory."""
+    """A plant whose counters are stored in a directory."""
 
     def __init__(self, folder: Path, *tags: str) -> None:
         self.plant = Plant(folder, *(tags or TAGS))
@@ -47,85 +47,88 @@ class Restarted:
         asyncio.run(self.keeper.close(self.plant.hub.counts))
 
 
-def test_they_go_on_where_they_were(tmp_path: Path) -> None:
+def test_counters_resume_after_a_restart(tmp_path: Path) -> None:
     first = Restarted(tmp_path)
     for value in (1, 2, 3):
         first.read(value, is_on=value == 2)
     assert first.plant.shown("hall/energy") == (105.0, 0)
     first.close()
     second = Restarted(tmp_path)
-    second.read(50)  # what passed meanwhile is not in it
+    second.read(50)  # the downtime is not counted
     assert second.plant.shown("hall/energy") == (105.0, 0)
     assert second.plant.shown("hall/seen") == (True, 0)
     second.read(7)
     second.close()
     third = Restarted(tmp_path)
-    third.close()  # nothing was read: nothing is forgotten
+    third.close()  # nothing was read, and the stored counts must be kept
     changed = Restarted(tmp_path, TAGS[0].replace("100", "7"), TAGS[1])
     changed.read(1)
     assert changed.plant.shown("hall/energy") == (7.0, 0)
-    again = Restarted(tmp_path)
-    again.read(1)
-    assert again.plant.shown("hall/energy") == (112.0, 0)
+    fourth = Restarted(tmp_path)
+    fourth.read(1)
+    assert fourth.plant.shown("hall/energy") == (112.0, 0)
 
 
-def test_they_are_kept_each_minute_and_only_where_they_changed(tmp_path: Path) -> None:
-    made = Restarted(tmp_path)
-    made.read(1)
-    made.keeper.maintain(made.plant.hub.counts)
-    assert not made.tasks
-    made.plant.clock.now_ns += SAVE_EVERY_NS
-    made.keeper.maintain(made.plant.hub.counts)
-    asyncio.run(made.tasks.pop())
+def test_counters_are_saved_each_minute_and_only_if_changed(tmp_path: Path) -> None:
+    rig = Restarted(tmp_path)
+    rig.read(1)
+    rig.keeper.maintain(rig.plant.hub.counts)
+    assert not rig.tasks
+    rig.plant.clock.now_ns += SAVE_EVERY_NS
+    rig.keeper.maintain(rig.plant.hub.counts)
+    asyncio.run(rig.tasks.pop())
     written = (tmp_path / FILE).stat()
-    made.plant.clock.now_ns += SAVE_EVERY_NS
-    made.keeper.maintain(made.plant.hub.counts)
-    asyncio.run(made.tasks.pop())
+    rig.plant.clock.now_ns += SAVE_EVERY_NS
+    rig.keeper.maintain(rig.plant.hub.counts)
+    asyncio.run(rig.tasks.pop())
     assert (tmp_path / FILE).stat() == written
     killed = Restarted(tmp_path)
     killed.read(1)
     assert killed.plant.shown("hall/energy") == (100.0, 0)
 
 
-def test_others_go_first_while_much_is_gathered(tmp_path: Path) -> None:
-    """Tags over time work out then what they know: together that would hold all else up."""
-    made = Restarted(tmp_path, *(f"n{number}: {{expr: prev + pump-1/u, start: 0}}" for number in range(20)))
-    made.read(1)
-    made.plant.clock.now_ns += SAVE_EVERY_NS
+def test_collecting_many_counters_yields_to_other_tasks(tmp_path: Path) -> None:
+    """Time-based tags compute their state during collection.
+
+    Doing all of them at once would block the loop.
+    """
+    rig = Restarted(tmp_path, *(f"n{number}: {{expr: prev + pump-1/u, start: 0}}" for number in range(20)))
+    rig.read(1)
+    rig.plant.clock.now_ns += SAVE_EVERY_NS
     turns = [0]
 
     def slow(counts: Iterable[Count]) -> Iterator[Count]:
-        for one in counts:
-            made.plant.clock.now_ns += 3_000_000
-            yield one
+        for count in counts:
+            rig.plant.clock.now_ns += 3_000_000
+            yield count
 
     async def go() -> None:
-        made.plant.hub.counts = partial(slow, made.plant.hub.counts())  # type: ignore[method-assign]  # slower
-        made.keeper.maintain(made.plant.hub.counts)
-        saving = asyncio.ensure_future(made.tasks.pop())
+        rig.plant.hub.counts = partial(slow, rig.plant.hub.counts())  # type: ignore[method-assign]  # slower
+        rig.keeper.maintain(rig.plant.hub.counts)
+        saving = asyncio.ensure_future(rig.tasks.pop())
         while not saving.done():
             turns[0] += 1
             await asyncio.sleep(0)
 
     asyncio.run(go())
     assert turns[0] > 20
-    assert len(made.keeper.read()) == 20
-    made.plant.clock.now_ns += SAVE_EVERY_NS // 2  # it worked for 60 ms, which is a 1000th of a minute
-    made.keeper.maintain(made.plant.hub.counts)
-    assert not made.tasks
-    made.plant.clock.now_ns += SAVE_EVERY_NS // 2
-    made.keeper.maintain(made.plant.hub.counts)
-    made.tasks.pop().close()
+    assert len(rig.keeper.read()) == 20
+    rig.plant.clock.now_ns += SAVE_EVERY_NS // 2  # collection took 60 ms, which is a thousandth of a minute
+    rig.keeper.maintain(rig.plant.hub.counts)
+    assert not rig.tasks
+    rig.plant.clock.now_ns += SAVE_EVERY_NS // 2
+    rig.keeper.maintain(rig.plant.hub.counts)
+    rig.tasks.pop().close()
 
 
-def test_what_takes_long_to_gather_is_written_seldom(tmp_path: Path) -> None:
-    made = Restarted(tmp_path)
-    made.read(1)
-    made.plant.clock.now_ns += SAVE_EVERY_NS
+def test_slow_collection_lengthens_the_save_interval(tmp_path: Path) -> None:
+    rig = Restarted(tmp_path)
+    rig.read(1)
+    rig.plant.clock.now_ns += SAVE_EVERY_NS
 
     def slow() -> Iterator[Count]:
         for number in range(100):
-            made.plant.clock.now_ns += 10_000_000
+            rig.plant.clock.now_ns += 10_000_000
             yield Count(f"hall/n{number}", "", number)
 
     async def at_once(_seconds: float) -> None:
@@ -133,35 +136,37 @@ def test_what_takes_long_to_gather_is_written_seldom(tmp_path: Path) -> None:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(asyncio, "sleep", at_once)
-        made.keeper.maintain(slow)
-        asyncio.run(made.tasks.pop())
-    made.plant.clock.now_ns += 990 * S
-    made.keeper.maintain(slow)
-    assert not made.tasks, "it worked for a second"
-    made.plant.clock.now_ns += 20 * S
-    made.keeper.maintain(slow)
-    made.tasks.pop().close()
+        rig.keeper.maintain(slow)
+        asyncio.run(rig.tasks.pop())
+    rig.plant.clock.now_ns += 990 * S
+    rig.keeper.maintain(slow)
+    assert not rig.tasks, "it worked for a second"
+    rig.plant.clock.now_ns += 20 * S
+    rig.keeper.maintain(slow)
+    rig.tasks.pop().close()
 
 
-def test_a_disk_that_takes_nothing_is_logged_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    made = Restarted(tmp_path)
+def test_repeated_save_failure_is_logged_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    rig = Restarted(tmp_path)
     (tmp_path / FILE).mkdir()
     for number in range(3):
-        made.plant.clock.now_ns += SAVE_EVERY_NS
-        made.keeper.maintain(lambda number=number: [Count("hall/n", "", number)])
-        asyncio.run(made.tasks.pop())
+        rig.plant.clock.now_ns += SAVE_EVERY_NS
+        rig.keeper.maintain(lambda number=number: [Count("hall/n", "", number)])
+        asyncio.run(rig.tasks.pop())
     assert caplog.text.count("not kept for a restart") == 1
 
 
-def test_what_is_damaged_is_said_and_begins_anew(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_damaged_file_is_logged_and_counters_restart(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     (tmp_path / FILE).write_bytes(b"torn")
-    made = Restarted(tmp_path)
-    made.read(1)
-    assert made.plant.shown("hall/energy") == (100.0, 0)
+    rig = Restarted(tmp_path)
+    rig.read(1)
+    assert rig.plant.shown("hall/energy") == (100.0, 0)
     assert "calculated counters begin anew" in caplog.text
 
 
-def test_a_reload_that_brings_more_tags_for_a_pattern_takes_nothing_from_a_counter(tmp_path: Path) -> None:
+def test_reload_that_adds_tags_to_a_pattern_keeps_the_count(tmp_path: Path) -> None:
     tag = "energy: {expr: prev + sum(*/u) * dt, start: 0}"
     plant = Plant(tmp_path, tag)
     for _ in range(2):
@@ -176,18 +181,18 @@ def test_a_reload_that_brings_more_tags_for_a_pattern_takes_nothing_from_a_count
 
 
 def test_a_rare_change_is_saved_at_once_but_not_during_another_save(tmp_path: Path) -> None:
-    made = Restarted(tmp_path)
-    made.read(1)
-    made.keeper.save_soon(SAVE_EVERY_NS)
-    made.keeper.maintain(made.plant.hub.counts)
-    assert not made.tasks
+    rig = Restarted(tmp_path)
+    rig.read(1)
+    rig.keeper.save_soon(SAVE_EVERY_NS)
+    rig.keeper.maintain(rig.plant.hub.counts)
+    assert not rig.tasks
     for _ in range(2):
-        made.keeper.save_soon(15 * SAVE_EVERY_NS)
-        made.keeper.maintain(made.plant.hub.counts)
-    asyncio.run(made.tasks.pop())
-    assert not made.tasks
+        rig.keeper.save_soon(15 * SAVE_EVERY_NS)
+        rig.keeper.maintain(rig.plant.hub.counts)
+    asyncio.run(rig.tasks.pop())
+    assert not rig.tasks
     assert (tmp_path / FILE).exists()
-    made.keeper.maintain(made.plant.hub.counts)
-    asyncio.run(made.tasks.pop())  # the second request
-    made.keeper.maintain(made.plant.hub.counts)
-    assert not made.tasks
+    rig.keeper.maintain(rig.plant.hub.counts)
+    asyncio.run(rig.tasks.pop())  # the second request
+    rig.keeper.maintain(rig.plant.hub.counts)
+    assert not rig.tasks

@@ -1,4 +1,4 @@
-"""docs/slow-lines.md: its examples are sound, and the table is what the command prints."""
+"""The examples in docs/slow-lines.md are valid, and its table matches the command's output."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ def test_example_has_no_error(example: str, tmp_path: Path) -> None:
     assert errors_in(tmp_path) == ()
 
 
-def test_the_list_looks_like_that() -> None:
+def test_table_matches_the_command_output() -> None:
     [example] = re.findall(r"```text\n(UPLINK.*?)```", PAGE, re.DOTALL)
     views = (
         LineView(name="cloud", line="bad", carries=2_500, need=4_100),
         LineView(name="hall", line="good", carries=90_000, at_least=True, need=1_200),
     )
-    said = [line.rstrip() for line in lines_of(views, width=80, is_unicode=True)]
-    assert said == example.splitlines()
+    output = [line.rstrip() for line in lines_of(views, width=80, is_unicode=True)]
+    assert output == example.splitlines()

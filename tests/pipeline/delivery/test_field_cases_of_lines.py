@@ -1,4 +1,7 @@
-"""What users of other gateways and brokers have met on slow, broken and metered lines. In virtual time."""
+"""Problems that users of other gateways and brokers met on slow, unreliable and metered network links.
+
+In virtual time.
+"""
 
 from __future__ import annotations
 
@@ -20,11 +23,11 @@ from tests.pipeline.flow.outbox_rig import Setup
 from tests.uplink.mqtt.simulated import Broker, Rig
 from tests.virtual_time import now_ns, run
 
-BACKLOG = 1_000  # messages of 100 bytes: 40 s of a line of 20 kbit/s
+BACKLOG = 1_000  # messages of 100 bytes: 40 s on a 20 kbit/s link
 
 
 class Stored(Setup):
-    """A real outbox over a real journal, with a backlog, behind the uplink of a rig."""
+    """A real outbox and journal with a backlog, attached to the uplink of a rig."""
 
     def __init__(self, rig: Rig, replay: Replay) -> None:
         super().__init__(replay)
@@ -42,7 +45,7 @@ class Stored(Setup):
         return [(b"t/0", b"%d " % batch.seq + b"." * 90)]
 
     async def work(self, for_s: int) -> None:
-        """What the journal's threads do."""
+        """Do the work of the journal's threads for `for_s` seconds."""
         for _ in range(10 * for_s):
             self.bench.journal.commit()
             self.thread.step()
@@ -51,7 +54,7 @@ class Stored(Setup):
 
 @pytest.mark.parametrize("live_first", [True, False])
 def test_new_values_need_not_wait_for_the_backlog_of_an_outage(*, live_first: bool) -> None:
-    """Azure/iotedge#2486: after twelve days without a line, a million stored messages went first."""
+    """Azure/iotedge#2486: after twelve days offline, a million stored messages were sent first."""
 
     async def main() -> None:
         broker = Broker()
@@ -73,7 +76,7 @@ def test_new_values_need_not_wait_for_the_backlog_of_an_outage(*, live_first: bo
 
 
 def test_the_backlog_of_an_outage_does_not_flood_the_broker() -> None:
-    """eclipse-mosquitto/mosquitto#1359: back on the line, a bridge sent 20,000 queued messages at once."""
+    """eclipse-mosquitto/mosquitto#1359: after reconnecting, a bridge sent 20,000 queued messages at once."""
 
     async def main() -> None:
         broker = Broker()
@@ -90,18 +93,18 @@ def test_the_backlog_of_an_outage_does_not_flood_the_broker() -> None:
 @pytest.mark.parametrize("on", [ReportOn.CHANGE, ReportOn.SCAN])
 @pytest.mark.parametrize("last", [(3, GOOD), (None, BAD | COMM_LOST)], ids=["a value", "the device is gone"])
 @pytest.mark.parametrize("limit", ["report: min", "on_slow_line: min"])
-def test_a_limited_rate_leaves_out_values_in_between_and_never_the_last(on, last, limit) -> None:
-    """node-red/node-red#5183: of three messages in a row the first came through, and nothing after it."""
-    where = hub_rig.layout(count=1)
+def test_rate_limit_drops_intermediate_values_but_never_the_last(on, last, limit) -> None:
+    """node-red/node-red#5183: of three consecutive messages, only the first was delivered."""
+    layout = hub_rig.layout(count=1)
     policy = ReportPolicy(on=on, min_ns=60 * S if limit == "report: min" else 0)
-    stream = Stream(name="rule", policy=policy, lane=Priority.NORMAL, columns={where: (0,)})
-    rig = hub_rig.Rig(stream, layouts=(where,))
-    rig.put(where, 1)
+    stream = Stream(name="rule", policy=policy, lane=Priority.NORMAL, columns={layout: (0,)})
+    rig = hub_rig.Rig(stream, layouts=(layout,))
+    rig.put(layout, 1)
     if limit == "on_slow_line: min":
         rig.hub.spare({"rule": 60 * S})
     for value, quality in ((20, GOOD), last):
         rig.run_until(rig.clock.now_ns + S)
-        rig.put(where, value, quality=quality)
+        rig.put(layout, value, quality=quality)
     rig.run_until(rig.clock.now_ns + 60 * S)
     sent = [(value, quality) for _, _, batch in rig.paper.records for _, value, quality, _ in batch.rows()]
     assert sent == [(1, GOOD), last]
@@ -112,8 +115,8 @@ def test_a_limited_rate_leaves_out_values_in_between_and_never_the_last(on, last
     [({}, 60), ({"status_every_ns": 1_200 * S}, 3), ({"status_topic": b""}, 0)],
     ids=["each minute", "status_every", "status: false"],
 )
-def test_the_user_decides_how_often_the_gateway_speaks_of_itself(keys, messages) -> None:
-    """thingsboard/thingsboard-gateway#506: its statistics went every 5 s, and used up the user's quota."""
+def test_status_message_interval_is_configurable(keys, messages) -> None:
+    """thingsboard/thingsboard-gateway#506: statistics were sent every 5 s and used up the user's quota."""
 
     async def main() -> None:
         broker = Broker()

@@ -1,4 +1,6 @@
-"""How a line is: soon worse, slowly better, and tried again where it is spared."""
+"""The state of a network link degrades quickly, recovers slowly, and is probed again while traffic is
+throttled.
+"""
 
 from __future__ import annotations
 
@@ -30,11 +32,11 @@ class Line:
 @pytest.mark.parametrize(
     ("need", "state"), [(100, LineState.GOOD), (2_300, LineState.LIMITED), (5_000, LineState.BAD)]
 )
-def test_it_depends_on_what_there_is_to_send(need, state):
+def test_state_depends_on_the_required_throughput(need, state):
     assert Line().after(20, need) is state
 
 
-def test_a_moment_changes_nothing():
+def test_brief_change_does_not_change_the_state():
     line = Line()
     for _ in range(10):
         assert line.after(9, 5_000) is LineState.GOOD
@@ -46,37 +48,38 @@ def test_a_moment_changes_nothing():
     assert line.after(62, 5_000, carries=50_000) is LineState.GOOD
 
 
-def test_between_the_limits_it_stays_as_it_is():
+def test_state_is_kept_between_the_thresholds():
     line = Line()
     assert line.after(100, 1_700) is LineState.GOOD
     line.after(20, 2_300)
     assert line.after(1_000, 1_700) is LineState.LIMITED
 
 
-def test_a_line_that_is_spared_is_tried_again_and_more_and_more_seldom():
+def test_throttled_link_is_probed_with_increasing_backoff():
     line = Line()
     line.after(20, 5_000)
-    assert line.after(200, 10, 2_000, is_exact=False) is LineState.BAD  # it says nothing of 5,000
+    # this lower bound does not show whether 5,000 would fit
+    assert line.after(200, 10, 2_000, is_exact=False) is LineState.BAD
     assert line.after(200, 10, 2_000, is_exact=False) is LineState.GOOD
     line.after(20, 5_000)
     assert line.after(400, 10, 2_000, is_exact=False) is LineState.BAD
     assert line.after(300, 10, 2_000, is_exact=False) is LineState.GOOD
 
 
-def test_a_rule_that_waits_does_not_wait_for_ever_beside_an_empty_line():
+def test_paused_rule_resumes_eventually_on_an_idle_link():
     line = Line()
     line.after(20, 5_000)
     assert line.after(270, 5_000, is_full=False) is LineState.BAD
     assert line.after(85, 5_000, is_full=False) is LineState.GOOD
 
 
-def test_what_it_carried_at_least_may_be_enough_to_know():
+def test_high_lower_bound_on_throughput_is_enough_to_recover():
     line = Line()
     line.after(20, 5_000)
     assert line.after(70, 10, 20_000, is_exact=False) is LineState.GOOD
 
 
-def test_without_a_connection_it_is_offline_and_then_as_before():
+def test_link_is_offline_while_disconnected_and_then_returns_to_its_state():
     line = Line()
     line.after(20, 5_000)
     assert line.after(1, 0, is_up=False) is LineState.OFFLINE

@@ -1,4 +1,4 @@
-"""Refused messages that are discarded, dropped, damaged or orphaned leave no silent gap."""
+"""Rejected messages that are discarded, dropped, damaged or orphaned never cause an unreported gap."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`gateway uplinks resend --via` moves refused messages to another uplink."""
+"""`gateway uplinks resend --via` moves rejected messages to another uplink."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def test_messages_of_a_renamed_uplink_are_delivered_through_the_new_one(tmp_path
     run(main())
 
 
-def test_messages_stay_where_they_are_if_the_other_store_fails(tmp_path):
+def test_messages_stay_in_their_store_if_the_target_store_fails(tmp_path):
     async def main():
         await refuse_three(tmp_path / "refused")
         async with renamed(tmp_path, u="mqtt") as (stores, resend):

@@ -1,4 +1,6 @@
-"""While a line is slow each rule does as it says, and alarms go on."""
+"""While a network link is slow, each rule applies its `on_slow_line` setting, and alarms are
+not throttled.
+"""
 
 from __future__ import annotations
 
@@ -23,12 +25,12 @@ class Outbox:
 
 def delivery(of, lane, **keys):
     model = Publish.model_validate({"uplink": "u", "topic": "t", **keys})
-    kept = SimpleNamespace(rule=SimpleNamespace(model=model), buffer=model.buffer)
-    return SimpleNamespace(kept=kept, lane=lane, stream=of, outbox=Outbox())
+    retained = SimpleNamespace(rule=SimpleNamespace(model=model), buffer=model.buffer)
+    return SimpleNamespace(kept=retained, lane=lane, stream=of, outbox=Outbox())
 
 
 def reported(rig, minutes=3):
-    """Records of each stream, of a value that changes each second."""
+    """Return the number of records per stream for a value that changes every second."""
     before = len(rig.paper.records)
     for second in range(60 * minutes):
         rig.put(where, second)
@@ -40,7 +42,7 @@ def reported(rig, minutes=3):
 where = layout(count=1)
 
 
-def test_each_rule_does_as_it_says_and_alarms_go_on():
+def test_each_rule_is_throttled_as_configured_and_alarms_are_not():
     normal, alarm = stream("min", where), stream("min", where, lane=Priority.ALARM)
     other = stream("wait", where)
     rig = Rig(normal, alarm, other, layouts=(where,))
@@ -55,13 +57,13 @@ def test_each_rule_does_as_it_says_and_alarms_go_on():
     counts = reported(rig)
     assert counts["min", Priority.NORMAL] in {3, 4}
     assert counts["min", Priority.ALARM] == counts["wait", Priority.NORMAL] == 180
-    assert [one.outbox.is_paused for one in deliveries] == [False, False, True, False]
-    assert [one.outbox.is_compressing for one in deliveries] == [False, False, False, True]
+    assert [item.outbox.is_paused for item in deliveries] == [False, False, True, False]
+    assert [item.outbox.is_compressing for item in deliveries] == [False, False, False, True]
     assert deliveries[0].outbox.share < 0.3
     spare(deliveries, Sparing.NOTHING, (), rig.hub)
     assert reported(rig)["min", Priority.NORMAL] >= 180
-    assert not any(one.outbox.is_paused for one in deliveries)
+    assert not any(item.outbox.is_paused for item in deliveries)
     spare(deliveries, Sparing.NOTHING, ("bulk",), rig.hub)
-    assert [one.outbox.is_paused for one in deliveries] == [False, False, True, False]
+    assert [item.outbox.is_paused for item in deliveries] == [False, False, True, False]
     spare(deliveries, Sparing.ALL_BUT_ALARMS, (), rig.hub)
-    assert [one.outbox.is_paused for one in deliveries] == [True, False, True, True]
+    assert [item.outbox.is_paused for item in deliveries] == [True, False, True, True]

@@ -1,6 +1,7 @@
-"""The score of alarms in the Numenta Anomaly Benchmark, standard profile: 0 is silence, 100 is perfect.
+"""Score alarms as in the standard profile of the Numenta Anomaly Benchmark: 0 for no alarms, 100 for a
+perfect result.
 
-In each labelled window the first alarm counts, the earlier the more; alarms elsewhere cost.
+The first alarm in each labelled window scores, and earlier alarms score more. Alarms elsewhere are penalised.
 """
 
 import csv
@@ -13,27 +14,27 @@ from typing import NamedTuple
 
 FALSE_COSTS = 0.11
 MISSED_COSTS = 1.0
-LEARNING = 0.15  # of a series, at most of 5,000 values, in which nothing counts
+LEARNING = 0.15  # initial fraction of a series (of at most 5,000 values) that is not scored
 
 
 class Series(NamedTuple):
     seconds: list[float]
     values: list[float]
-    windows: list[tuple[int, int]]  # first and last place of each
+    windows: list[tuple[int, int]]  # first and last index of each window
 
 
 def read(folder: Path, kinds: str) -> dict[str, Series]:
     labels = json.loads((folder / "labels" / "combined_windows.json").read_text())
-    found = {}
+    series = {}
     for path in sorted((folder / "data").glob(f"{kinds}/*.csv.gz")):
         name = f"{path.parent.name}/{path.name.removesuffix('.gz')}"
         with gzip.open(path, "rt") as file:
             rows = list(csv.reader(file))[1:]
         seconds = [_seconds(row[0]) for row in rows]
-        places = {second: place for place, second in enumerate(seconds)}
-        windows = [(places[_seconds(first)], places[_seconds(last)]) for first, last in labels[name]]
-        found[name] = Series(seconds, [float(row[1]) for row in rows], windows)
-    return found
+        indexes = {second: index for index, second in enumerate(seconds)}
+        windows = [(indexes[_seconds(first)], indexes[_seconds(last)]) for first, last in labels[name]]
+        series[name] = Series(seconds, [float(row[1]) for row in rows], windows)
+    return series
 
 
 def _seconds(text: str) -> float:
@@ -41,30 +42,30 @@ def _seconds(text: str) -> float:
 
 
 def score(series: dict[str, Series], alarms: dict[str, list[int]]) -> float:
-    """`alarms`: the places where they begin."""
-    windows = sum(len(one.windows) for one in series.values())
-    total = sum(_of_one(one, alarms[name]) for name, one in series.items())
+    """Return the score. `alarms` holds, for each series, the indexes at which alarms start."""
+    windows = sum(len(data.windows) for data in series.values())
+    total = sum(_of_one(data, alarms[name]) for name, data in series.items())
     return 100 * (total + MISSED_COSTS * windows) / ((1 + MISSED_COSTS) * windows)
 
 
 def _of_one(series: Series, alarms: list[int]) -> float:
     count = len(series.values)
-    total, found = 0.0, dict.fromkeys(series.windows, -MISSED_COSTS)
-    for place in alarms:
-        if place < LEARNING * min(count, 5000):
+    total, window_scores = 0.0, dict.fromkeys(series.windows, -MISSED_COSTS)
+    for index in alarms:
+        if index < LEARNING * min(count, 5000):
             continue
-        within = next((one for one in series.windows if one[0] <= place <= one[1]), None)
+        within = next((window for window in series.windows if window[0] <= index <= window[1]), None)
         if within is not None:
             first, last = within
-            worth = _worth(-(last - place + 1) / (last - first + 1)) / _worth(-1)
-            found[within] = max(found[within], worth)
+            worth = _worth(-(last - index + 1) / (last - first + 1)) / _worth(-1)
+            window_scores[within] = max(window_scores[within], worth)
             continue
-        before = [one for one in series.windows if one[1] < place]
-        behind = (place - before[-1][1]) / (before[-1][1] - before[-1][0]) if before else math.inf
-        total += FALSE_COSTS * _worth(behind)
-    return total + sum(found.values())
+        before = [window for window in series.windows if window[1] < index]
+        distance = (index - before[-1][1]) / (before[-1][1] - before[-1][0]) if before else math.inf
+        total += FALSE_COSTS * _worth(distance)
+    return total + sum(window_scores.values())
 
 
-def _worth(place: float) -> float:
-    """-1 is the beginning of a window, 0 its end."""
-    return -1.0 if place > 3 else 2 / (1 + math.exp(5 * place)) - 1
+def _worth(position: float) -> float:
+    """Return the score of an alarm at `position`, where -1 is the start of a window and 0 is its end."""
+    return -1.0 if position > 3 else 2 / (1 + math.exp(5 * position)) - 1

@@ -1,4 +1,4 @@
-"""A hub without a gateway around it: a clock that is told the time, a journal on paper, its alarm."""
+"""A hub without a gateway: it has a manual clock, an in-memory journal and a simulated timer."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ S = 1_000_000_000
 
 
 class Told:
-    """A clock that is told the time."""
+    """A clock whose time is set by the test."""
 
     def __init__(self) -> None:
         self.now_ns = 100 * S
@@ -54,7 +54,7 @@ class Receipt:
 
 
 class Paper:
-    """Journal: what was appended, with the receipts."""
+    """A fake journal that records the appended batches and their receipts."""
 
     def __init__(self) -> None:
         self.records: list[tuple[Priority, str, Batch]] = []
@@ -75,7 +75,7 @@ class Paper:
 
 
 class Box:
-    """Outbox: what was offered."""
+    """A fake outbox that records what is offered to it."""
 
     def __init__(self) -> None:
         self.offered: list[tuple[int, int]] = []
@@ -92,7 +92,7 @@ def layout(device: str = "d", count: int = 2) -> Layout:
 
 
 class Rig:
-    """A hub with its alarm; `run_until` is the loop."""
+    """A hub with a simulated timer. `run_until` acts as the event loop."""
 
     def __init__(self, *streams: Stream, layouts: tuple[Layout, ...]) -> None:
         self.clock = Told()
@@ -109,15 +109,15 @@ class Rig:
         self.alarm = deadline_ns
 
     def connect(self, *streams: Stream, layouts: tuple[Layout, ...]) -> None:
-        box: Any = self.box  # an outbox by its shape
+        box: Any = self.box  # duck-typed as an outbox
         self.hub.connect([(stream, [box]) for stream in streams], Image(layouts))
 
     def put(
-        self, where: Layout, *values: Value, kind: Kind = Kind.SCAN, quality: int | tuple[int, ...] = q.GOOD
+        self, layout: Layout, *values: Value, kind: Kind = Kind.SCAN, quality: int | tuple[int, ...] = q.GOOD
     ) -> CommitReceipt:
         now_ns = self.clock.now_ns
         batch = Batch(
-            layout=where, values=values, received_ns=now_ns, monotonic_ns=now_ns, kind=kind, quality=quality
+            layout=layout, values=values, received_ns=now_ns, monotonic_ns=now_ns, kind=kind, quality=quality
         )
         return self.hub.put(batch)
 

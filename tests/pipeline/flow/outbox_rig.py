@@ -18,7 +18,7 @@ from tests.pipeline.journal.support import LAYOUT, Bench, N, ToldClock
 
 
 class Later:
-    """The thread that reads: what it was asked is done when the test says so."""
+    """A fake reader thread that runs a submitted job only when the test calls `step`."""
 
     def __init__(self) -> None:
         self.jobs: deque[Callable[[], None]] = deque()
@@ -35,7 +35,7 @@ class Later:
 
 
 class Setup:
-    """An outbox over the real journal on a disk in memory; uncommitted until `commit`."""
+    """An outbox over the real journal on an in-memory disk. Records stay uncommitted until `commit`."""
 
     def __init__(self, replay: Replay) -> None:
         self.replay = replay
@@ -84,7 +84,7 @@ class Setup:
         self.wakes += 1
 
     def offer(self, *, stream: str = "a") -> Position:
-        """One record; of another stream it only takes a number."""
+        """Append one record. A record of another stream only uses up a sequence number."""
         self.bench.seq += 1
         journal = self.bench.journal
         batch = Batch(
@@ -103,26 +103,26 @@ class Setup:
         return self.bench.journal.append(batch, lane=N, stream=stream)
 
     def restart(self) -> None:
-        """An orderly one: everything offered is on disk, and so is the cursor."""
+        """Restart cleanly: all offered records and the cursor are persisted."""
         self.bench.journal.close()
         self.bench = self._bench(self.bench.clock)
         self._begin()
 
     def drain(self) -> list[Entry]:
-        """Everything there is, acknowledged at once."""
-        found: list[Entry] = []
+        """Take and acknowledge all available entries, and return them."""
+        entries: list[Entry] = []
         self.outbox.online()
         for _ in range(200):
             self.bench.journal.commit()
             self.thread.step()
             while (entry := self.outbox.take()) is not None:
-                found.append(entry)
+                entries.append(entry)
                 entry.acknowledge()
-        return found
+        return entries
 
 
 def missing(cursor: Cursor, end: Position) -> Sequence[tuple[Position, Position]]:
-    """As the gateway finds it at a start."""
+    """Return the unacknowledged ranges, as the gateway computes them at start-up."""
     holes = []
     after = cursor.low
     for start, upto in cursor.ranges:
@@ -135,7 +135,7 @@ def missing(cursor: Cursor, end: Position) -> Sequence[tuple[Position, Position]
 
 
 class SpillSetup(Setup):
-    """What is not acknowledged in time goes to a lane of its own."""
+    """A setup in which records that are not acknowledged in time spill to a separate lane."""
 
     def _bench(self, clock: ToldClock | None = None) -> Bench:
         return Bench(self.disk, clock=clock, lanes=(N, Priority.SPILLED))

@@ -18,29 +18,29 @@ def layout(*deadbands, kind=ValueType.FLOAT):
     return Layout(device="d", scan="s", points=points)
 
 
-def scan(where, at_s, *values, quality=GOOD):
-    return Batch(layout=where, values=values, received_ns=at_s * S, monotonic_ns=at_s * S, quality=quality)
+def scan(layout, at_s, *values, quality=GOOD):
+    return Batch(layout=layout, values=values, received_ns=at_s * S, monotonic_ns=at_s * S, quality=quality)
 
 
-def reported(where, rows, **policy):
-    """(second, tag, value) of all that goes out of a scan each second, as the hub asks."""
-    reporter = BendReporter(where, policy=ReportPolicy(on=ReportOn.BEND, **policy))
-    found = []
+def reported(layout, rows, **policy):
+    """Offer one scan per second, as the hub does, and return (second, tag, value) for each reported value."""
+    reporter = BendReporter(layout, policy=ReportPolicy(on=ReportOn.BEND, **policy))
+    reports = []
     for second, row in enumerate(rows):
-        batch = row if isinstance(row, Batch) else scan(where, second, *row)
+        batch = row if isinstance(row, Batch) else scan(layout, second, *row)
         out = [reporter.offer(batch, second * S)]
         if reporter.deadline_ns <= second * S:
             out.append(reporter.due(second * S))
-        for one in filter(None, out):
-            found += [(one.received_ns // S, point.tag, value) for point, value, _, _ in one.rows()]
-    return found
+        for report in filter(None, out):
+            reports += [(report.received_ns // S, point.tag, value) for point, value, _, _ in report.rows()]
+    return reports
 
 
 DAY_S, SECOND_NS = 86_400, 1_000_000_000
 
 
 def scores(function, rows, *, every_s, learn_s=7 * DAY_S, deadband=0.0):
-    """What it says of each row; None while it is not sure."""
+    """Yield the detector's result for each row, or None while its quality is not good."""
     at_work = DetectorAtWork(Setting(function, learn_s, deadband))
     for number, row in enumerate(rows):
         now_ns = int(number * every_s * SECOND_NS)

@@ -1,4 +1,6 @@
-"""Corners beside those of the package swinging-door, which runs in an environment of its own."""
+"""Compare the reported corners with those of the swinging-door package, which runs in a
+separate environment.
+"""
 
 from __future__ import annotations
 
@@ -26,22 +28,25 @@ json.dump(list(swinging_door(enumerate(values), band)), sys.stdout)
 
 def worst_error(sent, values):
     return max(
-        abs(first + (last - first) * (at - begin) / (end - begin) - values[at])
-        for (begin, first), (end, last) in itertools.pairwise(sent)
-        for at in range(math.ceil(begin), math.floor(end) + 1)
+        abs(first + (last - first) * (at - start) / (end - start) - values[at])
+        for (start, first), (end, last) in itertools.pairwise(sent)
+        for at in range(math.ceil(start), math.floor(end) + 1)
     )
 
 
-def test_the_same_error_takes_about_as_many_corners_as_with_the_classic_door():
-    """That one makes up points between two values and leaves its band, so ours gets the error that it had."""
+def test_corner_count_is_close_to_the_classic_swinging_door_at_equal_error():
+    """The package interpolates points and exceeds its band, so its actual error is used as the gateway's
+    deadband.
+    """
     dice = random.Random(1)
     values = [50 * math.sin(second / 100) + dice.gauss(0, 0.1) for second in range(5000)]
     program = [require("swinging-door"), "-c", PROGRAM]
     done = subprocess.run(
         program, input=json.dumps([values, BAND]), capture_output=True, text=True, check=True
     )
-    theirs = json.loads(done.stdout)
-    band = worst_error(theirs, values)
-    ours = [(at, value) for at, _tag, value in reported(layout(band), [(value,) for value in values])]
-    assert worst_error(ours, values) <= band + 1e-9
-    assert len(ours) <= 1.2 * len(theirs)  # 127 and 114: ours sends only values that were read
+    reference_corners = json.loads(done.stdout)
+    band = worst_error(reference_corners, values)
+    corners = [(at, value) for at, _tag, value in reported(layout(band), [(value,) for value in values])]
+    assert worst_error(corners, values) <= band + 1e-9
+    # 127 and 114: the gateway sends only values that were actually read
+    assert len(corners) <= 1.2 * len(reference_corners)

@@ -1,4 +1,4 @@
-"""Corners: as few as there are, and never further from the truth than the deadband."""
+"""Swinging-door reporting sends few corners, and its error never exceeds the deadband."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from gateway.pipeline.flow.report import ReportOn, ReportPolicy
 from tests.pipeline.flow.series_rig import S, layout, reported, scan
 
 
-def test_of_a_triangle_its_corners_go():
+def test_triangle_wave_reports_its_corners():
     rows = [(abs((second + 10) % 20 - 10),) for second in range(50)]
     corners = [(0, 0), (10, 10), (20, 0), (30, 10), (40, 0)]
     assert reported(layout(0.1), rows) == [(at, "t0", value) for at, value in corners]
 
 
-def test_of_a_step_both_ends_go_and_of_what_stands_still_nothing():
+def test_step_reports_both_ends_and_a_constant_value_nothing():
     rows = [(0,)] * 10 + [(5,)] * 10
     assert reported(layout(0), rows) == [(0, "t0", 0), (9, "t0", 0), (10, "t0", 5)]
 
@@ -32,15 +32,15 @@ def test_of_a_step_both_ends_go_and_of_what_stands_still_nothing():
     st.lists(st.floats(-100, 100, allow_nan=False), min_size=2, max_size=200),
     st.floats(0, 20),
 )
-def test_lines_between_what_is_sent_are_within_the_deadband(steps, band):
+def test_interpolation_between_reported_values_is_within_the_deadband(steps, band):
     values, value = [], 0.0
     for step in steps:
         value += step
         values.append(value)
     sent = [(at, value) for at, _tag, value in reported(layout(band), [(value,) for value in values])]
-    for (begin, first), (end, last) in itertools.pairwise(sent):
-        for at in range(begin, end + 1):
-            line = first + (last - first) * (at - begin) / (end - begin)
+    for (start, first), (end, last) in itertools.pairwise(sent):
+        for at in range(start, end + 1):
+            line = first + (last - first) * (at - start) / (end - start)
             assert abs(line - values[at]) <= band + 1e-6
 
 
@@ -49,19 +49,19 @@ def test_a_slow_wave_needs_a_tenth_of_its_values():
     assert len(reported(layout(0.5), rows)) < 400
 
 
-def test_a_change_of_quality_goes_at_once_behind_the_corner_before_it():
-    where = layout(0.1)
-    rows = [(0,), (1,), (2,), scan(where, 3, None, quality=BAD), scan(where, 4, None, quality=BAD), (5,)]
-    assert reported(where, rows) == [(0, "t0", 0), (2, "t0", 2), (3, "t0", None), (5, "t0", 5)]
+def test_quality_change_is_reported_at_once_after_the_preceding_corner():
+    block = layout(0.1)
+    rows = [(0,), (1,), (2,), scan(block, 3, None, quality=BAD), scan(block, 4, None, quality=BAD), (5,)]
+    assert reported(block, rows) == [(0, "t0", 0), (2, "t0", 2), (3, "t0", None), (5, "t0", 5)]
 
 
-def test_switches_go_as_they_change():
+def test_booleans_are_reported_on_change():
     rows = [(False,), (True,), (True,), (False,)]
-    where = layout(0, kind=ValueType.BOOL)
-    assert reported(where, rows) == [(0, "t0", False), (1, "t0", True), (3, "t0", False)]
+    block = layout(0, kind=ValueType.BOOL)
+    assert reported(block, rows) == [(0, "t0", False), (1, "t0", True), (3, "t0", False)]
 
 
-def test_heartbeats_show_the_value_of_now():
+def test_heartbeats_carry_the_current_value():
     rows = [(second, 7) for second in range(25)]
     sent = reported(layout(0.1, 0.1), rows, heartbeat_ns=10 * S)
     assert [(at, tag) for at, tag, _ in sent] == [
@@ -70,28 +70,28 @@ def test_heartbeats_show_the_value_of_now():
     assert sent[2] == (10, "t0", 10)
 
 
-def test_events_go_as_they_are():
-    where = layout(5)
-    reporter = BendReporter(where, policy=ReportPolicy(on=ReportOn.BEND))
-    event = Batch(layout=where, values=(1,), columns=(0,), received_ns=0, kind=Kind.EVENT)
+def test_events_are_passed_through():
+    block = layout(5)
+    reporter = BendReporter(block, policy=ReportPolicy(on=ReportOn.BEND))
+    event = Batch(layout=block, values=(1,), columns=(0,), received_ns=0, kind=Kind.EVENT)
     assert reporter.offer(event, 0) is not None
 
 
-def test_a_part_of_a_layout():
-    where = layout(0.1, 0.1, 0.1)
-    reporter = BendReporter(where, policy=ReportPolicy(on=ReportOn.BEND), columns=(2, 0))
-    out = [reporter.offer(scan(where, at, at, 0, -abs(at - 5)), at * S) for at in range(10)]
+def test_subset_of_columns_is_reported():
+    block = layout(0.1, 0.1, 0.1)
+    reporter = BendReporter(block, policy=ReportPolicy(on=ReportOn.BEND), columns=(2, 0))
+    out = [reporter.offer(scan(block, at, at, 0, -abs(at - 5)), at * S) for at in range(10)]
     assert out[0].columns == (2, 0)
-    assert [one.columns for one in out[1:] if one] == [(2,)]
+    assert [batch.columns for batch in out[1:] if batch] == [(2,)]
 
 
 @pytest.mark.parametrize("spared", [False, True])
-def test_while_spared_it_sends_changes_at_most_so_often(spared):
-    where = layout(0.1)
-    reporter = BendReporter(where, policy=ReportPolicy(on=ReportOn.BEND))
+def test_throttling_limits_the_report_rate(spared):
+    block = layout(0.1)
+    reporter = BendReporter(block, policy=ReportPolicy(on=ReportOn.BEND))
     if spared:
         reporter.spare(10 * S, 0)
-    sent = [at for at in range(100) if reporter.offer(scan(where, at, at % 2), at * S)]
+    sent = [at for at in range(100) if reporter.offer(scan(block, at, at % 2), at * S)]
     assert len(sent) <= 11 if spared else len(sent) > 90
     reporter.spare(0, 100 * S)
-    assert reporter.offer(scan(where, 100, 1), 100 * S) or not spared
+    assert reporter.offer(scan(block, 100, 1), 100 * S) or not spared

@@ -1,4 +1,4 @@
-"""Shares are of bytes, whatever the size of messages, and nobody starves."""
+"""Shares are measured in bytes, regardless of message size, and no sender starves."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ def send(shares, size_bytes):
 @pytest.mark.parametrize("share", [0.5, 0.8, 0.99])
 @pytest.mark.parametrize("sizes", [(100, 100), (100, 60_000), (60_000, 100)])
 def test_shares_are_kept_within_two_percent(share, sizes):
-    one, other = Sender(sizes[0]), Sender(sizes[1])
-    send(ByteShares([(one, share), (other, 1 - share)]), 8_000_000)
-    assert one.sent_bytes / (one.sent_bytes + other.sent_bytes) == pytest.approx(share, abs=0.02)
+    first, other = Sender(sizes[0]), Sender(sizes[1])
+    send(ByteShares([(first, share), (other, 1 - share)]), 8_000_000)
+    assert first.sent_bytes / (first.sent_bytes + other.sent_bytes) == pytest.approx(share, abs=0.02)
 
 
-def test_what_one_does_not_use_goes_to_the_others_and_is_no_claim_later():
+def test_unused_share_goes_to_other_senders_and_is_not_saved_up():
     chance = random.Random(1)
     process, bulk = Sender(lambda: chance.randint(50, 500), waiting=0), Sender(5_000)
     shares = ByteShares([(process, 0.8), (bulk, 0.2)])
@@ -46,9 +46,9 @@ def test_what_one_does_not_use_goes_to_the_others_and_is_no_claim_later():
     assert (bulk.sent_bytes - before) / 1_000_000 == pytest.approx(0.2, abs=0.02)
 
 
-def test_where_nobody_counts_bytes_they_take_turns():
+def test_senders_without_byte_counts_are_served_round_robin():
     senders = [Sender(0) for _ in range(3)]
-    shares = ByteShares([(one, 1.0) for one in senders])
-    taken = [shares.take() for _ in range(9)]
-    assert [taken.count(one) for one in senders] == [3, 3, 3]
-    assert taken[:3] == taken[3:6] == taken[6:]
+    shares = ByteShares([(sender, 1.0) for sender in senders])
+    served = [shares.take() for _ in range(9)]
+    assert [served.count(sender) for sender in senders] == [3, 3, 3]
+    assert served[:3] == served[3:6] == served[6:]

@@ -1,4 +1,6 @@
-"""Commands of bridges: the same checks, files of their own, and no place taken from people."""
+"""Bridge commands get the same checks as others, have their own audit files, and use none of the operators'
+capacity.
+"""
 
 from __future__ import annotations
 
@@ -15,18 +17,18 @@ from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, Site
 
 
 def carry(site: Site, tag: str = "sp", value: Value = 5.0) -> CommandResult:
-    said = ParsedCommand(
+    parsed = ParsedCommand(
         device="p1", tag=tag, value=value, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
     )
-    return asyncio.run(site.gatekeeper.execute_automatic(said, site.route, issuer="bridge:a/b"))
+    return asyncio.run(site.gatekeeper.execute_automatic(parsed, site.route, issuer="bridge:a/b"))
 
 
-def test_it_is_written_down_apart_and_not_remembered() -> None:
+def test_bridge_command_is_audited_separately_and_its_id_is_not_stored() -> None:
     site = Site()
     assert carry(site).outcome is Outcome.VERIFIED
     lines = bytes(site.disk.entries[DIRECTORY / "bridges-000001.jsonl"].content).splitlines()
-    said = [msgspec.json.decode(line) for line in lines]
-    assert [(one["issuer"], one["target"], one["outcome"]) for one in said] == [
+    records = [msgspec.json.decode(line) for line in lines]
+    assert [(record["issuer"], record["target"], record["outcome"]) for record in records] == [
         ("bridge:a/b", "p1/sp", "accepted"),
         ("bridge:a/b", "p1/sp", "verified"),
     ]
@@ -37,14 +39,14 @@ def test_it_is_written_down_apart_and_not_remembered() -> None:
     assert site.audit.open(0).taken == []
 
 
-def test_what_is_wrong_with_it_stays_wrong_and_what_is_of_the_moment_passes() -> None:
+def test_invalid_value_is_a_permanent_rejection_and_offline_a_transient_one() -> None:
     site = Site()
-    refused = carry(site, value=2500.0)
-    assert (refused.outcome, refused.is_passing) == (Outcome.REJECTED, False)
-    assert "above 2000" in refused.reason
+    rejected = carry(site, value=2500.0)
+    assert (rejected.outcome, rejected.is_passing) == (Outcome.REJECTED, False)
+    assert "above 2000" in rejected.reason
     site.offline = "no answer"
-    refused = carry(site)
-    assert (refused.reason, refused.is_passing) == ("p1 is offline: no answer", True)
+    rejected = carry(site)
+    assert (rejected.reason, rejected.is_passing) == ("p1 is offline: no answer", True)
     site.offline = ""
     assert carry(site, "slow", 1).outcome is Outcome.VERIFIED
     assert carry(site, "slow", 2).is_passing
@@ -53,35 +55,35 @@ def test_what_is_wrong_with_it_stays_wrong_and_what_is_of_the_moment_passes() ->
     assert len(site.route.seen) == 2
 
 
-def test_what_cannot_be_written_down_is_not_carried_out() -> None:
+def test_bridge_command_that_cannot_be_audited_is_not_executed() -> None:
     site = Site()
     site.disk.room = 10
-    refused = carry(site)
-    assert refused.is_passing
-    assert "cannot be audited" in refused.reason
+    rejected = carry(site)
+    assert rejected.is_passing
+    assert "cannot be audited" in rejected.reason
     assert not site.route.seen
     assert site.disk.room == 10
-    site.disk.room, site.disk.sync_error = None, errno.EIO  # nothing is synced for it
+    site.disk.room, site.disk.sync_error = None, errno.EIO  # bridge commands are not synced to disk
     assert carry(site).outcome is Outcome.VERIFIED
 
 
-def test_bridges_take_no_place_from_people_and_a_point_has_one_command_at_a_time() -> None:
+def test_bridges_use_no_operator_slot_and_a_point_runs_one_command_at_a_time() -> None:
     async def script() -> None:
         site = Site()
         reached, gate = site.route.hold()
-        said = ParsedCommand(
+        parsed = ParsedCommand(
             device="p1", tag="sp", value=1.0, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
         )
         running = asyncio.create_task(
-            site.gatekeeper.execute_automatic(said, site.route, issuer="bridge:a/b")
+            site.gatekeeper.execute_automatic(parsed, site.route, issuer="bridge:a/b")
         )
         await reached.wait()
         assert site.gatekeeper.levels()[2].depth == 0
         assert site.gatekeeper.levels()[2].limit == IN_PROGRESS_MAX
         assert "busy" in (await site.execute(site.command())).reason
-        again = await site.gatekeeper.execute_automatic(said, site.route, issuer="bridge:c/d")
-        assert again.is_passing
-        assert "busy" in again.reason
+        second = await site.gatekeeper.execute_automatic(parsed, site.route, issuer="bridge:c/d")
+        assert second.is_passing
+        assert "busy" in second.reason
         gate.set()
         assert (await running).outcome is Outcome.VERIFIED
         assert (await site.execute(site.command(id="b"))).outcome is Outcome.VERIFIED
@@ -89,7 +91,7 @@ def test_bridges_take_no_place_from_people_and_a_point_has_one_command_at_a_time
     asyncio.run(script())
 
 
-def test_what_holds_it_up_is_written_down_once() -> None:
+def test_repeated_rejection_for_the_same_reason_is_audited_once() -> None:
     site = Site()
     site.offline = "no answer"
     for _ in range(5):
@@ -106,17 +108,17 @@ def test_what_holds_it_up_is_written_down_once() -> None:
     ]  # fmt: skip
 
 
-def test_what_became_of_each_command_is_told_once_whoever_gave_it() -> None:
-    site, told = Site(), list[tuple[str, Outcome]]()
-    site.gatekeeper.told = lambda command, result: told.append((command.issuer, result.outcome))
-    for _ in range(2):  # the second time it is answered, and not done again
+def test_each_outcome_is_reported_once_for_any_issuer() -> None:
+    site, outcomes = Site(), list[tuple[str, Outcome]]()
+    site.gatekeeper.told = lambda command, result: outcomes.append((command.issuer, result.outcome))
+    for _ in range(2):  # the duplicate gets the stored result and is not executed
         assert site.do(site.command()).outcome is Outcome.VERIFIED
     site.do(site.command(value=2500.0, id="b"))
     carry(site)
     site.offline = "no answer"
-    for _ in range(3):  # a bridge asks again and again
+    for _ in range(3):  # a bridge retries
         carry(site)
-    assert told == [
+    assert outcomes == [
         ("uplink:cloud", Outcome.VERIFIED),
         ("uplink:cloud", Outcome.REJECTED),
         ("bridge:a/b", Outcome.VERIFIED),

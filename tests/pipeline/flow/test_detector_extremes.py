@@ -33,16 +33,16 @@ def noise(days: int, columns: int = 1) -> list[list[float]]:
         (1e300, 10 * PER_DAY),
     ],
 )
-def test_a_fault_is_found_after_an_extreme_reading(function: str, wrong: float, at: int) -> None:
+def test_a_fault_is_detected_after_an_extreme_reading(function: str, wrong: float, at: int) -> None:
     rows = noise(12, 2 if function == "unusual" else 1)
     rows[at][0] = wrong
-    fault = 11 * PER_DAY + at % PER_DAY  # at the same time of day, for `season`
-    for row in rows[fault : fault + 3]:
+    fault_index = 11 * PER_DAY + at % PER_DAY  # at the same time of day, for `season`
+    for row in rows[fault_index : fault_index + 3]:
         row[0] = 90.0
-    shown = list(scores(function, rows[: fault + 3], every_s=STEP_S))
-    assert shown[fault - 1] < 1 < shown[-1]
+    results = list(scores(function, rows[: fault_index + 3], every_s=STEP_S))
+    assert results[fault_index - 1] < 1 < results[-1]
     if at == 10 * PER_DAY:
-        assert shown[at] > 1
+        assert results[at] > 1
 
 
 @pytest.mark.parametrize(("function", "period", "width"), [("outlier", 12, 1), ("season", 288, 12)])
@@ -56,8 +56,8 @@ def test_a_lasting_extreme_level_becomes_normal(function: str) -> None:
     rows = noise(17)
     for row in rows[10 * PER_DAY :]:
         row[0] += 1e6
-    shown = list(scores(function, rows, every_s=STEP_S))
-    assert shown[10 * PER_DAY] > 1 > shown[-1]
+    results = list(scores(function, rows, every_s=STEP_S))
+    assert results[10 * PER_DAY] > 1 > results[-1]
 
 
 @pytest.mark.parametrize("function", ["outlier", "season", "unusual", "despike"])
@@ -70,8 +70,8 @@ def test_a_value_that_is_not_finite_is_invalid_and_not_learned(function: str, wr
 
 
 @pytest.mark.parametrize("at", range(8))
-def test_despike_never_shows_an_early_spike_as_good(at: int) -> None:
+def test_despike_never_reports_an_early_spike_as_good(at: int) -> None:
     detector = DetectorAtWork(Setting("despike", DAY_S, 0.0))
-    shown = [detector.judge((999.0 if place == at else 5.0,), 0, place) for place in range(8)]
-    assert [quality for _, quality in shown] == [UNCERTAIN | PARTIAL] * 6 + [0] * 2
-    assert {value for value, _ in shown[2:]} == {5.0}
+    results = [detector.judge((999.0 if index == at else 5.0,), 0, index) for index in range(8)]
+    assert [quality for _, quality in results] == [UNCERTAIN | PARTIAL] * 6 + [0] * 2
+    assert {value for value, _ in results[2:]} == {5.0}

@@ -1,4 +1,4 @@
-"""Tags with an expression: values, qualities and commands on their way through."""
+"""How the expression of a tag transforms values, qualities and commands."""
 
 from __future__ import annotations
 
@@ -44,25 +44,25 @@ def block(source: str, *, given: ValueType = ValueType.FLOAT, shown: ValueType =
     return layout, BlockExpressions(layout, {"a": TagExpression(points[0], given, expression, **beyond)})
 
 
-def shown(made: tuple[Layout, BlockExpressions], *values: Value, **columns: Any) -> tuple[Any, Any]:
-    given = Batch(**{"layout": made[0], "values": values, "received_ns": 5 * SECOND} | columns)
-    made[1].apply(given)
-    return given.values, given.quality
+def shown(setup: tuple[Layout, BlockExpressions], *values: Value, **columns: Any) -> tuple[Any, Any]:
+    batch = Batch(**{"layout": setup[0], "values": values, "received_ns": 5 * SECOND} | columns)
+    setup[1].apply(batch)
+    return batch.values, batch.quality
 
 
-def test_the_result_takes_the_place_of_the_value_and_others_stay() -> None:
-    made = block("value / 60")
-    assert shown(made, 90.0, 7.0) == ((1.5, 7.0), 0)
-    assert shown(made, 7.0, 90.0, 30.0, columns=(1, 0, 0)) == ((7.0, 1.5, 0.5), 0)
-    assert shown(made, 7.0, columns=(1,)) == ((7.0,), 0)
-    assert shown(made, columns=()) == ((), 0)
+def test_result_replaces_the_value_and_other_tags_are_unchanged() -> None:
+    setup = block("value / 60")
+    assert shown(setup, 90.0, 7.0) == ((1.5, 7.0), 0)
+    assert shown(setup, 7.0, 90.0, 30.0, columns=(1, 0, 0)) == ((7.0, 1.5, 0.5), 0)
+    assert shown(setup, 7.0, columns=(1,)) == ((7.0,), 0)
+    assert shown(setup, columns=()) == ((), 0)
 
 
-def test_a_bad_value_stays_bad_and_doubt_stays_doubt() -> None:
-    made = block("value / 60")
-    assert shown(made, None, None, quality=LOST) == ((None, None), LOST)
-    assert shown(made, 90.0, 7.0, quality=(LOST, 0)) == ((None, 7.0), (LOST, 0))
-    assert shown(made, 90.0, 7.0, quality=(UNCERTAIN | STALE, 0)) == ((1.5, 7.0), (UNCERTAIN | STALE, 0))
+def test_bad_and_uncertain_qualities_are_preserved() -> None:
+    setup = block("value / 60")
+    assert shown(setup, None, None, quality=LOST) == ((None, None), LOST)
+    assert shown(setup, 90.0, 7.0, quality=(LOST, 0)) == ((None, 7.0), (LOST, 0))
+    assert shown(setup, 90.0, 7.0, quality=(UNCERTAIN | STALE, 0)) == ((1.5, 7.0), (UNCERTAIN | STALE, 0))
 
 
 @pytest.mark.parametrize(
@@ -76,43 +76,45 @@ def test_a_bad_value_stays_bad_and_doubt_stays_doubt() -> None:
         ("value / 60", "text", BAD | INVALID),
     ],
 )
-def test_what_has_no_result_is_bad_and_stops_nothing(source: str, value: Value, quality: int) -> None:
+def test_failed_evaluation_gives_bad_quality_and_affects_no_other_tag(
+    source: str, value: Value, quality: int
+) -> None:
     assert shown(block(source), value, 7.0) == ((None, 7.0), (quality, 0))
 
 
 def test_integers_beyond_64_bits_are_bad() -> None:
-    made = block("value * 2", given=ValueType.INT, shown=ValueType.INT)
-    assert shown(made, 2**63 - 1, 7.0) == ((2**64 - 2, 7.0), 0)
-    assert shown(made, 2**63, 7.0) == ((None, 7.0), (BAD | OVERFLOW, 0))
+    setup = block("value * 2", given=ValueType.INT, shown=ValueType.INT)
+    assert shown(setup, 2**63 - 1, 7.0) == ((2**64 - 2, 7.0), 0)
+    assert shown(setup, 2**63, 7.0) == ((None, 7.0), (BAD | OVERFLOW, 0))
     assert shown(block("value", given=ValueType.INT), 3, 7.0)[0] == (3.0, 7.0)
 
 
-def test_the_range_is_judged_behind_the_expression() -> None:
-    made = block("value / 60", low=0.0, high=1.0, below="bad", above="uncertain")
-    assert shown(made, 60.0, 7.0) == ((1.0, 7.0), 0)
-    assert shown(made, 61.0 * 60, 7.0) == ((61.0, 7.0), (UNCERTAIN | OUT_OF_RANGE, 0))
-    assert shown(made, -1.0, 7.0) == ((None, 7.0), (BAD | OUT_OF_RANGE, 0))
+def test_range_is_checked_after_the_expression() -> None:
+    setup = block("value / 60", low=0.0, high=1.0, below="bad", above="uncertain")
+    assert shown(setup, 60.0, 7.0) == ((1.0, 7.0), 0)
+    assert shown(setup, 61.0 * 60, 7.0) == ((61.0, 7.0), (UNCERTAIN | OUT_OF_RANGE, 0))
+    assert shown(setup, -1.0, 7.0) == ((None, 7.0), (BAD | OUT_OF_RANGE, 0))
     assert shown(block("value", low=0.0, high=1.0, above="good"), 2.0, 7.0) == ((2.0, 7.0), 0)
 
 
-def test_a_rate_has_no_value_before_there_are_two() -> None:
-    made = block("(value - prev) / dt")
-    assert shown(made, 10.0, 7.0, monotonic_ns=SECOND) == ((None, 7.0), (BAD | NOT_YET_READ, 0))
-    assert shown(made, 30.0, 7.0, monotonic_ns=3 * SECOND) == ((10.0, 7.0), 0)
-    assert shown(made, None, 7.0, quality=(LOST, 0), monotonic_ns=4 * SECOND) == ((None, 7.0), (LOST, 0))
-    assert shown(made, 31.0, 7.0, monotonic_ns=5 * SECOND) == ((0.5, 7.0), 0)  # since the last good one
-    assert shown(made, 31.0, 7.0, monotonic_ns=5 * SECOND) == ((None, 7.0), (BAD | INVALID, 0))  # dt is 0
-    assert shown(made, "text", 7.0, monotonic_ns=6 * SECOND) == ((None, 7.0), (BAD | INVALID, 0))
-    assert shown(made, 33.0, 7.0, monotonic_ns=7 * SECOND) == ((1.0, 7.0), 0)
+def test_rate_has_no_value_until_the_second_sample() -> None:
+    setup = block("(value - prev) / dt")
+    assert shown(setup, 10.0, 7.0, monotonic_ns=SECOND) == ((None, 7.0), (BAD | NOT_YET_READ, 0))
+    assert shown(setup, 30.0, 7.0, monotonic_ns=3 * SECOND) == ((10.0, 7.0), 0)
+    assert shown(setup, None, 7.0, quality=(LOST, 0), monotonic_ns=4 * SECOND) == ((None, 7.0), (LOST, 0))
+    assert shown(setup, 31.0, 7.0, monotonic_ns=5 * SECOND) == ((0.5, 7.0), 0)  # since the last good value
+    assert shown(setup, 31.0, 7.0, monotonic_ns=5 * SECOND) == ((None, 7.0), (BAD | INVALID, 0))  # dt is 0
+    assert shown(setup, "text", 7.0, monotonic_ns=6 * SECOND) == ((None, 7.0), (BAD | INVALID, 0))
+    assert shown(setup, 33.0, 7.0, monotonic_ns=7 * SECOND) == ((1.0, 7.0), 0)
 
 
-def test_the_time_of_the_device_is_the_one_that_passes() -> None:
-    made = block("(value - prev) / dt")
-    shown(made, 10.0, 7.0, source_time_ns=SECOND, monotonic_ns=50 * SECOND)
-    said = shown(
-        made, 10.0, 12.0, source_time_ns=(3 * SECOND, 7 * SECOND), columns=(0, 0), monotonic_ns=51 * SECOND
+def test_dt_and_now_use_the_device_timestamp() -> None:
+    setup = block("(value - prev) / dt")
+    shown(setup, 10.0, 7.0, source_time_ns=SECOND, monotonic_ns=50 * SECOND)
+    result = shown(
+        setup, 10.0, 12.0, source_time_ns=(3 * SECOND, 7 * SECOND), columns=(0, 0), monotonic_ns=51 * SECOND
     )
-    assert said == ((0.0, 0.5), 0)
+    assert result == ((0.0, 0.5), 0)
     assert shown(block("value + now"), 1.0, 7.0) == ((6.0, 7.0), 0)
     assert shown(block("value + now"), 1.0, 7.0, source_time_ns=9 * SECOND) == ((10.0, 7.0), 0)
 
@@ -124,7 +126,7 @@ VALUES = st.floats() | st.integers(-(2**70), 2**70) | st.none() | st.text(max_si
     st.lists(VALUES, min_size=4, max_size=4),
     st.sampled_from(["value / 60", "1 / value", "sqrt(value)", "value * 1e300", "3 if value > 0 else value"]),
 )
-def test_all_at_once_is_the_same_as_one_by_one(values: list[Value], source: str) -> None:
+def test_whole_block_and_per_column_evaluation_agree(values: list[Value], source: str) -> None:
     types = (ValueType.FLOAT, ValueType.INT, ValueType.FLOAT, ValueType.BOOL)
     results = (ValueType.FLOAT, ValueType.INT, ValueType.FLOAT, ValueType.BOOL)
     sources = (source, "value * 2", "value + 1", "not value")
@@ -133,29 +135,29 @@ def test_all_at_once_is_the_same_as_one_by_one(values: list[Value], source: str)
         for number, kind in enumerate(results)
     ]
     layout = Layout(device="p1", scan="f", points=points)
-    made = BlockExpressions(
+    expressions = BlockExpressions(
         layout,
         {
             point.tag: TagExpression(point, kind, compile_expression(text, value=KIND_OF[kind]))
             for point, kind, text in zip(points, types, sources, strict=True)
         },
     )
-    at_once = shown((layout, made), *values)
+    at_once = shown((layout, expressions), *values)
     columns = tuple(range(4))
-    one_by_one = shown((layout, made), *values, columns=columns)
-    assert repr(at_once) == repr(one_by_one)
+    per_column = shown((layout, expressions), *values, columns=columns)
+    assert repr(at_once) == repr(per_column)
     good = (1.5, 2, 3.5, True)
-    assert shown((layout, made), *good) == shown((layout, made), *good, columns=columns)
+    assert shown((layout, expressions), *good) == shown((layout, expressions), *good, columns=columns)
 
 
-def test_what_does_the_same_may_keep_its_memory() -> None:
+def test_equivalent_expressions_compare_as_alike() -> None:
     assert block("value / 60")[1].is_like(block("value / 60")[1])
     assert not block("value / 60")[1].is_like(block("value / 61")[1])
     assert not block("value / 60")[1].is_like(block("value / 60", low=0.0, high=1.0)[1])
 
 
 class Device:
-    """Takes what it is given and says that it reads so."""
+    """A fake device that accepts each value and reads it back unchanged."""
 
     def __init__(self) -> None:
         self.given: list[Value] = []
@@ -165,12 +167,12 @@ class Device:
         return CommandResult(id=command.id, outcome=Outcome.VERIFIED, value=command.value)
 
 
-def test_a_command_is_turned_around_and_its_read_back_shown_as_everybody_sees_it() -> None:
-    layout, made = block("value / 10", given=ValueType.INT)
-    inverse = invert(made.tags["a"].expression, into=ValueType.INT)
+def test_command_uses_the_inverse_and_its_read_back_uses_the_expression() -> None:
+    layout, expressions = block("value / 10", given=ValueType.INT)
+    inverse = invert(expressions.tags["a"].expression, into=ValueType.INT)
     assert inverse is not None
     device = Device()
-    target = ScaledTarget(device, {"p1/a": inverse}, {"p1/a": made.tags["a"]})
+    target = ScaledTarget(device, {"p1/a": inverse}, {"p1/a": expressions.tags["a"]})
 
     def sent(tag: str, value: Value) -> CommandResult:
         command = Command(id="1", device="p1", tag=tag, value=value, issuer="test", received_ns=0,
@@ -178,17 +180,17 @@ def test_a_command_is_turned_around_and_its_read_back_shown_as_everybody_sees_it
         return asyncio.run(target.execute(command, lambda: None))
 
     assert sent("a", 20.5).value == 20.5
-    assert sent("a", 20.56).value == 20.6  # the nearest that the device has
+    assert sent("a", 20.56).value == 20.6  # the nearest value that the device can represent
     assert sent("b", 3.5).value == 3.5
     assert device.given == [205, 206, 3.5]
     looks_back = block("value - prev", given=ValueType.INT)[1].tags["a"]
     target = ScaledTarget(device, {"p1/a": lambda _value: 5}, {"p1/a": looks_back})
     assert (sent("a", 1.0).outcome, sent("a", 1.0).value) == (Outcome.VERIFIED, None)
     del device.given[3:]
-    refused = ScaledTarget(device, {"p1/a": lambda value: 1 / 0}, {})
-    target = refused
+    failing = ScaledTarget(device, {"p1/a": lambda value: 1 / 0}, {})
+    target = failing
     result = sent("a", 1.0)
     assert result.outcome is Outcome.REJECTED
-    assert "found 1.0, for which its expression has no value" in result.reason
+    assert "found 1.0, for which its expression cannot be evaluated" in result.reason
     assert len(device.given) == 3
     assert len(layout) == 2

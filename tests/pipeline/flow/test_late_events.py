@@ -36,7 +36,7 @@ devices:
 
 
 class Bay(Room):
-    """A station with alarms and calculated tags that has just answered an interrogation."""
+    """A station with alarms and calculated tags that has just responded to an interrogation."""
 
     async def open(self, folder: Path) -> Bay:
         site, hub = compiled(folder, SITE), self.rig.hub
@@ -51,11 +51,11 @@ class Bay(Room):
         return self
 
     def put(self, tag: str, value: Value, age_ns: int | None = None) -> None:
-        """Put an event of this age, or else a response."""
-        place, now_ns = self.rig.hub.image.place("bay", tag), self.rig.clock.now_ns
-        assert place is not None
+        """Put an event of age `age_ns`, or an interrogation response if it is None."""
+        position, now_ns = self.rig.hub.image.place("bay", tag), self.rig.clock.now_ns
+        assert position is not None
         batch = Batch(
-            layout=place[0], columns=(place[1],), values=(value,), kind=Kind.EVENT,
+            layout=position[0], columns=(position[1],), values=(value,), kind=Kind.EVENT,
             cause=Cause.INTERROGATION if age_ns is None else Cause.EVENT,
             source_time_ns=None if age_ns is None else now_ns - age_ns,
             received_ns=now_ns, monotonic_ns=now_ns,

@@ -1,4 +1,4 @@
-"""What a layout says as a whole is what each of its points says."""
+"""A point-in-time view of a whole layout agrees with the views of its individual points."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ COUNT = 3
 LAYOUT = Layout(
     device="d", scan="", points=[Point(device="d", tag=f"t{n}", type=ValueType.INT) for n in range(COUNT)]
 )
-STALE_NS = 10  # of what was read at 20 and looked at at 30
+STALE_NS = 10  # the age of a value that is read at 20 and viewed at 30
 
 qualities = st.sampled_from((q.GOOD, q.BAD | q.COMM_LOST, q.UNCERTAIN | q.SUBSTITUTED))
 
@@ -23,7 +23,7 @@ qualities = st.sampled_from((q.GOOD, q.BAD | q.COMM_LOST, q.UNCERTAIN | q.SUBSTI
 @st.composite
 def batches(draw: st.DrawFn) -> Batch:
     columns = draw(
-        st.none() | st.sets(st.integers(0, COUNT - 1), min_size=1).map(lambda one: (*sorted(one),))
+        st.none() | st.sets(st.integers(0, COUNT - 1), min_size=1).map(lambda chosen: (*sorted(chosen),))
     )
     count = COUNT if columns is None else len(columns)
     return Batch(
@@ -34,16 +34,16 @@ def batches(draw: st.DrawFn) -> Batch:
 
 
 @given(
-    st.lists(batches(), max_size=3).map(lambda some: sorted(some, key=lambda one: one.monotonic_ns)),
+    st.lists(batches(), max_size=3).map(lambda items: sorted(items, key=lambda batch: batch.monotonic_ns)),
     st.sampled_from((0, STALE_NS)),
 )
-def test_a_layout_as_a_whole_says_what_each_point_says(read: list[Batch], stale_ns: int) -> None:
+def test_view_of_a_whole_layout_matches_the_view_of_each_point(read: list[Batch], stale_ns: int) -> None:
     image = Image([LAYOUT])
     for batch in read:
         image.update(batch)
     moment = PointInTimeView(image.snapshot, [LAYOUT], now_ns=30, stale_ns={LAYOUT: stale_ns})
-    whole = moment.whole(LAYOUT)
-    native = whole.native if isinstance(whole.native, tuple) else (whole.native,) * COUNT
-    assert [*zip(whole.values, whole.quality_column(), native, strict=True)] == [
+    layout_view = moment.whole(LAYOUT)
+    native = layout_view.native if isinstance(layout_view.native, tuple) else (layout_view.native,) * COUNT
+    assert [*zip(layout_view.values, layout_view.quality_column(), native, strict=True)] == [
         moment.of(LAYOUT, column) for column in range(COUNT)
     ]

@@ -1,4 +1,6 @@
-"""The window in front of the journal: at least once, in order, bounded, whatever comes in between."""
+"""The outbox window in front of the journal: at-least-once, ordered and bounded under any
+sequence of events.
+"""
 
 from __future__ import annotations
 
@@ -13,12 +15,14 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 from gateway.pipeline.flow.outbox import Entry, Position, Replay
 from tests.pipeline.flow.outbox_rig import Setup, SpillSetup, positions
 
-WINDOW = 8  # records of two values each are two: the limit under test is small, so that it is met
+WINDOW = 8  # in records of two values each; small, so that the tests reach the limit
 HOLES = 3
 
 
 class Delivery(RuleBasedStateMachine):
-    """Offers, outages, acknowledgements in any order, records given back, slow disks, restarts."""
+    """A state machine of offers, outages, acknowledgements in any order, requeued records, slow disks and
+    restarts.
+    """
 
     replay = Replay()
 
@@ -45,7 +49,8 @@ class Delivery(RuleBasedStateMachine):
         self.offered: list[Position] = []
         self.flying: list[Entry] = []
         self.acknowledged: set[Position] = set()
-        self.first: list[Position] = []  # when each was handed out for the first time in this run
+        # positions in the order in which they were handed out since the last restart
+        self.first: list[Position] = []
         self.last_again: Position | None = None
 
     @rule(count=st.integers(1, 12), other=st.booleans())
@@ -91,11 +96,13 @@ class Delivery(RuleBasedStateMachine):
     @precondition(lambda self: self.flying)
     @rule(count=st.integers(1, 10), which=st.integers(0, 1000))
     def give_back(self, count: int, which: int) -> None:
-        """Some that did not go out after all, as the uplink does it: in the order they were sent."""
+        """Requeue some entries that were not delivered, in the order in which they were sent, as the uplink
+        does.
+        """
         start = which % len(self.flying)
-        again = self.flying[start : start + count]
+        requeued = self.flying[start : start + count]
         del self.flying[start : start + count]
-        for entry in again:
+        for entry in requeued:
             self.setup.outbox.send_again(entry)
 
     @rule()
@@ -151,13 +158,13 @@ class Delivery(RuleBasedStateMachine):
 
 
 class LiveFirst(Delivery):
-    """The same promises where new values overtake."""
+    """The same guarantees when live values are sent before the backlog."""
 
     replay = Replay(live_first=True, share=0.3)
 
 
 class Spilling(Delivery):
-    """The same promises where values go to disk only when they must."""
+    """The same guarantees when values are written to disk only if necessary."""
 
     setup: SpillSetup
 
@@ -177,7 +184,7 @@ class Spilling(Delivery):
 
 
 class SpillingLiveFirst(Spilling):
-    """And where new values overtake besides."""
+    """The same guarantees with both spilling and `live_first`."""
 
     replay = Replay(live_first=True, share=0.3)
 
@@ -194,10 +201,10 @@ TestInOrder.settings = TestLiveFirst.settings = settings(
 )
 
 
-# --- said one by one ----------------------------------------------------------------------------------------
+# --- individual cases ---------------------------------------------------------------------------------------
 
 
-def test_what_is_given_back_comes_again_in_its_order_and_before_what_is_newer() -> None:
+def test_requeued_entries_are_resent_in_order_before_newer_ones() -> None:
     setup = Setup(Replay())
     setup.outbox.online()
     for _ in range(10):
@@ -210,7 +217,7 @@ def test_what_is_given_back_comes_again_in_its_order_and_before_what_is_newer() 
     assert positions(setup.drain()) == [3, 4, 5, 7, 8, 9, 10]
 
 
-def test_given_back_while_its_backlog_is_being_read_neither_order_nor_files_are_lost() -> None:
+def test_requeue_during_a_backlog_read_keeps_order_and_leaks_no_file() -> None:
     setup = Setup(Replay())
     for _ in range(6):
         setup.offer()
@@ -240,7 +247,7 @@ def test_live_values_wait_behind_the_backlog_until_it_is_committed_and_sent() ->
     assert setup.outbox.take() is None
     wakes = setup.wakes
     setup.bench.journal.commit()
-    assert setup.wakes > wakes  # told, not polled
+    assert setup.wakes > wakes  # woken by the commit, without polling
     assert positions(setup.drain()) == [1, 2, 3, 4]
 
 
@@ -278,7 +285,7 @@ def test_an_outage_costs_no_memory_and_no_file_handle() -> None:
     assert setup.outbox.backlog == 5050
 
 
-def test_a_backlog_of_earlier_runs_is_never_shown_as_none() -> None:
+def test_backlog_from_earlier_runs_is_never_reported_as_zero() -> None:
     setup = Setup(Replay())
     for _ in range(10):
         setup.offer()

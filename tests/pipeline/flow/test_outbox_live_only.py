@@ -1,4 +1,6 @@
-"""The disk fails and the gateway goes on without it: live values pass, nothing waits for a commit."""
+"""After a disk failure the gateway continues without the disk: live values are sent, and nothing waits for a
+commit.
+"""
 
 from __future__ import annotations
 
@@ -15,29 +17,29 @@ from tests.pipeline.journal.support import LAYOUT
 
 
 def taken(setup: Setup) -> list[tuple[int, int]]:
-    found: list[Entry] = []
+    entries: list[Entry] = []
     for _ in range(20):
         setup.thread.step()
         while (entry := setup.outbox.take()) is not None:
-            found.append(entry)
+            entries.append(entry)
             entry.acknowledge()
-    return [entry.position for entry in found]
+    return [entry.position for entry in entries]
 
 
 @pytest.mark.parametrize("live_first", [False, True])
-def test_what_was_on_disk_and_what_is_live_gets_out_and_the_rest_is_counted(*, live_first: bool) -> None:
+def test_stored_and_live_records_are_sent_and_the_rest_is_counted_as_lost(*, live_first: bool) -> None:
     setup = Setup(Replay(live_first=live_first))
-    kept = [setup.offer() for _ in range(3)]  # the uplink is away
+    stored = [setup.offer() for _ in range(3)]  # the uplink is offline
     assert setup.bench.journal.commit()
     unkept = setup.offer()  # waits for a commit that never comes
     setup.disk.sync_error = errno.EIO
     assert not setup.bench.journal.commit()
     setup.outbox.online()
     before = taken(setup)
-    assert before == kept  # the hole stays open: it waits
+    assert before == stored  # the gap stays open, waiting for the commit
     setup.outbox.disk_failed()
     with contextlib.suppress(StorageError):
-        setup.offer()  # the journal refuses it, the store lets it pass live
+        setup.offer()  # the journal rejects it; the store passes it on live
     batch = setup.bench.seq + 1
     setup.bench.seq = batch
     live = (setup.bench.journal.epoch, batch)
@@ -48,7 +50,7 @@ def test_what_was_on_disk_and_what_is_live_gets_out_and_the_rest_is_counted(*, l
     assert not setup.outbox.is_behind
 
 
-def test_an_uplink_that_is_away_then_counts_what_is_gone() -> None:
+def test_records_for_an_offline_uplink_are_counted_as_lost() -> None:
     setup = Setup(Replay())
     setup.outbox.disk_failed()
     for number in (1, 2):

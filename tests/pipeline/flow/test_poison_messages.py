@@ -1,4 +1,4 @@
-"""An MQTT message whose processing raises is refused and acknowledged once."""
+"""An MQTT message whose processing raises is rejected and acknowledged once."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ from tests.declared_limits import reaches
 def test_a_message_that_raises_is_acknowledged_once(
     has_acknowledged: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
-    def hear(message: CommandMessage) -> None:
+    def on_message(message: CommandMessage) -> None:
         if has_acknowledged:
             message.acknowledge()
         raise RecursionError
 
     acknowledged: list[int] = []
     commands = SimpleNamespace(offline_reason=None, command=None, refuse=None, flooded=None)
-    beside = BesideCommands(commands, hear, {"alarms"}, ())
+    handler = BesideCommands(commands, on_message, {"alarms"}, ())
     message = CommandMessage(
         uplink="cloud", topic="alarms", payload=b"", arrival=Arrival(),
         acknowledge=lambda: acknowledged.append(1), reply=lambda *_: None,
     )  # fmt: skip
-    beside.on_message(message)
-    beside.on_message(message)
+    handler.on_message(message)
+    handler.on_message(message)
     assert len(acknowledged) == 2
     (record,) = caplog.records
     assert "RecursionError" in record.reason
@@ -38,6 +38,6 @@ def test_a_message_that_raises_is_acknowledged_once(
 
 @reaches("gateway.features.shadows.messages.LEVELS_MAX")
 @pytest.mark.parametrize("value", [rb'"\ud800"', rb'{"\udfff": 1}', b"[" * 300 + b"]" * 300], ids=range(3))
-def test_a_shadow_refuses_a_value_that_it_could_not_save(value: bytes) -> None:
+def test_a_shadow_rejects_a_value_that_it_could_not_save(value: bytes) -> None:
     with pytest.raises(WrongMessage, match=r"surrogate|200 levels"):
         decode(b'{"desired": {"sp": %b}}' % value)

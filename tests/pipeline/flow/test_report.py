@@ -1,4 +1,4 @@
-"""Report by exception: what goes out, when, and that a receiver is never left with a wrong picture."""
+"""Report by exception: what is sent and when, and that a receiver is never left with outdated values."""
 
 from __future__ import annotations
 
@@ -20,47 +20,47 @@ def layout(*deadbands: float) -> Layout:
     return Layout(device="d", scan="s", points=points)
 
 
-def scan(where: Layout, *values: Value, quality: int | tuple[int, ...] = q.GOOD, at_ns: int = 0) -> Batch:
-    return Batch(layout=where, values=values, quality=quality, received_ns=at_ns, monotonic_ns=at_ns)
+def scan(block: Layout, *values: Value, quality: int | tuple[int, ...] = q.GOOD, at_ns: int = 0) -> Batch:
+    return Batch(layout=block, values=values, quality=quality, received_ns=at_ns, monotonic_ns=at_ns)
 
 
 def told(batch: Batch | None) -> dict[str, Value] | None:
     return None if batch is None else {point.tag: value for point, value, _q, _t in batch.rows()}
 
 
-def test_first_scan_goes_out_whole_and_an_equal_one_not_at_all() -> None:
-    where = layout(0, 0)
-    reporter = Reporter(where, policy=ReportPolicy())
-    assert told(reporter.offer(scan(where, 1, 2), 0)) == {"t0": 1, "t1": 2}
-    assert reporter.offer(scan(where, 1, 2), 1) is None
+def test_first_scan_is_sent_in_full_and_an_equal_one_is_suppressed() -> None:
+    block = layout(0, 0)
+    reporter = Reporter(block, policy=ReportPolicy())
+    assert told(reporter.offer(scan(block, 1, 2), 0)) == {"t0": 1, "t1": 2}
+    assert reporter.offer(scan(block, 1, 2), 1) is None
 
 
-def test_only_what_changed_goes_out() -> None:
-    where = layout(0, 0, 0)
-    reporter = Reporter(where, policy=ReportPolicy())
-    reporter.offer(scan(where, 1, 2, 3), 0)
-    out = reporter.offer(scan(where, 1, 5, 3), 1)
+def test_only_changed_values_are_sent() -> None:
+    block = layout(0, 0, 0)
+    reporter = Reporter(block, policy=ReportPolicy())
+    reporter.offer(scan(block, 1, 2, 3), 0)
+    out = reporter.offer(scan(block, 1, 5, 3), 1)
     assert out is not None
     assert out.columns == (1,)
     assert told(out) == {"t1": 5}
 
 
-def test_on_scan_every_scan_goes_out() -> None:
-    where = layout(0)
-    reporter = Reporter(where, policy=ReportPolicy(on=ReportOn.SCAN))
-    assert told(reporter.offer(scan(where, 1), 0)) == {"t0": 1}
-    assert told(reporter.offer(scan(where, 1), 1)) == {"t0": 1}
+def test_on_scan_sends_every_scan() -> None:
+    block = layout(0)
+    reporter = Reporter(block, policy=ReportPolicy(on=ReportOn.SCAN))
+    assert told(reporter.offer(scan(block, 1), 0)) == {"t0": 1}
+    assert told(reporter.offer(scan(block, 1), 1)) == {"t0": 1}
 
 
-def test_on_scan_with_min_the_last_scan_goes_out_when_the_interval_ends() -> None:
-    where = layout(0, 0)
-    reporter = Reporter(where, policy=ReportPolicy(on=ReportOn.SCAN, min_ns=60 * S))
+def test_on_scan_with_min_sends_the_last_scan_when_the_interval_ends() -> None:
+    block = layout(0, 0)
+    reporter = Reporter(block, policy=ReportPolicy(on=ReportOn.SCAN, min_ns=60 * S))
     sent = {}
     for at in range(0, 200, 7):
         while reporter.deadline_ns <= at * S:
             due_ns = reporter.deadline_ns
             sent[due_ns // S] = told(reporter.due(due_ns))
-        if out := reporter.offer(scan(where, 1, at), at * S):
+        if out := reporter.offer(scan(block, 1, at), at * S):
             sent[at] = told(out)
     assert sent == {
         0: {"t0": 1, "t1": 0},
@@ -70,69 +70,69 @@ def test_on_scan_with_min_the_last_scan_goes_out_when_the_interval_ends() -> Non
     }
 
 
-def test_deadband_compares_with_what_was_last_sent_so_that_slow_drift_is_seen() -> None:
-    where = layout(1.0)
-    reporter = Reporter(where, policy=ReportPolicy())
-    reporter.offer(scan(where, 10.0), 0)
-    assert reporter.offer(scan(where, 10.6), 1) is None
-    assert told(reporter.offer(scan(where, 11.2), 2)) == {"t0": 11.2}
+def test_deadband_compares_with_the_last_sent_value_to_catch_slow_drift() -> None:
+    block = layout(1.0)
+    reporter = Reporter(block, policy=ReportPolicy())
+    reporter.offer(scan(block, 10.0), 0)
+    assert reporter.offer(scan(block, 10.6), 1) is None
+    assert told(reporter.offer(scan(block, 11.2), 2)) == {"t0": 11.2}
 
 
-def test_deadbands_hold_beside_texts_and_values_that_are_missing() -> None:
-    where = layout(1.0, 0, 1.0, 1.0)
-    reporter = Reporter(where, policy=ReportPolicy())
-    reporter.offer(scan(where, 10.0, "a", 5.0, None), 0)
-    assert told(reporter.offer(scan(where, 10.5, "b", None, None), 1)) == {"t1": "b", "t2": None}
-    assert told(reporter.offer(scan(where, 11.5, "b", 5.0, 1.0), 2)) == {"t0": 11.5, "t2": 5.0, "t3": 1.0}
+def test_deadbands_apply_alongside_strings_and_missing_values() -> None:
+    block = layout(1.0, 0, 1.0, 1.0)
+    reporter = Reporter(block, policy=ReportPolicy())
+    reporter.offer(scan(block, 10.0, "a", 5.0, None), 0)
+    assert told(reporter.offer(scan(block, 10.5, "b", None, None), 1)) == {"t1": "b", "t2": None}
+    assert told(reporter.offer(scan(block, 11.5, "b", 5.0, 1.0), 2)) == {"t0": 11.5, "t2": 5.0, "t3": 1.0}
 
 
-def test_percent_deadband_is_of_the_range() -> None:
+def test_percent_deadband_is_relative_to_the_range() -> None:
     point = Point(device="d", tag="t0", type=ValueType.FLOAT, low=0, high=200, deadband_percent=1)
-    where = Layout(device="d", scan="s", points=[point])
-    reporter = Reporter(where, policy=ReportPolicy())
-    reporter.offer(scan(where, 10.0), 0)
-    assert reporter.offer(scan(where, 12.0), 1) is None
-    assert told(reporter.offer(scan(where, 12.1), 2)) == {"t0": 12.1}
+    block = Layout(device="d", scan="s", points=[point])
+    reporter = Reporter(block, policy=ReportPolicy())
+    reporter.offer(scan(block, 10.0), 0)
+    assert reporter.offer(scan(block, 12.0), 1) is None
+    assert told(reporter.offer(scan(block, 12.1), 2)) == {"t0": 12.1}
 
 
 def test_a_quality_change_is_a_change_even_within_the_deadband() -> None:
-    where = layout(100, 100)
-    reporter = Reporter(where, policy=ReportPolicy())
-    reporter.offer(scan(where, 1.0, 2.0), 0)
-    lost = reporter.offer(scan(where, None, None, quality=q.BAD | q.COMM_LOST), 1)
+    block = layout(100, 100)
+    reporter = Reporter(block, policy=ReportPolicy())
+    reporter.offer(scan(block, 1.0, 2.0), 0)
+    lost = reporter.offer(scan(block, None, None, quality=q.BAD | q.COMM_LOST), 1)
     assert told(lost) == {"t0": None, "t1": None}
-    back = reporter.offer(scan(where, 1.0, None, quality=(q.GOOD, q.BAD | q.INVALID)), 2)
+    back = reporter.offer(scan(block, 1.0, None, quality=(q.GOOD, q.BAD | q.INVALID)), 2)
     assert back is not None
     assert [row[2] for row in back.rows()] == [q.GOOD, q.BAD | q.INVALID]
 
 
 def test_a_change_suppressed_by_min_is_sent_when_the_interval_ends() -> None:
-    where = layout(0, 0)
-    reporter = Reporter(where, policy=ReportPolicy(min_ns=10 * S))
-    reporter.offer(scan(where, 1, 1), 0)
-    assert reporter.offer(scan(where, 2, 1), 4 * S) is None
+    block = layout(0, 0)
+    reporter = Reporter(block, policy=ReportPolicy(min_ns=10 * S))
+    reporter.offer(scan(block, 1, 1), 0)
+    assert reporter.offer(scan(block, 2, 1), 4 * S) is None
     assert reporter.deadline_ns == 10 * S
     assert reporter.due(9 * S) is None
     assert told(reporter.due(10 * S)) == {"t0": 2}
-    assert reporter.offer(scan(where, 3, 1), 12 * S) is None
-    assert told(reporter.offer(scan(where, 3, 7), 20 * S)) == {"t0": 3, "t1": 7}
+    assert reporter.offer(scan(block, 3, 1), 12 * S) is None
+    assert told(reporter.offer(scan(block, 3, 7), 20 * S)) == {"t0": 3, "t1": 7}
 
 
-def test_a_held_change_goes_out_although_later_scans_are_equal() -> None:
-    where = layout(0)
-    reporter = Reporter(where, policy=ReportPolicy(min_ns=10 * S))
-    reporter.offer(scan(where, 1), 0)
-    changed = scan(where, 2)
+def test_delayed_change_is_sent_although_later_scans_are_equal() -> None:
+    block = layout(0)
+    reporter = Reporter(block, policy=ReportPolicy(min_ns=10 * S))
+    reporter.offer(scan(block, 1), 0)
+    changed = scan(block, 2)
     assert reporter.offer(changed, 1 * S) is None
     assert reporter.offer(changed, 2 * S) is None
     assert told(reporter.offer(changed, 11 * S)) == {"t0": 2}
 
 
 def test_heartbeat_repeats_the_value_with_the_time_it_was_read() -> None:
-    where = layout(0, 0)
-    reporter = Reporter(where, policy=ReportPolicy(heartbeat_ns=60 * S))
-    reporter.offer(scan(where, 1, 1, at_ns=5), 0)
-    assert told(reporter.offer(scan(where, 2, 1, at_ns=30 * S), 30 * S)) == {"t0": 2}
+    block = layout(0, 0)
+    reporter = Reporter(block, policy=ReportPolicy(heartbeat_ns=60 * S))
+    reporter.offer(scan(block, 1, 1, at_ns=5), 0)
+    assert told(reporter.offer(scan(block, 2, 1, at_ns=30 * S), 30 * S)) == {"t0": 2}
     out = reporter.due(60 * S)
     assert told(out) == {"t1": 1}
     assert out is not None
@@ -140,11 +140,11 @@ def test_heartbeat_repeats_the_value_with_the_time_it_was_read() -> None:
     assert told(reporter.due(90 * S)) == {"t0": 2}
 
 
-def test_events_bypass_everything_and_repeat_points() -> None:
-    where = layout(5, 5)
-    reporter = Reporter(where, policy=ReportPolicy(min_ns=100 * S), columns=(1,))
+def test_events_bypass_all_filters_and_may_repeat_points() -> None:
+    block = layout(5, 5)
+    reporter = Reporter(block, policy=ReportPolicy(min_ns=100 * S), columns=(1,))
     events = Batch(
-        layout=where,
+        layout=block,
         values=(1, 2, 3),
         columns=(1, 0, 1),
         kind=Kind.EVENT,
@@ -156,27 +156,28 @@ def test_events_bypass_everything_and_repeat_points() -> None:
     assert (out.values, out.columns, out.source_time_ns) == ((1, 3), (1, 1), (7, 9))
 
 
-def test_a_scan_behind_an_event_is_compared_with_the_event() -> None:
-    where = layout(0, 0)
-    reporter = Reporter(where, policy=ReportPolicy(heartbeat_ns=10 * S))
-    reporter.offer(scan(where, 1, 2), 0)
+def test_a_scan_after_an_event_is_compared_with_the_event() -> None:
+    block = layout(0, 0)
+    reporter = Reporter(block, policy=ReportPolicy(heartbeat_ns=10 * S))
+    reporter.offer(scan(block, 1, 2), 0)
     event = Batch(
-        layout=where, values=(7,), columns=(1,), received_ns=S, kind=Kind.EVENT, quality=q.UNCERTAIN
+        layout=block, values=(7,), columns=(1,), received_ns=S, kind=Kind.EVENT, quality=q.UNCERTAIN
     )
     assert told(reporter.offer(event, S)) == {"t1": 7}
     alive = reporter.due(10 * S)
     assert told(alive) == {"t0": 1, "t1": 7}  # not what was read before the event
     assert alive is not None
     assert alive.quality == (q.GOOD, q.UNCERTAIN)
-    assert told(reporter.offer(scan(where, 1, 2), 11 * S)) == {"t1": 2}  # back as it was: that is news
+    # the return to the old value is a change
+    assert told(reporter.offer(scan(block, 1, 2), 11 * S)) == {"t1": 2}
 
 
-def test_part_of_a_layout() -> None:
-    where = layout(0, 0, 0)
-    reporter = Reporter(where, policy=ReportPolicy(), columns=(0, 2))
-    assert told(reporter.offer(scan(where, 1, 2, 3), 0)) == {"t0": 1, "t2": 3}
-    assert reporter.offer(scan(where, 1, 9, 3), 1) is None
-    out = reporter.offer(scan(where, 1, 9, 4), 2)
+def test_subset_of_columns_is_reported() -> None:
+    block = layout(0, 0, 0)
+    reporter = Reporter(block, policy=ReportPolicy(), columns=(0, 2))
+    assert told(reporter.offer(scan(block, 1, 2, 3), 0)) == {"t0": 1, "t2": 3}
+    assert reporter.offer(scan(block, 1, 9, 3), 1) is None
+    out = reporter.offer(scan(block, 1, 9, 4), 2)
     assert out is not None
     assert out.columns == (2,)
 
@@ -195,20 +196,20 @@ STEPS = st.lists(
     heartbeat_s=st.sampled_from([0, 20, 100]),
     part=st.sampled_from([None, (0, 2), (1,)]),
 )
-def test_a_receiver_ends_up_with_the_latest_picture(
+def test_receiver_ends_up_with_the_latest_values(
     steps: list[tuple[list[Value], int, bool]], min_s: int, heartbeat_s: int, part: tuple[int, ...] | None
 ) -> None:
     """Once the intervals are over, the receiver's values differ by no more than the deadband."""
     assume(not heartbeat_s or heartbeat_s > min_s)
     bands = (0.0, 1.0, 2.0)
-    where = layout(*bands)
+    block = layout(*bands)
     policy = ReportPolicy(min_ns=min_s * S, heartbeat_ns=heartbeat_s * S)
-    reporter = Reporter(where, policy=policy, columns=part)
+    reporter = Reporter(block, policy=policy, columns=part)
     seen: dict[int, tuple[Value, int]] = {}
     sent_at: dict[int, int] = {}
     now = 0
 
-    def take(out: Batch | None) -> None:
+    def receive(out: Batch | None) -> None:
         if out is None:
             return
         columns = out.columns if out.columns is not None else range(3)
@@ -221,17 +222,17 @@ def test_a_receiver_ends_up_with_the_latest_picture(
     values: list[Value] = []
     for values, wait_s, follow in steps:
         quality = tuple(q.BAD if value is None else q.GOOD for value in values)
-        take(reporter.offer(scan(where, *values, quality=quality, at_ns=now), now))
+        receive(reporter.offer(scan(block, *values, quality=quality, at_ns=now), now))
         target = now + wait_s * S
         while follow and reporter.deadline_ns <= target:
             now = max(now, reporter.deadline_ns)
-            take(reporter.due(now))
+            receive(reporter.due(now))
         now = target
     for _ in range(20):
         if reporter.deadline_ns > now + 200 * S:
             break
         now = max(now, reporter.deadline_ns)
-        take(reporter.due(now))
+        receive(reporter.due(now))
     for column in part or range(3):
         value, quality = seen[column]
         assert quality == (q.BAD if values[column] is None else q.GOOD)
@@ -243,39 +244,39 @@ def test_a_receiver_ends_up_with_the_latest_picture(
         assert all(now - at <= policy.heartbeat_ns + 200 * S for at in sent_at.values())
 
 
-def test_a_spared_receiver_gets_each_tag_at_most_so_often_and_ends_with_the_newest() -> None:
-    where = layout(0, 0)
-    reporter = Reporter(where, policy=ReportPolicy())
-    reporter.offer(scan(where, 1, 1), 0)
+def test_throttling_limits_the_rate_per_tag_and_ends_with_the_newest_value() -> None:
+    block = layout(0, 0)
+    reporter = Reporter(block, policy=ReportPolicy())
+    reporter.offer(scan(block, 1, 1), 0)
     reporter.spare(60 * S, 10 * S)
-    assert reporter.offer(scan(where, 2, 1), 20 * S) is None
-    assert reporter.offer(scan(where, 3, 1), 60 * S) is None
+    assert reporter.offer(scan(block, 2, 1), 20 * S) is None
+    assert reporter.offer(scan(block, 3, 1), 60 * S) is None
     assert reporter.deadline_ns == 70 * S
     assert told(reporter.due(70 * S)) == {"t0": 3}
     assert reporter.spared == 1, "2 was never sent"
-    assert reporter.offer(scan(where, 4, 5), 80 * S) is not None, "t1 was not sent for a minute"
+    assert reporter.offer(scan(block, 4, 5), 80 * S) is not None, "t1 was not sent for a minute"
     reporter.spare(0, 81 * S)
     assert reporter.deadline_ns <= 81 * S
     assert told(reporter.due(81 * S)) == {"t0": 4}
-    assert told(reporter.offer(scan(where, 5, 5), 82 * S)) == {"t0": 5}
+    assert told(reporter.offer(scan(block, 5, 5), 82 * S)) == {"t0": 5}
 
 
-def test_a_spared_receiver_of_every_scan_gets_some_of_them() -> None:
-    where = layout(0)
-    reporter = Reporter(where, policy=ReportPolicy(on=ReportOn.SCAN))
-    reporter.offer(scan(where, 0), 0)
+def test_throttling_with_on_scan_sends_one_scan_per_interval() -> None:
+    block = layout(0)
+    reporter = Reporter(block, policy=ReportPolicy(on=ReportOn.SCAN))
+    reporter.offer(scan(block, 0), 0)
     reporter.spare(60 * S, 0)
-    sent = [at for at in range(1, 200) if reporter.offer(scan(where, at), at * S) is not None]
+    sent = [at for at in range(1, 200) if reporter.offer(scan(block, at), at * S) is not None]
     assert sent == [60, 120, 180]
     assert reporter.spared == 199 - len(sent) - 1, "all others but the last one, which waits"
     reporter.spare(0, 200 * S)
-    assert reporter.offer(scan(where, 1), 200 * S) is not None
+    assert reporter.offer(scan(block, 1), 200 * S) is not None
 
 
-def test_values_known_to_differ_from_what_was_sent_go_out_whole() -> None:
-    where = layout(0, 0)
-    reporter = Reporter(where, policy=ReportPolicy())
-    first, second, third = scan(where, 1, 2), scan(where, 3, 4), scan(where, 3, 5)
+def test_values_known_to_differ_from_the_last_sent_are_sent_in_full() -> None:
+    block = layout(0, 0)
+    reporter = Reporter(block, policy=ReportPolicy())
+    first, second, third = scan(block, 1, 2), scan(block, 3, 4), scan(block, 3, 5)
     second.unlike = first.values
     assert told(reporter.offer(first, 0)) == {"t0": 1, "t1": 2}
     assert told(reporter.offer(second, 1)) == {"t0": 3, "t1": 4}
@@ -285,10 +286,10 @@ def test_values_known_to_differ_from_what_was_sent_go_out_whole() -> None:
     assert second.values == (3, 4)
 
 
-def test_what_differs_from_the_last_scan_may_still_be_what_was_sent() -> None:
-    where = layout(2.0, 0)
-    reporter = Reporter(where, policy=ReportPolicy())
-    first, second, third = scan(where, 1.0, 2.0), scan(where, 2.0, 3.0), scan(where, 1.5, 2.0)
+def test_value_that_differs_from_the_last_scan_may_equal_the_last_sent() -> None:
+    block = layout(2.0, 0)
+    reporter = Reporter(block, policy=ReportPolicy())
+    first, second, third = scan(block, 1.0, 2.0), scan(block, 2.0, 3.0), scan(block, 1.5, 2.0)
     second.unlike, third.unlike = first.values, second.values
     reporter.offer(first, 0)
     assert told(reporter.offer(second, 1)) == {"t1": 3.0}

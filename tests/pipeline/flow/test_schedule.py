@@ -10,7 +10,7 @@ from gateway.pipeline.flow.schedule import ScanSchedule, on_grid, staggered
 MS = 1_000_000
 
 
-def test_scans_keep_to_the_grid_whatever_they_take() -> None:
+def test_scans_stay_on_the_grid_regardless_of_their_duration() -> None:
     schedule: ScanSchedule[str] = ScanSchedule()
     schedule.add("a", group="d", every_ns=100 * MS, first_ns=5 * MS)
     assert schedule.due(4 * MS) == []
@@ -22,7 +22,7 @@ def test_scans_keep_to_the_grid_whatever_they_take() -> None:
     assert schedule.deadline_ns() == 205 * MS
 
 
-def test_a_scan_still_running_is_not_started_again_and_counted() -> None:
+def test_running_scan_is_not_restarted_and_counts_as_an_overrun() -> None:
     schedule: ScanSchedule[str] = ScanSchedule()
     schedule.add("a", group="d", every_ns=100 * MS, first_ns=0)
     assert schedule.due(0) == ["a"]
@@ -34,7 +34,7 @@ def test_a_scan_still_running_is_not_started_again_and_counted() -> None:
     assert schedule.due(300 * MS) == ["a"]
 
 
-def test_slots_missed_while_the_machine_slept_are_counted_not_made_up_for() -> None:
+def test_slots_missed_during_suspend_are_counted_and_skipped() -> None:
     schedule: ScanSchedule[str] = ScanSchedule()
     schedule.add("a", group="d", every_ns=100 * MS, first_ns=0)
     schedule.due(0)
@@ -56,7 +56,7 @@ def test_two_scan_classes_of_one_device_take_turns() -> None:
     assert schedule.done("slow", 120 * MS) == ["fast"]
 
 
-def test_continuous_starts_again_when_it_ended_and_lets_others_of_its_device_in() -> None:
+def test_continuous_scan_restarts_and_yields_to_other_scans_of_its_device() -> None:
     schedule: ScanSchedule[str] = ScanSchedule()
     schedule.add("flat", group="d", every_ns=0, first_ns=0)
     schedule.add("slow", group="d", every_ns=100 * MS, first_ns=0)
@@ -74,7 +74,9 @@ def test_continuous_starts_again_when_it_ended_and_lets_others_of_its_device_in(
     periods=st.lists(st.sampled_from([0, 10, 25, 100]), min_size=1, max_size=6),
     steps=st.lists(st.tuples(st.integers(0, 60), st.integers(0, 5)), max_size=80),
 )
-def test_never_two_of_one_device_and_nobody_starves(periods: list[int], steps: list[tuple[int, int]]) -> None:
+def test_one_scan_per_device_at_a_time_and_none_starves(
+    periods: list[int], steps: list[tuple[int, int]]
+) -> None:
     schedule: ScanSchedule[int] = ScanSchedule()
     for key, period in enumerate(periods):
         schedule.add(key, group=key % 2, every_ns=period, first_ns=0)
@@ -97,7 +99,7 @@ def test_never_two_of_one_device_and_nobody_starves(periods: list[int], steps: l
     assert all(entry.scans for entry in schedule.entries())
 
 
-def test_devices_do_not_start_together_but_on_one_grid() -> None:
+def test_device_starts_are_staggered_on_a_common_grid() -> None:
     starts = [
         staggered(now_ns=0, every_ns=1000 * MS, index=i, count=4, over_whole_period=False) // MS
         for i in range(4)

@@ -20,7 +20,7 @@ STALE = q.UNCERTAIN | q.STALE
 
 
 @pytest.mark.parametrize("is_response_timed", [False, True])
-def test_a_stored_event_behind_the_response_is_history(is_response_timed: bool) -> None:
+def test_buffered_event_that_arrives_after_the_response_is_history(is_response_timed: bool) -> None:
     site = Site()
     site.respond(10, site.now if is_response_timed else None)
     old = site.now - HOUR
@@ -36,7 +36,7 @@ def test_a_stored_event_behind_the_response_is_history(is_response_timed: bool) 
     assert site.shown() == (11, 0)
 
 
-def test_events_of_one_batch_are_ordered_too() -> None:
+def test_events_within_a_batch_are_ordered_by_time() -> None:
     site = Site()
     site.event(0, site.now)
     site.wait(5)
@@ -53,7 +53,7 @@ def test_a_heartbeat_does_not_repeat_an_older_event() -> None:
     assert site.stored()[-1][0] == 10
 
 
-def test_the_end_of_an_override_does_not_show_an_older_event() -> None:
+def test_releasing_an_override_does_not_expose_an_older_event() -> None:
     site = Site()
     site.respond(10)
     site.hub.override({"d/t0": substituted(7)})
@@ -156,7 +156,7 @@ def test_a_late_point_with_an_old_time_is_good_in_the_history_at_once() -> None:
     assert site.stored()[1:] == expected
 
 
-def test_a_server_that_ends_its_own_outage_with_an_old_time() -> None:
+def test_history_is_good_after_a_server_ends_an_outage_with_an_old_time() -> None:
     site = Site(is_always_current=True)
     at = site.now
     site.event(1, at)
@@ -168,7 +168,7 @@ def test_a_server_that_ends_its_own_outage_with_an_old_time() -> None:
     assert site.latest_in_history() == (1, 0)
 
 
-def test_scans_with_an_unchanged_device_time_after_an_outage() -> None:
+def test_scans_with_an_unchanged_device_time_get_arrival_time_after_an_outage() -> None:
     site = Site(ReportPolicy(on=ReportOn.SCAN))
     at = site.now
     site.scan(1, 2, at=at)
@@ -183,18 +183,18 @@ def test_scans_with_an_unchanged_device_time_after_an_outage() -> None:
     assert site.stored()[-1][:3] == (3, 0, site.now - MS)
 
 
-def test_buffered_events_keep_their_times_and_are_no_wrong_clock() -> None:
+def test_buffered_events_keep_their_times_and_raise_no_clock_warning() -> None:
     site = Site()
     site.event(0, site.now)
     site.wait(30)
-    begin = site.now - 20 * S  # the loss was noticed late
+    start = site.now - 20 * S  # the loss was noticed late
     site.lose()
     site.rig.clock.now_ns += 10 * HOUR
     for value in range(1, 10):
-        site.event(value, begin + value * 10 * S)
+        site.event(value, start + value * 10 * S)
         site.wait(1)
     site.wait(5)
-    assert site.stored()[2:] == [(value, 0, begin + value * 10 * S, Cause.EVENT) for value in range(1, 10)]
+    assert site.stored()[2:] == [(value, 0, start + value * 10 * S, Cause.EVENT) for value in range(1, 10)]
     assert (site.warning(), site.requests) == ("", 0)
 
 
@@ -224,11 +224,11 @@ def test_a_wrong_time_does_not_leave_the_previous_value_good_in_the_history() ->
     site = Site()
     site.respond(1)
     site.wait(1)
-    now, wrong = site.now, site.now + 70 * YEAR
-    site.event(2, wrong)
-    site.event(3, wrong + S)
+    now, wrong_time = site.now, site.now + 70 * YEAR
+    site.event(2, wrong_time)
+    site.event(3, wrong_time + S)
     records = [record[:3] for record in site.stored()[1:]]
-    assert records == [(2, DOUBTED, now), (2, DOUBTED, wrong), (3, DOUBTED, wrong + S)]
+    assert records == [(2, DOUBTED, now), (2, DOUBTED, wrong_time), (3, DOUBTED, wrong_time + S)]
 
 
 def test_a_wrong_time_affects_only_its_own_tag() -> None:
@@ -237,7 +237,7 @@ def test_a_wrong_time_affects_only_its_own_tag() -> None:
     assert (site.shown(0), site.shown(1)) == ((1, DOUBTED), (2, 0))
 
 
-def test_old_times_of_unchanged_values_are_no_wrong_clock() -> None:
+def test_old_times_of_unchanged_values_raise_no_clock_warning() -> None:
     site = Site()
     at = site.now - 3 * YEAR
     for _ in range(10):

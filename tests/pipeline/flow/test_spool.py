@@ -1,4 +1,6 @@
-"""`durability: spill`: what is acknowledged in time is never written, everything else is, in order."""
+"""`durability: spill`: records that are acknowledged in time are never written; all others are written in
+order.
+"""
 
 from __future__ import annotations
 
@@ -18,11 +20,11 @@ def lane_of(bench: Bench) -> list[tuple[int, int]]:
     return numbers(everything(bench.journal.reader(S, (0, 0))))
 
 
-def test_what_is_acknowledged_in_time_is_never_written_and_the_disk_rests() -> None:
+def test_records_acknowledged_in_time_cause_no_write_or_sync() -> None:
     setup = SpillSetup(Replay())
     setup.outbox.online()
     journal, disk = setup.bench.journal, setup.disk
-    for turn in range(50):
+    for iteration in range(50):
         setup.offer()
         entry = setup.outbox.take()
         assert entry is not None
@@ -31,14 +33,14 @@ def test_what_is_acknowledged_in_time_is_never_written_and_the_disk_rests() -> N
         setup.spool.spill_late()
         journal.maintain()
         journal.commit()
-        if turn == 2:
+        if iteration == 2:
             syncs = disk.syncs
-    assert disk.syncs == syncs  # cursors that speak of nothing on the disk are not saved
+    assert disk.syncs == syncs  # cursors that refer to nothing on disk are not saved
     assert lane_of(setup.bench) == []
     assert (setup.spool.spared, setup.spool.spilled, len(setup.spool), setup.spool.bytes) == (50, 0, 0, 0)
 
 
-def test_what_waits_a_second_is_written_in_the_order_of_its_numbers_whatever_rule_it_is_of() -> None:
+def test_late_records_of_all_rules_are_written_in_sequence_order() -> None:
     setup = SpillSetup(Replay())
     setup.outbox.online()
     for _ in range(4):
@@ -46,38 +48,38 @@ def test_what_waits_a_second_is_written_in_the_order_of_its_numbers_whatever_rul
         setup.offer()
     first = setup.outbox.take()
     assert first is not None
-    first.acknowledge()  # the second one offered: it need not be written
+    first.acknowledge()  # the second record offered; it need not be written
     setup.bench.clock.now_ns += AFTER_NS
-    setup.offer()  # young
+    setup.offer()  # too recent to spill
     setup.spool.spill_late()
     assert lane_of(setup.bench) == [(1, seq) for seq in (1, 3, 4, 5, 6, 7, 8)]
     assert len(setup.spool) == 1
     assert positions(setup.drain()) == [4, 6, 8, 9]
 
 
-def test_its_receipt_is_the_acknowledgement_or_the_disk() -> None:
+def test_receipt_is_committed_by_acknowledgement_or_by_disk_write() -> None:
     setup = SpillSetup(Replay())
-    told: list[str] = []
+    events: list[str] = []
     setup.outbox.online()
     setup.offer()
     first = setup.receipt
-    first.on_commit(lambda: told.append("acknowledged"))
+    first.on_commit(lambda: events.append("acknowledged"))
     setup.offer()
     second = setup.receipt
-    second.on_commit(lambda: told.append("on disk"))
+    second.on_commit(lambda: events.append("on disk"))
     entry = setup.outbox.take()
     assert entry is not None
     assert not first.is_committed()
     entry.acknowledge()
     assert first.is_committed()
     setup.spool.spill()
-    assert told == ["acknowledged"]
+    assert events == ["acknowledged"]
     setup.bench.journal.commit()
     assert second.is_committed()
-    assert told == ["acknowledged", "on disk"]
+    assert events == ["acknowledged", "on disk"]
 
 
-def test_memory_is_bounded_by_writing() -> None:
+def test_spilling_bounds_memory() -> None:
     setup = SpillSetup(Replay())
     for _ in range(200):
         setup.offer()
@@ -104,11 +106,11 @@ def test_a_crash_at_every_operation_loses_only_what_was_in_memory() -> None:
             assert crash_at > 20
             break
         bench = Bench(disk, lanes=(N, S))
-        found = set(numbers(bench.backlog(bench.cursor("s", lane=S))))
-        assert found <= offered
-        assert promised <= found | acknowledged
-        lost_in_memory += len(offered - found - acknowledged)
-    assert lost_in_memory > 0  # what this durability gives away, and `always` does not
+        recovered = set(numbers(bench.backlog(bench.cursor("s", lane=S))))
+        assert recovered <= offered
+        assert promised <= recovered | acknowledged
+        lost_in_memory += len(offered - recovered - acknowledged)
+    assert lost_in_memory > 0  # `spill` can lose these records, unlike `always`
 
 
 def live(
@@ -117,7 +119,10 @@ def live(
     acknowledged: set[tuple[int, int]],
     offered: set[tuple[int, int]],
 ) -> None:
-    """Each third record is acknowledged at once, the others wait; every fourth turn is late."""
+    """Simulate one run.
+
+    Every third record is acknowledged immediately, and late records spill after every fourth.
+    """
     bench = Bench(disk, lanes=(N, S))
     cursor = bench.cursor("s", lane=S)
     spool = Spool(

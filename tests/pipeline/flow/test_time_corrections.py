@@ -22,7 +22,7 @@ def test_a_live_event_of_a_slow_clock_is_current_at_once_and_last_in_the_history
     assert site.latest_in_history() == (15, 0)
 
 
-def test_repetitions_for_a_slow_clock_end() -> None:
+def test_repetitions_for_a_slow_clock_are_bounded() -> None:
     site = Site()
     site.respond(0)
     for value in range(1, 30):
@@ -43,7 +43,7 @@ def test_an_outage_is_last_in_the_history_of_a_fast_clock(is_always_current: boo
     assert len(site.stored()) == 3
 
 
-def test_a_response_behind_an_event_of_a_fast_clock_is_read_again() -> None:
+def test_a_response_after_an_event_of_a_fast_clock_is_read_again() -> None:
     site = Site()
     site.event(5, site.now + 15 * S)
     site.wait(1)

@@ -1,4 +1,6 @@
-"""What a device says of its own clock is in the quality; who uses the value alone is not disturbed."""
+"""A device's unsynchronised-clock flag appears in the quality, and does not affect consumers that use only
+the value.
+"""
 
 from __future__ import annotations
 
@@ -21,9 +23,10 @@ WHERE = layout()
 
 
 def passed_on(**more: object) -> tuple[Rig, Batch]:
-    """Two values of a device, as the hub hands them to those who send them."""
+    """Put two device values into a hub. Return the rig and the batch that the hub passes to the uplinks."""
     rig = Rig(stream("all", WHERE), layouts=(WHERE,))
-    rig.hub.put(Batch(layout=WHERE, values=(1, 2), received_ns=THEN, kind=Kind.EVENT, **more))  # type: ignore[arg-type]  # by name
+    # by name
+    rig.hub.put(Batch(layout=WHERE, values=(1, 2), received_ns=THEN, kind=Kind.EVENT, **more))  # type: ignore[arg-type]
     return rig, rig.paper.records[-1][2]
 
 
@@ -32,33 +35,33 @@ def passed_on(**more: object) -> tuple[Rig, Batch]:
     [
         (THEN, DOUBT, (DOUBT, DOUBT)),
         (THEN, q.GOOD, (q.GOOD, q.GOOD)),
-        (None, DOUBT, (q.GOOD, q.GOOD)),  # that is our own clock: the origin of the time says so
+        (None, DOUBT, (q.GOOD, q.GOOD)),  # the gateway's timestamp is used, as the time origin shows
         ((THEN, None), DOUBT, (DOUBT, q.GOOD)),
         (THEN, (q.GOOD, DOUBT), (q.GOOD, DOUBT)),
         (THEN, q.UNCERTAIN | q.SUBSTITUTED, (q.GOOD, q.GOOD)),  # the time was substituted, not the value
     ],
 )
-def test_the_quality_says_that_the_device_doubts_its_clock(
+def test_unsynchronised_device_clock_is_shown_in_the_quality(
     source_ns: object, time_quality: object, qualities: tuple[int, int]
 ) -> None:
     rig, batch = passed_on(source_time_ns=source_ns, time_quality=time_quality)
     assert batch.quality_column() == qualities
-    assert tuple(one.quality for one in rig.hub.image.readings()) == qualities
+    assert tuple(reading.quality for reading in rig.hub.image.readings()) == qualities
 
 
-def test_what_is_wrong_with_the_value_is_still_said() -> None:
+def test_existing_quality_flags_are_preserved() -> None:
     _, batch = passed_on(
         quality=(q.BAD | q.INVALID, q.UNCERTAIN | q.BLOCKED), source_time_ns=THEN, time_quality=DOUBT
     )
-    assert [q.describe(one) for one in batch.quality_column()] == [
+    assert [q.describe(quality) for quality in batch.quality_column()] == [
         "bad/invalid+clock-not-synchronised",
         "uncertain/blocked+clock-not-synchronised",
     ]
 
 
-@pytest.mark.parametrize("form", [one for one in Format if one not in {Format.RAW, Format.TEMPLATE}])
+@pytest.mark.parametrize("form", [form for form in Format if form not in {Format.RAW, Format.TEMPLATE}])
 @pytest.mark.parametrize("topic", ["{device}", "{device}/{tag}"])
-def test_every_format_that_has_a_quality_says_so(form: Format, topic: str) -> None:
+def test_every_format_with_a_quality_includes_the_flag(form: Format, topic: str) -> None:
     rule = RuleSpec(topic=topic, format=form, fields=(("v", "value"), ("q", "quality")))
     plan = compile_rule(rule, WHERE, gateway="g", site="s")
     assert plan is not None
@@ -68,12 +71,12 @@ def test_every_format_that_has_a_quality_says_so(form: Format, topic: str) -> No
     assert not any(b"uncertain" in payload for _, payload in plan.messages(sure))
 
 
-def test_sparkplug_says_so() -> None:
+def test_sparkplug_includes_the_flag() -> None:
     _, doubted = passed_on(source_time_ns=THEN, time_quality=DOUBT)
     assert MetricColumns(WHERE, (1, 2)).data(doubted, historical=False).count(WORDS) == 2
 
 
-def test_a_bridge_carries_the_value_for_it_carries_no_time() -> None:
+def test_bridge_ignores_the_flag_because_it_writes_no_timestamp() -> None:
     target = Point(device="e", tag="x", type=ValueType.INT)
     route = Route(source=WHERE.points[0], target=target)
     assert route.wanted(1, DOUBT) == 1

@@ -36,7 +36,7 @@ def test_gateway_time_marks_the_past_values_of_a_wrong_clock(offset: int, is_lat
     assert not site.warning()
 
 
-def test_latency_is_not_taken_for_an_offset() -> None:
+def test_latency_is_not_mistaken_for_an_offset() -> None:
     site = Site(uses_gateway_time=True, is_always_current=True)
     report_clock(site.hub, ["d"], site.now - 200 * MS)
     assert put_past(site, site.now - DAY, is_late=False) == [(0, site.now - DAY)]

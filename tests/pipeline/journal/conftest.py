@@ -1,4 +1,4 @@
-"""Blocks as small as the records of these tests."""
+"""Fixtures that compress blocks as small as the records of these tests."""
 
 from __future__ import annotations
 
@@ -7,5 +7,5 @@ import pytest
 
 @pytest.fixture(autouse=True)
 def packs_everything(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without it groups of a few small records would stay plain."""
+    """Compress every group. Otherwise groups of a few small records would stay uncompressed."""
     monkeypatch.setattr("gateway.disk.block.PACKED_BYTES_MIN", 1)

@@ -1,4 +1,6 @@
-"""A plant whose whole past a list remembers, beside a journal that is asked about it."""
+"""A reference model for history queries: every sample is kept in a list and also written to a
+real journal.
+"""
 
 from __future__ import annotations
 
@@ -36,25 +38,25 @@ WHERE = {PUMP: N, FAN: A}
 
 
 def drive(pages: Pages) -> Page:
-    """All steps of one page."""
+    """Run all steps of one page and return the page."""
 
     def steps() -> Generator[None, None, None]:
-        answer.append((yield from pages))
+        result.append((yield from pages))
 
-    answer: list[Page] = []
+    result: list[Page] = []
     for _ in steps():
         pass
-    return answer[0]
+    return result[0]
 
 
 class Past:
-    """One disk through several runs."""
+    """A journal on one disk across several runs, with a reference list of its samples."""
 
     def __init__(self) -> None:
         self.disk = FaultyFileSystem()
         self.clock = ToldClock()
         self.samples: list[Sample] = []
-        self.runs: list[tuple[int, int, int]] = []  # epoch, first, last sign of life
+        self.runs: list[tuple[int, int, int]] = []  # epoch, start time, last time known to be running
         self.boots = 0
         self.start()
 
@@ -72,7 +74,7 @@ class Past:
         return RunningEpoch(self.clock.wall_ns(), self.bench.journal.epoch)
 
     def restart(self, off_ns: int) -> None:
-        """Stop cleanly, be off, start."""
+        """Stop cleanly, stay off for `off_ns`, and start again."""
         self.bench.journal.close()
         epoch, first, _ = self.runs[-1]
         self.runs[-1] = (epoch, first, self.clock.wall_ns())
@@ -87,7 +89,7 @@ class Past:
 
     def put(
         self,
-        where: Layout,
+        block: Layout,
         values: Sequence[Value],
         *,
         quality: Quality = GOOD,
@@ -98,19 +100,19 @@ class Past:
         time_quality: Quality = GOOD,
         is_committed: bool = True,
     ) -> None:
-        """One scan; each stream records it, history has it once."""
+        """Record one scan in each of `streams`. The history must contain it only once."""
         bench = self.bench
         for number, stream in enumerate(streams):
             bench.seq += 1
             batch = Batch(
-                layout=where, values=tuple(values), received_ns=self.clock.wall_ns(), quality=quality,
+                layout=block, values=tuple(values), received_ns=self.clock.wall_ns(), quality=quality,
                 monotonic_ns=self.clock.monotonic_ns(), source_time_ns=source_ns, columns=columns,
                 epoch=bench.journal.epoch, seq=bench.seq, missing=missing, time_quality=time_quality,
             )  # fmt: skip
-            bench.journal.append(batch, lane=WHERE[where], stream=stream)
-            for row, column in enumerate(columns if columns is not None else range(len(where))):
+            bench.journal.append(batch, lane=WHERE[block], stream=stream)
+            for row, column in enumerate(columns if columns is not None else range(len(block))):
                 sample = Sample(
-                    key=(batch.epoch, batch.seq, row), point=where.points[column],
+                    key=(batch.epoch, batch.seq, row), point=block.points[column],
                     time_ns=batch.received_ns if source_ns is None else source_ns,
                     is_device_time=source_ns is not None, received_ns=batch.received_ns,
                     monotonic_ns=batch.monotonic_ns, value=values[row], quality=quality, time_quality=0,
@@ -120,7 +122,7 @@ class Past:
         if is_committed:
             bench.journal.commit()
 
-    # Asking
+    # Queries
 
     def historian(self) -> Historian:
         return Historian(
@@ -132,37 +134,41 @@ class Past:
             report=self.bench.journal._report,
         )
 
-    def ask(self, *, remembers: bool = True, **question: object) -> list[Sample | Gap | Bucket]:
-        """Every page of an answer, by one historian or by a new one for each."""
-        words: dict[str, object] = {"wanted": lambda _device, _tag: True} | question
+    def ask(self, *, remembers: bool = True, **query: object) -> list[Sample | Gap | Bucket]:
+        """Return the rows of all pages. Unless `remembers` is set, each page uses a new historian."""
+        params: dict[str, object] = {"wanted": lambda _device, _tag: True} | query
         rows: list[Sample | Gap | Bucket] = []
         historian = self.historian()
         while True:
             if not remembers:
                 historian = self.historian()
-            page = drive(historian.ask(Question(**words), self.now))  # type: ignore[arg-type]  # by name
-            assert len(page.rows) <= int(str(words.get("limit", 1000)))
+            page = drive(historian.ask(Question(**params), self.now))  # type: ignore[arg-type]  # by name
+            assert len(page.rows) <= int(str(params.get("limit", 1000)))
             rows += page.rows
             if not page.after:
                 return rows
-            words["after"] = page.after
+            params["after"] = page.after
 
-    # What is right
+    # Expected results
 
     def values(self, from_ns: int, to_ns: int) -> list[Sample]:
         return [sample for sample in self.samples if from_ns <= sample.time_ns < to_ns]
 
     def aggregate(self, name: str, start_ns: int, end_ns: int) -> tuple[int, int, float, float]:
-        """(good values, others, good nanoseconds, area) of one span: interval by interval, the slow way."""
+        """Compute (good values, other values, good nanoseconds, area) of one span naively, interval by
+        interval.
+        """
         lasts = {epoch: last for epoch, _, last in self.runs}
         lasts[self.runs[-1][0]] = self.clock.wall_ns()
-        own = [sample for sample in self.samples if sample.point.name == name]
-        inside = [sample for sample in own if start_ns <= sample.time_ns < end_ns]
+        point_samples = [sample for sample in self.samples if sample.point.name == name]
+        inside = [sample for sample in point_samples if start_ns <= sample.time_ns < end_ns]
         good = sum(is_good(sample.quality) for sample in inside)
         good_ns, area = 0, 0.0
-        held = [sample for n, sample in enumerate(own) if not _is_late(own[:n], sample)]
-        for n, sample in enumerate(held):
-            after = held[n + 1] if n + 1 < len(held) else None
+        in_order = [
+            sample for n, sample in enumerate(point_samples) if not _is_late(point_samples[:n], sample)
+        ]
+        for n, sample in enumerate(in_order):
+            after = in_order[n + 1] if n + 1 < len(in_order) else None
             if after is None or after.key[0] != sample.key[0]:
                 end = lasts[sample.key[0]]
             else:
@@ -178,12 +184,12 @@ class Past:
 
 
 def _is_late(earlier: list[Sample], sample: Sample) -> bool:
-    held: Sample | None = None
-    for one in earlier:
-        if held is None or held.key[0] != one.key[0] or not _goes_back(held, one):
-            held = one
-    return held is not None and held.key[0] == sample.key[0] and _goes_back(held, sample)
+    current: Sample | None = None
+    for candidate in earlier:
+        if current is None or current.key[0] != candidate.key[0] or not _goes_back(current, candidate):
+            current = candidate
+    return current is not None and current.key[0] == sample.key[0] and _goes_back(current, sample)
 
 
-def _goes_back(held: Sample, sample: Sample) -> bool:
-    return sample.is_device_time and sample.time_ns < held.time_ns
+def _goes_back(current: Sample, sample: Sample) -> bool:
+    return sample.is_device_time and sample.time_ns < current.time_ns

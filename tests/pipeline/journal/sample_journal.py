@@ -11,7 +11,7 @@ from tests.pipeline.journal.support import SMALL, N, ToldClock
 
 
 def real_journal(state: Path) -> Journal:
-    made = Journal(
+    journal = Journal(
         state / "journal",
         filesystem=RealFileSystem(),
         lanes=(N, Priority.ALARM),
@@ -23,5 +23,5 @@ def real_journal(state: Path) -> Journal:
         writing=Writing.CALLER,
         first_epoch=7,
     )
-    made.open()
-    return made
+    journal.open()
+    return journal

@@ -1,4 +1,4 @@
-"""A journal on a file system in memory, with a clock that is told the time."""
+"""A journal on an in-memory file system, with a manual clock."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class ToldClock:
 
 
 class Bench:
-    """One run of a journal; `again` is the next one on the same disk."""
+    """One run of a journal. `again` starts the next run on the same disk."""
 
     def __init__(
         self,
@@ -78,7 +78,10 @@ class Bench:
     def put(
         self, count: int = 1, *, stream: str = "a", lane: Priority = N, layout: Layout = LAYOUT
     ) -> list[int]:
-        """Numbered, appended, committed; values say which seq they are."""
+        """Append and commit `count` records, whose values hold their sequence number and epoch.
+
+        Return the sequence numbers.
+        """
         numbers = []
         for _ in range(count):
             self.append(stream=stream, lane=lane, layout=layout)
@@ -86,7 +89,8 @@ class Bench:
         self.journal.commit()
         return numbers
 
-    def append(self, *, stream: str = "a", lane: Priority = N, layout: Layout = LAYOUT):  # type: ignore[no-untyped-def]  # keywords passed on as they are
+    # keywords passed on as they are
+    def append(self, *, stream: str = "a", lane: Priority = N, layout: Layout = LAYOUT):  # type: ignore[no-untyped-def]
         self.seq += 1
         batch = Batch(
             layout=layout,
@@ -120,33 +124,34 @@ class Bench:
 
     def backlog(self, cursor: Cursor, **more: int) -> list[Record]:
         reader = self.journal.reader(cursor, cursor.low)
-        found = everything(reader, skip=cursor.ranges, **more)
+        records = everything(reader, skip=cursor.ranges, **more)
         reader.close()
-        return found
+        return records
 
 
 def rewritten(disk: FaultyFileSystem) -> list[int]:
-    """After how many operations a thinner segment took its place."""
+    """Return the operation counts at which a thinned segment replaced the original."""
     return [at for at, path in disk.renamed if path.suffix == ".log"]
 
 
 def everything(reader: Reader, **more: object) -> list[Record]:
-    found: list[Record] = []
+    records: list[Record] = []
     while True:
-        found += reader.read(**more)  # type: ignore[arg-type]  # keywords passed on as they are
+        records += reader.read(**more)  # type: ignore[arg-type]  # keywords passed on as they are
         if reader.is_at_end:
-            return found
+            return records
 
 
 def numbers(records: list[Record]) -> list[tuple[int, int]]:
-    for record in records:  # never a record that was not written
+    for record in records:  # every record must be one that was written
         assert record.batch.values == (record.position[1], record.position[0])
         assert (record.batch.epoch, record.batch.seq) == record.position
     return [record.position for record in records]
 
 
 def again(bench: Bench, **more: object) -> Bench:
-    return Bench(bench.disk, **({"clock": bench.clock} | more))  # type: ignore[arg-type]  # settings under test, mixed by name
+    # settings under test, mixed by name
+    return Bench(bench.disk, **({"clock": bench.clock} | more))  # type: ignore[arg-type]
 
 
 def up_to(epoch: int, count: int, first: int = 1) -> list[tuple[int, int]]:

@@ -1,4 +1,4 @@
-"""Ranges against a set of numbers."""
+"""Acknowledged ranges, compared with a plain set of numbers."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ TOP = 60
 
 
 class Ranges(RuleBasedStateMachine):
-    """A cursor that overflows may forget what was acknowledged above its low mark, and nothing else."""
+    """On overflow, a cursor may discard acknowledgements above its low mark, and nothing else."""
 
     @initialize(low=st.integers(0, 10), ranges_max=st.integers(1, 5))
     def start(self, low: int, ranges_max: int) -> None:
@@ -26,10 +26,11 @@ class Ranges(RuleBasedStateMachine):
         self.real.add((1, after), (1, after + count))
         self.naive |= set(range(after + 1, after + count + 1))
         if self.real.forgotten > forgotten:
-            kept = {seq for seq in self.naive if (1, seq) in self.real}
+            remaining = {seq for seq in self.naive if (1, seq) in self.real}
             top = max((upto[1] for _, upto in self.real.ranges), default=self.real.low[1])
-            assert kept == {seq for seq in self.naive if seq <= top}  # only the highest range went
-            self.naive = kept
+            # only the highest range was discarded
+            assert remaining == {seq for seq in self.naive if seq <= top}
+            self.naive = remaining
 
     @rule(to=st.integers(0, TOP))
     def drop(self, to: int) -> None:
@@ -54,11 +55,11 @@ TestRanges = Ranges.TestCase
 TestRanges.settings = settings(max_examples=60, deadline=None)
 
 
-def test_a_chain_merges_over_an_epoch() -> None:
+def test_adjacent_ranges_merge_across_an_epoch() -> None:
     marks = Acknowledged((1, 0))
-    marks.add((2, 0), (2, 7))  # live overtakes
+    marks.add((2, 0), (2, 7))  # live records overtake the backlog
     marks.add((1, 0), (1, 5))
     assert marks.low == (1, 5)
-    marks.add((1, 5), (2, 0))  # the backlog had nothing more
+    marks.add((1, 5), (2, 0))  # the backlog had no more records
     assert marks.low == (2, 7)
     assert marks.ranges == ()

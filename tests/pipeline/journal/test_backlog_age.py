@@ -1,4 +1,4 @@
-"""The age of a backlog is right to the second, although marks are a minute apart."""
+"""The age of a backlog is accurate to the second, although marks are a minute apart."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.disk.faulty import FaultyFileSystem
 from tests.pipeline.journal.support import SECOND_NS, Bench
 
 
-def test_the_age_follows_the_oldest_record_that_waits() -> None:
+def test_age_is_that_of_the_oldest_unacknowledged_record() -> None:
     bench = Bench(FaultyFileSystem(), settings=JournalSettings())
     cursor = bench.cursor()
 
@@ -26,7 +26,7 @@ def test_the_age_follows_the_oldest_record_that_waits() -> None:
     assert age_s() == 0
 
 
-def test_a_long_backlog_keeps_few_samples_and_is_never_too_old() -> None:
+def test_long_backlog_keeps_few_samples_and_never_overestimates_its_age() -> None:
     arrivals = Arrivals()
     for seq in range(1, 2001):
         arrivals.add((1, seq), seq, low=(1, 0))

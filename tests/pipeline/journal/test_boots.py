@@ -1,4 +1,6 @@
-"""Times of a machine without a battery clock: doubted from the first moment, dated once that can be done."""
+"""Timestamps on a machine without a battery-backed clock are marked uncertain, and corrected once the clock
+is set.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +17,11 @@ from tests.pipeline.journal.support import DAY_NS, LAYOUT, SECOND_NS, Bench, N, 
 
 DOUBT = UNCERTAIN | CLOCK_NOT_SYNCHRONISED
 DATED = UNCERTAIN | DATED_LATER
-TRUE_NS = 1_750_000_000 * SECOND_NS  # what time it really is at monotonic time 0
+TRUE_NS = 1_750_000_000 * SECOND_NS  # the true time at monotonic time 0
 
 
 class Clock(ToldClock):
-    """Begins in 1970 and is set at some time."""
+    """A clock that starts in 1970 and is set later."""
 
     def __init__(self, monotonic_ns: int = 0) -> None:
         super().__init__(monotonic_ns, 0)
@@ -55,44 +57,44 @@ def read(bench: Bench) -> list[Batch]:
     return [record.batch for record in everything(bench.journal.reader(N, (0, 0)))]
 
 
-def test_what_was_recorded_before_the_clock_was_set_is_dated_when_it_is_read_back() -> None:
+def test_records_from_before_the_clock_was_set_are_dated_on_read() -> None:
     clock = Clock()
     bench = Bench(FaultyFileSystem(), clock=clock)
     for _ in range(3):
         put(bench)
     bench.journal.maintain()
-    assert [(one.time_quality, one.dated_ns) for one in read(bench)] == [(DOUBT, None)] * 3
+    assert [(batch.time_quality, batch.dated_ns) for batch in read(bench)] == [(DOUBT, None)] * 3
     clock.is_set = True
     bench.journal.maintain()
     put(bench)
-    found = read(bench)
-    assert [one.dated_ns for one in found[:3]] == [TRUE_NS + n * SECOND_NS for n in (1, 2, 3)]
-    assert [one.received_ns for one in found[:3]] == [n * SECOND_NS for n in (1, 2, 3)]  # as it was
-    assert [one.time_quality for one in found] == [DATED] * 3 + [0]
+    batches = read(bench)
+    assert [batch.dated_ns for batch in batches[:3]] == [TRUE_NS + n * SECOND_NS for n in (1, 2, 3)]
+    assert [batch.received_ns for batch in batches[:3]] == [n * SECOND_NS for n in (1, 2, 3)]  # unchanged
+    assert [batch.time_quality for batch in batches] == [DATED] * 3 + [0]
 
 
 @pytest.mark.parametrize("is_closed", [True, False])
-def test_over_a_restart_and_over_a_boot_it_is_still_known(is_closed: bool) -> None:
+def test_time_correction_survives_a_restart_and_a_reboot(is_closed: bool) -> None:
     clock = Clock()
-    one = Bench(FaultyFileSystem(), clock=clock)
-    put(one)
+    first = Bench(FaultyFileSystem(), clock=clock)
+    put(first)
     if is_closed:
-        one.journal.close()
-    two = Bench(one.disk, clock=clock)  # the same boot
-    put(two)
+        first.journal.close()
+    second = Bench(first.disk, clock=clock)  # the same boot
+    put(second)
     clock.is_set = True
-    two.journal.maintain()
-    two.journal.commit()
+    second.journal.maintain()
+    second.journal.commit()
     if is_closed:
-        two.journal.close()
-    three = Bench(two.disk, clock=Clock(), boot_id="boot-2")
-    put(three)
-    found = read(three)
-    assert [batch.dated_ns for batch in found] == [TRUE_NS + SECOND_NS, TRUE_NS + 2 * SECOND_NS, None]
-    assert found[2].time_quality == DOUBT  # of another boot, which nobody knows the time of
+        second.journal.close()
+    third = Bench(second.disk, clock=Clock(), boot_id="boot-2")
+    put(third)
+    batches = read(third)
+    assert [batch.dated_ns for batch in batches] == [TRUE_NS + SECOND_NS, TRUE_NS + 2 * SECOND_NS, None]
+    assert batches[2].time_quality == DOUBT  # from another boot, whose true time is unknown
 
 
-def test_only_times_that_are_ours_are_doubted_and_dated() -> None:
+def test_only_gateway_timestamps_are_marked_and_corrected() -> None:
     clock = Clock()
     bench = Bench(FaultyFileSystem(), clock=clock)
     put(bench, source=7)
@@ -124,14 +126,14 @@ def test_boots_are_bounded_and_the_first_anchor_counts() -> None:
 def test_no_step_of_the_clock_deletes_or_reorders_anything(step_ns: int, full: OverflowPolicy) -> None:
     bench = Bench(FaultyFileSystem())
     cursor = bench.cursor(keep_ns=3600 * SECOND_NS, full=full)
-    for turn in range(120):
+    for second in range(120):
         bench.put(1)
         bench.clock.now_ns += SECOND_NS
-        bench.clock.now_wall_ns += SECOND_NS + (step_ns if turn == 60 else 0)
+        bench.clock.now_wall_ns += SECOND_NS + (step_ns if second == 60 else 0)
         bench.journal.maintain()
     records = bench.backlog(cursor)
     assert [record.position for record in records] == [(1, seq) for seq in range(1, 121)]
     assert (cursor.dropped, cursor.thinned) == (0, 0)
     bench.journal.close()
-    again = Bench(bench.disk, clock=bench.clock)
-    assert len(again.backlog(again.cursor(keep_ns=3600 * SECOND_NS, full=full))) == 120
+    reopened = Bench(bench.disk, clock=bench.clock)
+    assert len(reopened.backlog(reopened.cursor(keep_ns=3600 * SECOND_NS, full=full))) == 120

@@ -1,4 +1,4 @@
-"""What goes into a record comes out of it, to the type."""
+"""Journal records round-trip with their exact values and types."""
 
 from __future__ import annotations
 
@@ -52,12 +52,14 @@ def batches(draw: st.DrawFn) -> Batch:
         values=row,
         received_ns=draw(st.integers(0, (1 << 63) - 1)),
         monotonic_ns=draw(st.integers(0, (1 << 63) - 1)),
-        quality=draw(st.one_of(small, st.just(column(small)))),  # type: ignore[arg-type]  # hypothesis draws are Any
+        # hypothesis draws are Any
+        quality=draw(st.one_of(small, st.just(column(small)))),  # type: ignore[arg-type]
         columns=draw(st.none() | st.just(tuple(range(count)))),
         kind=draw(st.sampled_from(Kind)),
         cause=draw(st.sampled_from(Cause)),
         source_time_ns=draw(st.one_of(time, st.just(column(time)))),
-        time_quality=draw(st.one_of(small, st.just(column(small)))),  # type: ignore[arg-type]  # hypothesis draws are Any
+        # hypothesis draws are Any
+        time_quality=draw(st.one_of(small, st.just(column(small)))),  # type: ignore[arg-type]
         native=draw(st.one_of(st.none(), small, st.just(column(st.none() | small)))),
         epoch=3,
         seq=7,
@@ -71,7 +73,7 @@ def through(batch: Batch) -> Batch:
 
 @settings(deadline=None)
 @given(batches())
-def test_a_batch_comes_back_equal_and_of_the_same_types(batch: Batch) -> None:
+def test_batch_round_trips_with_the_same_types(batch: Batch) -> None:
     back = through(batch)
     assert back == batch
     assert [type(value) for value in back.values] == [type(value) for value in batch.values]
@@ -81,13 +83,13 @@ def test_a_batch_comes_back_equal_and_of_the_same_types(batch: Batch) -> None:
         assert type(getattr(back, name)) is type(getattr(batch, name))
 
 
-def test_a_layout_of_structures_comes_back_and_older_versions_take_them_for_texts() -> None:
+def test_structure_layout_round_trips_and_older_versions_read_it_as_strings() -> None:
     points = [Point(device="d", tag=kind.value, type=kind, unit="x") for kind in ValueType]
     content = codec.layout_content(Layout(device="d", scan="", points=points))
     assert list(Layouts().get(content).points) == points
     stored = msgspec.msgpack.decode(content)[3]
-    assert [one["type"] for one in stored] == ["bool", "int", "float", "string", "bytes", "string"]
-    assert [sorted(one) == sorted(Point.__struct_fields__) for one in stored] == [True] * 5 + [False]
+    assert [point["type"] for point in stored] == ["bool", "int", "float", "string", "bytes", "string"]
+    assert [sorted(point) == sorted(Point.__struct_fields__) for point in stored] == [True] * 5 + [False]
 
 
 @pytest.mark.parametrize("value", [-0.0, math.inf, -math.inf, 5e-324, 1 << 64, -(1 << 63) - 1, True, 1, 1.0])
@@ -98,7 +100,7 @@ def test_edge_values_keep_their_bits(value: Value) -> None:
     assert repr(back) == repr(value)
 
 
-def test_not_a_number_stays_one() -> None:
+def test_nan_round_trips() -> None:
     layout = Layout(device="d", scan="", points=[Point(device="d", tag="t", type=ValueType.FLOAT)])
     back = through(Batch(layout=layout, values=(math.nan,), received_ns=1)).values[0]
     assert isinstance(back, float)
@@ -131,7 +133,7 @@ def layout_with(**attributes: str) -> Layout:
     return Layout(device="d", scan="slow", points=[point], attributes=attributes)
 
 
-def test_a_layout_comes_back_with_all_its_fields_and_once() -> None:
+def test_layout_round_trips_with_all_fields_and_is_cached() -> None:
     layout = layout_with(site="north", link="l1")
     _, body = codec.encode_definition(codec.layout_content(layout), "v7")
     layout_id, content, version = codec.decode_definition(body)
@@ -145,7 +147,7 @@ def test_a_layout_comes_back_with_all_its_fields_and_once() -> None:
     assert layout_id == body[:4]
 
 
-def test_a_layout_the_configuration_still_has_comes_back_as_that_object() -> None:
+def test_configured_layout_is_decoded_as_the_same_object() -> None:
     layouts, live = Layouts(), layout_with(site="north")
     content = codec.layout_content(layout_with(site="north"))
     layouts.get(content)
@@ -161,9 +163,9 @@ def test_reconstructed_layouts_are_bounded() -> None:
     assert len(layouts._reconstructed) == codec.RECONSTRUCTED_MAX
 
 
-def test_released_versions_take_values_from_a_history_for_those_of_an_interrogation() -> None:
+def test_released_versions_read_history_values_as_interrogation_values() -> None:
     class Released(msgspec.Struct, array_like=True):
-        """What commit d5359e1 reads of a batch."""
+        """The fields of a batch that commit d5359e1 reads."""
 
         values: tuple[float, ...]
         monotonic_ns: int

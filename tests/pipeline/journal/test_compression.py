@@ -1,4 +1,4 @@
-"""Records packed together: as safe as plain ones, whatever happens to a byte, and bounded in memory."""
+"""Compressed records are as safe as uncompressed ones under any corruption, and use bounded memory."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ SALT = 77
 
 
 def groups(sizes: tuple[int, ...], settings: JournalSettings = PACKED) -> FaultyFileSystem:
-    """One run; each group is committed together."""
+    """Write one run with a commit for each group size, and return the disk."""
     disk = FaultyFileSystem()
     bench = Bench(disk, settings=settings)
     bench.cursor()
@@ -43,36 +43,36 @@ def salt_of(disk: FaultyFileSystem) -> int:
     return int(path.stem.split("-")[1], 16)
 
 
-def test_a_group_is_one_block_and_reads_back_as_it_was() -> None:
+def test_group_is_one_block_and_reads_back_unchanged() -> None:
     disk = groups((20, 30))
     inode = only(disk)
     blocks = [entry for entry in tops(inode, salt_of(disk)) if entry.type == BLOCK]
     assert len(blocks) >= 2
     assert blocks[-1].position == (1, 21)
-    plain = only(groups((20, 30), SMALL))
-    assert len(inode.content) < len(plain.content) * 0.6
+    uncompressed = only(groups((20, 30), SMALL))
+    assert len(inode.content) < len(uncompressed.content) * 0.6
     bench = Bench(disk, settings=PACKED)
     assert numbers(bench.backlog(bench.cursor())) == [(1, seq) for seq in range(1, 51)]
 
 
 @pytest.mark.long
-def test_a_packed_log_cut_at_any_byte_keeps_every_whole_group_before_the_cut() -> None:
+def test_truncated_compressed_log_keeps_every_complete_group() -> None:
     disk = groups((3, 4, 5))
-    whole, salt = bytes(only(disk).content), salt_of(disk)
+    original, salt = bytes(only(disk).content), salt_of(disk)
     unpacker = Unpacker()
     ends = []
     for entry in tops(only(disk), salt):
         inner = unpacker.unpack(entry, salt) if entry.type == BLOCK else [entry]
         assert inner is not None
-        ends.append((entry.end, max([one.position[1] for one in inner if one.stream], default=0)))
-    for size in range(len(whole) + 1):
-        only(disk).content = bytearray(whole[:size])
+        ends.append((entry.end, max([item.position[1] for item in inner if item.stream], default=0)))
+    for size in range(len(original) + 1):
+        only(disk).content = bytearray(original[:size])
         bench = Bench(copy_of(disk), settings=PACKED)
-        kept = max([seq for end, seq in ends if end <= size], default=0)
-        found = numbers(everything(bench.journal.reader(N, (0, 0))))
-        assert found == [(1, seq) for seq in range(1, kept + 1)], size
+        last_seq = max([seq for end, seq in ends if end <= size], default=0)
+        positions = numbers(everything(bench.journal.reader(N, (0, 0))))
+        assert positions == [(1, seq) for seq in range(1, last_seq + 1)], size
         assert bench.journal.stats().quarantined_ranges == 0
-        assert bench.put(1)  # and it goes on
+        assert bench.put(1)  # and writing continues
 
 
 def copy_of(disk: FaultyFileSystem) -> FaultyFileSystem:
@@ -82,65 +82,68 @@ def copy_of(disk: FaultyFileSystem) -> FaultyFileSystem:
 
 
 @pytest.mark.long
-def test_any_flipped_bit_costs_at_most_the_group_it_is_in_and_is_told() -> None:
+def test_flipped_bit_loses_at_most_its_group_and_is_reported() -> None:
     disk = groups((3, 4, 5))
-    whole, salt = bytes(only(disk).content), salt_of(disk)
+    original, salt = bytes(only(disk).content), salt_of(disk)
     unpacker = Unpacker()
-    for bit in range(HEADER_BYTES * 8, len(whole) * 8, 3):
-        content = bytearray(whole)
+    for bit in range(HEADER_BYTES * 8, len(original) * 8, 3):
+        content = bytearray(original)
         content[bit // 8] ^= 1 << bit % 8
         only(disk).content = content
         bench = Bench(copy_of(disk), settings=PACKED)
-        found = numbers(everything(bench.journal.reader(N, (0, 0))))
-        only(disk).content = bytearray(whole)
+        positions = numbers(everything(bench.journal.reader(N, (0, 0))))
+        only(disk).content = bytearray(original)
         hit: set[tuple[int, int]] = set()
         for entry in tops(only(disk), salt):
             if entry.offset <= bit // 8 < entry.end:
                 inner = unpacker.unpack(entry, salt) if entry.type == BLOCK else [entry]
                 assert inner is not None
-                hit = {one.position for one in inner if one.stream}
-        lost = {(1, seq) for seq in range(1, 13)} - set(found)
-        assert lost <= hit or lost - hit == set() or not_defined(found), bit
-        told = bench.recovery.messages or bench.journal.stats().quarantined_ranges
-        assert told, bit
+                hit = {item.position for item in inner if item.stream}
+        lost = {(1, seq) for seq in range(1, 13)} - set(positions)
+        assert lost <= hit or lost - hit == set() or not_defined(positions), bit
+        reported = bench.recovery.messages or bench.journal.stats().quarantined_ranges
+        assert reported, bit
 
 
-def not_defined(found: list[tuple[int, int]]) -> bool:
-    """The damage took the definition of layout or stream: everything behind it is set aside."""
-    return not found
+def not_defined(positions: list[tuple[int, int]]) -> bool:
+    """Return whether the damage hit a layout or stream definition, so that all later records
+    are quarantined.
+    """
+    return not positions
 
 
 @settings(deadline=None)
 @given(body=st.binary(max_size=400))
-def test_any_bytes_are_records_or_nothing(body: bytes) -> None:
-    found = Unpacker().unpack(Entry(BLOCK, (1, 1), 0, 0, body, 64), SALT)
-    assert found is None or found
+def test_arbitrary_bytes_unpack_to_records_or_none(body: bytes) -> None:
+    entries = Unpacker().unpack(Entry(BLOCK, (1, 1), 0, 0, body, 64), SALT)
+    assert entries is None or entries
 
 
 @pytest.mark.parametrize("size", [BLOCK_BYTES_MAX + 1, 1 << 30])
-def test_a_frame_that_would_unpack_to_too_much_is_refused_before_memory_is_taken(size: int) -> None:
+def test_oversized_frame_is_rejected_before_memory_is_allocated(size: int) -> None:
     body = zstandard.ZstdCompressor().compress(bytes(min(size, 1 << 22)))
-    if size == 1 << 30:  # a header that claims what is not there: RFC 8878 §3.1.1.1, an 8 byte content size
+    if size == 1 << 30:  # a header with a false size: RFC 8878 §3.1.1.1, an 8-byte content size
         body = bytes.fromhex("28b52ffd") + bytes([0xE0]) + (1 << 30).to_bytes(8, "little") + body[-20:]
         assert zstandard.frame_content_size(body) == 1 << 30
     assert Unpacker().unpack(Entry(BLOCK, (1, 1), 0, 0, body, 64), SALT) is None
 
 
-def test_a_frame_that_does_not_say_its_size_or_lies_about_it_is_none() -> None:
+def test_frame_with_a_missing_or_false_size_is_rejected() -> None:
     data = encode(5, (1, 2), 9, 0, b"body" * 50, SALT)
-    silent = zstandard.ZstdCompressor(write_content_size=False).compressobj()
-    body = silent.compress(data) + silent.flush()
+    without_size = zstandard.ZstdCompressor(write_content_size=False).compressobj()
+    body = without_size.compress(data) + without_size.flush()
     assert Unpacker().unpack(Entry(BLOCK, (1, 2), 0, 0, body, 64), SALT) is None
     honest = zstandard.ZstdCompressor().compress(data)
     assert Unpacker().unpack(Entry(BLOCK, (1, 2), 0, 0, honest, 64), SALT) is not None
-    assert Unpacker().unpack(Entry(BLOCK, (1, 3), 0, 0, honest, 64), SALT) is None  # its first is below it
+    # its first record precedes the block's position
+    assert Unpacker().unpack(Entry(BLOCK, (1, 3), 0, 0, honest, 64), SALT) is None
     assert Unpacker().unpack(Entry(BLOCK, (1, 2), 0, 0, honest, 64), SALT + 1) is None
     assert Unpacker().unpack(Entry(BLOCK, (1, 2), 0, 0, honest + b"x", 64), SALT) is None
     nested = zstandard.ZstdCompressor().compress(encode(BLOCK, (1, 2), 0, 0, honest, SALT))
     assert Unpacker().unpack(Entry(BLOCK, (1, 2), 0, 0, nested, 64), SALT) is None
 
 
-def test_the_packer_keeps_order_and_leaves_what_does_not_shrink() -> None:
+def test_packer_keeps_order_and_skips_incompressible_records() -> None:
     import random
 
     chance = random.Random(1)
@@ -152,16 +155,16 @@ def test_the_packer_keeps_order_and_leaves_what_does_not_shrink() -> None:
     packed = Packer(Compression.ZSTD).pack(items, SALT)
     data = b"".join(part for part, _ in packed)
     assert sum(size for _, size in packed) == sum(map(len, items))
-    found = []
+    entries = []
     for entry in record.entries(data, 0, SALT, 0):
         inner = Unpacker().unpack(entry, SALT) if entry.type == BLOCK else [entry]
         assert inner is not None
-        found += inner
-    assert [entry.position[1] for entry in found] == list(range(1, 11))
-    assert found[-1].flags == STARTS
+        entries += inner
+    assert [entry.position[1] for entry in entries] == list(range(1, 11))
+    assert entries[-1].flags == STARTS
 
 
-def test_a_log_of_the_first_format_stays_readable_and_goes_on_in_a_new_segment(
+def test_format_1_log_stays_readable_and_continues_in_a_new_segment(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     with monkeypatch.context() as older:
@@ -178,7 +181,7 @@ def test_a_log_of_the_first_format_stays_readable_and_goes_on_in_a_new_segment(
 
 
 @pytest.mark.long
-def test_places_lead_into_packed_segments_too() -> None:
+def test_seeking_works_in_compressed_segments() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk, settings=PACKED)
     cursor = bench.cursor()
@@ -188,9 +191,9 @@ def test_places_lead_into_packed_segments_too() -> None:
     disk.bytes_read = 0
     reader = bench.journal.reader(cursor, (1, 39_900))
     assert numbers(everything(reader))[0] == (1, 39_901)
-    there = disk.bytes_read
+    seek_bytes = disk.bytes_read
     everything(bench.journal.reader(N, (0, 0)))
-    assert there < (disk.bytes_read - there) / 8
+    assert seek_bytes < (disk.bytes_read - seek_bytes) / 8
     assert bench.journal.stats().lanes[0].size_bytes == sum(
         len(inode.content) for path, inode in disk.entries.items() if path.suffix == ".log"
     )

@@ -1,4 +1,4 @@
-"""The power goes at every operation of the production code, and nothing committed is missing after it."""
+"""Cut the power at every disk operation of the production code, and check that nothing committed is lost."""
 
 from __future__ import annotations
 
@@ -31,12 +31,15 @@ Seen = set[tuple[int, int]]
 
 @pytest.fixture
 def salts(monkeypatch: pytest.MonkeyPatch) -> Callable[[int], None]:
-    """Call it before each life: with equal salts equal lives pack to equal sizes, by equal operations."""
+    """A function that seeds the salts.
+
+    Call it before each run, so that equal runs have equal compressed sizes and operations.
+    """
     return lambda seed: monkeypatch.setattr("os.urandom", random.Random(seed).randbytes)
 
 
 class Story:
-    """What the world outside knows of all runs on one disk."""
+    """The externally observed state of all runs on one disk."""
 
     def __init__(self, settings: JournalSettings = SMALL) -> None:
         self.settings = settings
@@ -47,7 +50,10 @@ class Story:
         self.where: Counter[str] = Counter()
 
     def run(self, disk: FaultyFileSystem, seed: int, rounds: int) -> None:
-        """One life: deliver, accept, acknowledge, in an order given by the seed. May end in `Crash`."""
+        """Simulate one run: deliver, accept and acknowledge in an order given by the seed.
+
+        May raise `Crash`.
+        """
         chance = random.Random(seed)
         bench = Bench(disk, clock=ToldClock(seed * SECOND_NS), settings=self.settings)
         journal = bench.journal
@@ -82,7 +88,7 @@ class Story:
         journal.close()
 
     def check(self, bench: Bench) -> None:
-        """After a crash: what was promised is there, and nothing else is."""
+        """Check after a crash that all committed records are present, and no unknown ones."""
         cursor = bench.journal._lanes[N].cursors["c"]
         everything_there = {
             r.position for r in everything(bench.journal.reader(N, (0, 0))) if r.stream == "a"
@@ -93,13 +99,13 @@ class Story:
         assert everything_there <= self.accepted
         missing = self.committed - self.acknowledged - set(delivered)
         assert not missing, missing
-        gone = {p for p in self.committed if cursor.is_acknowledged(p)} - self.acknowledged
-        assert not gone, gone  # a cursor never knows more than was acknowledged
+        skipped = {p for p in self.committed if cursor.is_acknowledged(p)} - self.acknowledged
+        assert not skipped, skipped  # a cursor never covers more than was acknowledged
         assert cursor.low <= bench.journal.end(N)
 
 
 def lives(seed: int, settings: JournalSettings, rounds: int) -> int:
-    """How many operations one undisturbed life of this seed takes."""
+    """Return the number of disk operations in one run of this seed without a crash."""
     disk = FaultyFileSystem(seed)
     Story(settings).run(disk, seed, rounds=rounds)
     return len(disk.operations)
@@ -122,8 +128,8 @@ PACKED = msgspec.structs.replace(SMALL, compression=Compression.ZSTD, segment_by
 def test_a_crash_at_every_operation_loses_nothing_committed(
     seed: int, settings: JournalSettings, salts: Callable[[int], None]
 ) -> None:
-    where: Counter[str] = Counter()
-    rounds = ROUNDS if settings is SMALL else ROUNDS // 2  # of the short segments there are enough soon
+    crash_counts: Counter[str] = Counter()
+    rounds = ROUNDS if settings is SMALL else ROUNDS // 2  # small segments need fewer rounds
     salts(seed)
     for crash_at in range(1, lives(seed, settings, rounds) + 1):
         story, disk = Story(settings), FaultyFileSystem(seed)
@@ -131,16 +137,16 @@ def test_a_crash_at_every_operation_loses_nothing_committed(
         salts(seed)
         with pytest.raises(Crash):
             story.run(disk, seed, rounds=rounds)
-        where[disk.operations[-1]] += 1
+        crash_counts[disk.operations[-1]] += 1
         disk = disk.after_crash(seed * 1000 + crash_at)
         story.run(disk, seed + 100, rounds=3)
         assert story.epochs == sorted(set(story.epochs))
     kinds = ("write", "sync", "create", "sync directory", "unlink")
-    assert min(where[kind] for kind in kinds) > 0
+    assert min(crash_counts[kind] for kind in kinds) > 0
 
 
 class ThinStory:
-    """An outage that only thinning lets the disk hold."""
+    """An outage whose backlog fits on the disk only with thinning."""
 
     def __init__(self, disk: FaultyFileSystem, settings: JournalSettings) -> None:
         self.disk = disk
@@ -153,7 +159,7 @@ class ThinStory:
         return bench, bench.cursor(full=OverflowPolicy.THIN, max_bytes=8000)
 
     def run(self, count: int) -> None:
-        """Accept so many, one a second. May end in `Crash`."""
+        """Accept `count` records, one per second. May raise `Crash`."""
         bench, _ = self.open()
         for _ in range(count):
             receipt = bench.append()
@@ -167,7 +173,7 @@ class ThinStory:
         bench.journal.close()
 
     def check(self) -> None:
-        """Every value that was promised is there, or counted where it is missing."""
+        """Check that every committed value is present or counted as missing."""
         bench, cursor = self.open()
         assert not [lane.missing for lane in bench.recovery.lanes if lane.missing or lane.unknown]
         records = bench.backlog(cursor)
@@ -179,8 +185,8 @@ class ThinStory:
             for record in records:
                 missing = record.batch.missing
                 seen += 1 + (missing[column] if isinstance(missing, tuple) else missing)
-                promised = {one for one in self.committed if one <= record.position}
-                accepted = {one for one in self.accepted if one <= record.position}
+                promised = {position for position in self.committed if position <= record.position}
+                accepted = {position for position in self.accepted if position <= record.position}
                 assert len(promised) <= seen <= len(accepted)
         if self.committed:
             assert max(positions) >= max(self.committed)
@@ -200,18 +206,21 @@ def test_a_crash_at_every_operation_of_thinning_loses_nothing_uncounted(
     salts(5)
     ThinStory(disk, settings).run(140)
     first = max(1, rewritten(disk)[0] - 30)
-    where: Counter[str] = Counter()
+    crash_counts: Counter[str] = Counter()
     for crash_at in range(first, min(len(disk.operations), first + 160)):
         story = ThinStory(FaultyFileSystem(5), settings)
         story.disk.crash_at = crash_at
         salts(5)
         with pytest.raises(Crash):
             story.run(140)
-        where[story.disk.operations[-1]] += 1
+        crash_counts[story.disk.operations[-1]] += 1
         story.disk = story.disk.after_crash(crash_at)
         story.check()
         assert not [path for path in story.disk.entries if path.suffix == ".tmp"]
-    assert min(where[kind] for kind in ("write", "sync", "create", "rename", "sync directory", "unlink")) > 0
+    assert (
+        min(crash_counts[kind] for kind in ("write", "sync", "create", "rename", "sync directory", "unlink"))
+        > 0
+    )
 
 
 @seeds(2, of=20)

@@ -1,4 +1,4 @@
-"""Cursors: when they are saved, what they hold back, and what gives way at their bounds."""
+"""Cursors: when they are saved, which segments they retain, and what happens at their limits."""
 
 from __future__ import annotations
 
@@ -42,12 +42,12 @@ def test_segments_that_every_cursor_passed_are_deleted_and_no_others() -> None:
     assert isinstance(bench.disk, FaultyFileSystem)
     assert len([path for path in bench.disk.entries if path.suffix == ".log"]) == 1
     bench.journal.close()
-    two = again(bench)
-    assert two.cursor("fast").low >= (1, 200)
-    assert two.backlog(two.cursor("slow")) == []
+    second_run = again(bench)
+    assert second_run.cursor("fast").low >= (1, 200)
+    assert second_run.backlog(second_run.cursor("slow")) == []
 
 
-def test_an_idle_cursor_holds_nothing_back() -> None:
+def test_idle_cursor_retains_no_segments() -> None:
     bench = Bench(FaultyFileSystem())
     busy, idle = bench.cursor("busy", streams="a"), bench.cursor("idle", streams="z")
     for seq in bench.put(300):
@@ -60,106 +60,106 @@ def test_an_idle_cursor_holds_nothing_back() -> None:
     assert numbers(bench.backlog(idle)) == [(1, 301)]
 
 
-def test_a_new_cursor_starts_at_the_end_and_survives_a_crash_at_once() -> None:
-    one = Bench(FaultyFileSystem())
-    one.put(5)
-    one.cursor("late")
-    one.put(5)
-    assert isinstance(one.disk, FaultyFileSystem)
-    two = Bench(one.disk.after_crash(1))  # no maintain, no close
-    assert numbers(two.backlog(two.cursor("late"))) == up_to(1, 10, 6)
+def test_new_cursor_starts_at_the_end_and_survives_an_immediate_crash() -> None:
+    first_run = Bench(FaultyFileSystem())
+    first_run.put(5)
+    first_run.cursor("late")
+    first_run.put(5)
+    assert isinstance(first_run.disk, FaultyFileSystem)
+    second_run = Bench(first_run.disk.after_crash(1))  # no maintain, no close
+    assert numbers(second_run.backlog(second_run.cursor("late"))) == up_to(1, 10, 6)
 
 
 @pytest.mark.parametrize(("is_precise", "left"), [(True, 3), (False, 4)])
-def test_a_cursor_is_saved_with_what_is_written_anyway(is_precise: bool, left: int) -> None:
-    one = Bench(FaultyFileSystem())
-    cursor = one.cursor(is_precise=is_precise)
+def test_cursor_is_saved_along_with_other_writes(is_precise: bool, left: int) -> None:
+    first_run = Bench(FaultyFileSystem())
+    cursor = first_run.cursor(is_precise=is_precise)
     for _ in range(12):  # a tenth of a second each, so no `maintain` between
-        one.clock.now_ns += SECOND_NS // 10
-        one.put()
-        cursor.acknowledge((1, one.seq - 1), (1, one.seq))
-    one.put()
-    assert isinstance(one.disk, FaultyFileSystem)
-    two = Bench(one.disk.after_crash(1), clock=one.clock)
-    assert numbers(two.backlog(two.cursor())) == up_to(1, 13, 14 - left)
+        first_run.clock.now_ns += SECOND_NS // 10
+        first_run.put()
+        cursor.acknowledge((1, first_run.seq - 1), (1, first_run.seq))
+    first_run.put()
+    assert isinstance(first_run.disk, FaultyFileSystem)
+    second_run = Bench(first_run.disk.after_crash(1), clock=first_run.clock)
+    assert numbers(second_run.backlog(second_run.cursor())) == up_to(1, 13, 14 - left)
 
 
 @pytest.mark.parametrize("phase_ms", [10, 500, 990])
-def test_scans_of_each_second_need_no_commit_for_cursors_until_they_end(phase_ms: int) -> None:
-    one = Bench(FaultyFileSystem(), settings=JournalSettings(cursor_save_ms=CURSOR_SAVE_MS))
-    cursor = one.cursor()
+def test_regular_scans_need_no_extra_commit_for_cursors_until_they_stop(phase_ms: int) -> None:
+    first_run = Bench(FaultyFileSystem(), settings=JournalSettings(cursor_save_ms=CURSOR_SAVE_MS))
+    cursor = first_run.cursor()
 
     def second(*, scans: bool) -> None:
         if scans:
-            one.put()
-            cursor.acknowledge((1, one.seq - 1), (1, one.seq))
-        one.clock.now_ns += phase_ms * 1_000_000
-        one.journal.maintain()
-        one.journal.commit()
-        one.clock.now_ns += (1000 - phase_ms) * 1_000_000
+            first_run.put()
+            cursor.acknowledge((1, first_run.seq - 1), (1, first_run.seq))
+        first_run.clock.now_ns += phase_ms * 1_000_000
+        first_run.journal.maintain()
+        first_run.journal.commit()
+        first_run.clock.now_ns += (1000 - phase_ms) * 1_000_000
 
     second(scans=True)
-    before = one.journal.stats().lanes[0].commits
+    before = first_run.journal.stats().lanes[0].commits
     for _ in range(20):
         second(scans=True)
-    assert one.journal.stats().lanes[0].commits == before + 20
+    assert first_run.journal.stats().lanes[0].commits == before + 20
     second(scans=False)
     second(scans=False)
-    two = Bench(one.disk.after_crash(1), clock=one.clock)
-    assert two.backlog(two.cursor()) == []
+    second_run = Bench(first_run.disk.after_crash(1), clock=first_run.clock)
+    assert second_run.backlog(second_run.cursor()) == []
 
 
-def test_a_cursor_nobody_asks_for_is_kept_until_it_is_forgotten() -> None:
-    one = Bench(FaultyFileSystem())
-    one.cursor("old", full=OverflowPolicy.BLOCK, max_bytes=2000)
-    one.put(10)
-    one.journal.close()
-    two = again(one)
-    assert two.journal.orphans() == ((N, "old"),)
-    two.put(100)
-    assert not two.journal.is_blocked()  # it no longer may stop anybody
-    two.journal.maintain()
-    stats = two.journal.stats().lanes[0].cursors[0]
+def test_orphaned_cursor_is_kept_until_it_is_removed() -> None:
+    first_run = Bench(FaultyFileSystem())
+    first_run.cursor("old", full=OverflowPolicy.BLOCK, max_bytes=2000)
+    first_run.put(10)
+    first_run.journal.close()
+    second_run = again(first_run)
+    assert second_run.journal.orphans() == ((N, "old"),)
+    second_run.put(100)
+    assert not second_run.journal.is_blocked()  # an orphaned cursor must not block writers
+    second_run.journal.maintain()
+    stats = second_run.journal.stats().lanes[0].cursors[0]
     assert stats.dropped_records > 50
-    assert stats.lag_bytes <= 2000 + 8 * SMALL.mark_bytes  # what a segment begins with
-    two.journal.forget("old", lane=N)
-    two.journal.close()
-    assert again(two).journal.orphans() == ()
+    assert stats.lag_bytes <= 2000 + 8 * SMALL.mark_bytes  # allow for the records at the start of a segment
+    second_run.journal.forget("old", lane=N)
+    second_run.journal.close()
+    assert again(second_run).journal.orphans() == ()
 
 
 @reaches("gateway.config.publish.Buffer.max_bytes")
-def test_drop_oldest_gives_up_the_oldest_counts_them_and_stays_within_its_bytes() -> None:
+def test_drop_oldest_discards_and_counts_the_oldest_and_respects_max_bytes() -> None:
     bench = Bench(FaultyFileSystem())
     cursor = bench.cursor(max_bytes=5000)
     for _ in range(300):
         bench.put(1)
         assert bench.journal.stats().lanes[0].cursors[0].lag_bytes <= 5000 + 3 * SMALL.mark_bytes
-    kept = numbers(bench.backlog(cursor))
+    remaining = numbers(bench.backlog(cursor))
     stats = bench.journal.stats().lanes[0].cursors[0]
-    assert kept == up_to(1, 300, cursor.low[1] + 1)
-    assert stats.dropped_records == 300 - len(kept)
+    assert remaining == up_to(1, 300, cursor.low[1] + 1)
+    assert stats.dropped_records == 300 - len(remaining)
     assert stats.dropped_upto == cursor.low
-    assert 10 < len(kept) <= 60
+    assert 10 < len(remaining) <= 60
     assert not bench.journal.is_blocked()
     bench.journal.close()
-    two = again(bench)
-    still = numbers(two.backlog(two.cursor(max_bytes=5000)))
-    assert still == kept[-len(still) :]
-    assert len(still) >= len(kept) - 5  # the new epoch's own records took some room
-    two.put(300)  # the counts of the run before come from its segments
-    dropped = two.journal.stats().lanes[0].cursors[0].dropped_records
-    exact = 600 - len(two.backlog(two.cursor(max_bytes=5000)))
-    assert exact <= dropped <= exact + 40  # by at most the segment that the low mark stood in at start
+    second_run = again(bench)
+    still = numbers(second_run.backlog(second_run.cursor(max_bytes=5000)))
+    assert still == remaining[-len(still) :]
+    assert len(still) >= len(remaining) - 5  # the new epoch's own records take some space
+    second_run.put(300)  # the counts of the previous run come from its segments
+    dropped = second_run.journal.stats().lanes[0].cursors[0].dropped_records
+    exact = 600 - len(second_run.backlog(second_run.cursor(max_bytes=5000)))
+    assert exact <= dropped <= exact + 40  # over by at most the segment that held the low mark at start-up
 
 
 def test_what_was_acknowledged_is_not_counted_as_dropped() -> None:
     bench = Bench(FaultyFileSystem())
     cursor, other = bench.cursor(max_bytes=6000), bench.cursor("other", streams="b", max_bytes=1 << 20)
     acknowledged, after = 0, (1, 0)
-    for turn in range(400):
+    for iteration in range(400):
         bench.put(1, stream="b")
         (seq,) = bench.put(1)
-        if turn < 57 or 200 < turn < 203:  # in between marks, and once more behind a drop
+        if iteration < 57 or 200 < iteration < 203:  # between marks, and again after a drop
             records = bench.backlog(cursor)[:1]
             acknowledged += len(records)
             cursor.acknowledge(max(after, records[0].after), records[0].position)
@@ -170,7 +170,7 @@ def test_what_was_acknowledged_is_not_counted_as_dropped() -> None:
     assert other.dropped == 0
 
 
-def test_block_pushes_back_until_a_tenth_below_and_drops_nothing() -> None:
+def test_block_applies_back_pressure_until_a_tenth_below_the_limit_without_drops() -> None:
     bench = Bench(FaultyFileSystem())
     cursor = bench.cursor(max_bytes=20_000, full=OverflowPolicy.BLOCK)
     count = 0
@@ -185,7 +185,7 @@ def test_block_pushes_back_until_a_tenth_below_and_drops_nothing() -> None:
     assert cursor.dropped == 0
 
 
-def test_age_counts_running_time_and_no_step_of_the_wall_clock_deletes_anything() -> None:
+def test_age_uses_running_time_and_wall_clock_steps_delete_nothing() -> None:
     clock = ToldClock()
     bench = Bench(FaultyFileSystem(), clock=clock, settings=JournalSettings(mark_ms=1000))
     cursor = bench.cursor(keep_ns=100 * SECOND_NS)
@@ -207,21 +207,23 @@ def test_age_counts_running_time_and_no_step_of_the_wall_clock_deletes_anything(
 
 
 @pytest.mark.parametrize(("boot", "everything_kept"), [("boot-1", False), ("boot-2", True)])
-def test_a_pause_within_a_boot_ages_but_one_over_a_boot_does_not(boot: str, everything_kept: bool) -> None:
+def test_downtime_counts_as_age_within_a_boot_but_not_across_a_reboot(
+    boot: str, everything_kept: bool
+) -> None:
     bench = Bench(FaultyFileSystem())
     bench.cursor(keep_ns=100 * SECOND_NS)
     bench.put(100)
     bench.journal.close()
-    clock = ToldClock(bench.clock.now_ns + 200 * SECOND_NS)  # of another boot, that says nothing
-    two = Bench(bench.disk, clock=clock, boot_id=boot)
-    cursor = two.cursor(keep_ns=100 * SECOND_NS)
-    backlog = numbers(two.backlog(cursor))
+    clock = ToldClock(bench.clock.now_ns + 200 * SECOND_NS)  # meaningless if it is from another boot
+    second_run = Bench(bench.disk, clock=clock, boot_id=boot)
+    cursor = second_run.cursor(keep_ns=100 * SECOND_NS)
+    backlog = numbers(second_run.backlog(cursor))
     assert backlog == up_to(1, 100)[-len(backlog) :]
     assert (len(backlog) == 100) is everything_kept
-    assert len(backlog) > 0  # a last segment without footer is taken for young
+    assert len(backlog) > 0  # a last segment without a footer is treated as recent
     clock.now_ns += 101 * SECOND_NS
-    two.journal.maintain()
-    assert two.backlog(cursor) == []
+    second_run.journal.maintain()
+    assert second_run.backlog(cursor) == []
 
 
 def test_a_power_cut_that_is_longer_than_keep_loses_no_backlog() -> None:
@@ -255,7 +257,7 @@ def test_a_reader_does_not_deliver_what_was_dropped_meanwhile() -> None:
     assert len(first) < cursor.dropped
 
 
-def test_an_old_segment_is_sealed_though_it_is_small() -> None:
+def test_an_old_segment_is_sealed_even_if_it_is_small() -> None:
     bench = Bench(FaultyFileSystem())
     cursor = bench.cursor()
     bench.put(1)
@@ -267,7 +269,7 @@ def test_an_old_segment_is_sealed_though_it_is_small() -> None:
     assert bench.journal.stats().lanes[0].segments_deleted == 1
 
 
-def test_live_overtakes_and_the_rest_is_read_back_without_it() -> None:
+def test_backlog_skips_records_that_were_acknowledged_live() -> None:
     bench = Bench(FaultyFileSystem())
     cursor = bench.cursor()
     bench.put(40)
@@ -277,16 +279,16 @@ def test_live_overtakes_and_the_rest_is_read_back_without_it() -> None:
     expected = up_to(1, 10) + up_to(1, 40, 31)
     assert numbers(bench.backlog(cursor)) == expected
     bench.journal.close()
-    two = again(bench)
-    cursor = two.cursor()
-    records = two.backlog(cursor)
+    second_run = again(bench)
+    cursor = second_run.cursor()
+    records = second_run.backlog(cursor)
     assert numbers(records) == expected
     for item in records:
         cursor.acknowledge(item.after, item.position)
     assert cursor.low == (1, 40)
 
 
-def test_ranges_that_overflow_become_duplicates_never_loss() -> None:
+def test_range_overflow_causes_duplicates_but_no_loss() -> None:
     bench = Bench(FaultyFileSystem(), settings=JournalSettings(cursor_ranges_max=4))
     cursor = bench.cursor()
     bench.put(40)

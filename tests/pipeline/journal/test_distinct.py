@@ -1,4 +1,4 @@
-"""Two rules that recorded one value tell it once, whatever kind of value it is."""
+"""A value that two rules recorded is returned once, whatever its type."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ def sample(value: Value, *, seq: int, at: int = 5) -> Sample:
 @pytest.mark.parametrize(
     ("first", "second"), [(1, 2), ([1, 2], [1, 3]), ({"speed": [1.5]}, {"speed": [2.5]}), ([], {})]
 )
-def test_the_same_value_is_told_once_and_another_one_too(first: Value, second: Value) -> None:
+def test_duplicate_values_are_dropped_and_different_values_are_kept(first: Value, second: Value) -> None:
     distinct = Distinct()
     samples = [sample(first, seq=1), sample(first, seq=2), sample(second, seq=3), sample(first, seq=4, at=9)]
-    told = [one for item in samples for one in distinct.take([item])]
-    assert [one.key[1] for one in told] == [1, 3, 4]
+    unique = [result for item in samples for result in distinct.take([item])]
+    assert [result.key[1] for result in unique] == [1, 3, 4]

@@ -1,4 +1,4 @@
-"""History says what was recorded, all of it and nothing else, whatever clocks, restarts and disks did."""
+"""History queries return exactly what was recorded, despite clock steps, restarts and disk damage."""
 
 from __future__ import annotations
 
@@ -41,11 +41,15 @@ steps = st.one_of(
 
 
 def lived(moves: list[tuple[str, int, object]]) -> Past:
-    """Some records share a commit, and are packed together then."""
+    """Apply `moves` to a new model and return it.
+
+    Some records share a commit and are therefore compressed together.
+    """
     past = Past()
     for verb, number, more in moves:
         if verb == "pump":
-            past.put(PUMP, (float(number), float(-number)), quality=more, is_committed=False)  # type: ignore[arg-type]  # as drawn
+            # as drawn
+            past.put(PUMP, (float(number), float(-number)), quality=more, is_committed=False)  # type: ignore[arg-type]
         elif verb == "fan":
             past.put(FAN, (float(number),), streams=str(more), is_committed=False)
         elif verb == "event":
@@ -74,12 +78,12 @@ def lived(moves: list[tuple[str, int, object]]) -> Past:
     start=st.one_of(st.integers(-60, 60), st.integers(-3300, 3300)), length=st.integers(1, 6000),
     limit=st.integers(1, 10),
 )  # fmt: skip
-def test_every_value_of_a_time_is_told_once_in_the_order_of_recording(
+def test_every_value_in_the_range_is_returned_once_in_recording_order(
     moves: list[tuple[str, int, object]], start: int, length: int, limit: int
 ) -> None:
     past = lived(moves)
-    begin = 1_700_000_000 * S
-    low, high = begin + start * S, begin + (start + length) * S
+    origin_ns = 1_700_000_000 * S
+    low, high = origin_ns + start * S, origin_ns + (start + length) * S
     rows = past.ask(from_ns=low, to_ns=high, limit=limit)
     assert [row for row in rows if isinstance(row, Sample)] == past.values(low, high)
     keys = [row.key for row in rows if isinstance(row, (Sample, Gap))]
@@ -92,13 +96,13 @@ def test_every_value_of_a_time_is_told_once_in_the_order_of_recording(
     start=st.integers(-100, 300), length=st.integers(1, 600), every=st.integers(1, 300),
     limit=st.integers(1, 40),
 )  # fmt: skip
-def test_aggregates_are_those_of_all_intervals_added_up(
+def test_aggregates_match_the_reference_model(
     moves: list[tuple[str, int, object]], start: int, length: int, every: int, limit: int
 ) -> None:
-    # A clock that is set leaves times unclear that the model takes for clear: those are tested by hand.
+    # A clock step makes times ambiguous, which the model ignores. Separate tests cover those cases.
     past = lived([move for move in moves if move[0] != "step" and (move[0] != "restart" or move[1] >= 0)])
-    begin = 1_700_000_000 * S
-    low, high = begin + start * S, begin + (start + length) * S
+    origin_ns = 1_700_000_000 * S
+    low, high = origin_ns + start * S, origin_ns + (start + length) * S
     for row in past.ask(from_ns=low, to_ns=high, every_ns=every * S, limit=max(limit, 3)):
         assert isinstance(row, Bucket)
         good, not_good, good_ns, area = past.aggregate(row.point.name, row.start_ns, row.end_ns)
@@ -130,14 +134,14 @@ def test_aggregates_are_those_of_all_intervals_added_up(
     moves=[("wait", 1, None), ("pump", 0, GOOD), ("step", -40, None), ("restart", 41, None)],
     start=-6, length=9, every=1, tags="*",
 )  # fmt: skip
-def test_what_a_page_found_out_makes_the_next_one_no_different(
+def test_state_cached_between_pages_does_not_change_the_result(
     moves: list[tuple[str, int, object]], start: int, length: int, every: int, tags: str
 ) -> None:
     past = lived(moves)
     low = (1_700_000_000 + start) * S
-    words = {"from_ns": low, "to_ns": low + length * S, "every_ns": every * S, "limit": 9}
-    words["wanted"] = lambda _device, tag: tags in ("*", tag)
-    assert past.ask(**words) == past.ask(remembers=False, **words)
+    params = {"from_ns": low, "to_ns": low + length * S, "every_ns": every * S, "limit": 9}
+    params["wanted"] = lambda _device, tag: tags in ("*", tag)
+    assert past.ask(**params) == past.ask(remembers=False, **params)
 
 
 spans = st.tuples(st.integers(-60, 300), st.integers(1, 300))
@@ -145,119 +149,119 @@ spans = st.tuples(st.integers(-60, 300), st.integers(1, 300))
 
 @settings(max_examples=40, deadline=None)
 @given(moves=st.lists(steps, min_size=1, max_size=40), pump=spans, fan=spans)
-def test_devices_with_times_of_their_own_are_answered_together_as_one_by_one(
+def test_per_device_ranges_give_the_same_result_together_and_separately(
     moves: list[tuple[str, int, object]], pump: tuple[int, int], fan: tuple[int, int]
 ) -> None:
-    # Where the clock was set, how long a value is taken to have held depends on how far the query reads.
+    # After a clock step, how long a value is assumed to hold depends on how far the query reads.
     past = lived([move for move in moves if move[0] != "step" and (move[0] != "restart" or move[1] >= 0)])
-    begin = past.samples[0].time_ns if past.samples else past.clock.wall_ns()
-    own = {
-        device: (begin + first * S, begin + (first + length) * S)
+    origin_ns = past.samples[0].time_ns if past.samples else past.clock.wall_ns()
+    ranges = {
+        device: (origin_ns + first * S, origin_ns + (first + length) * S)
         for device, (first, length) in (("fan", fan), ("pump", pump))
     }
 
     def buckets(*devices: str) -> list[Bucket]:
-        from_ns = min([own[device][0] for device in devices])
-        to_ns = max([own[device][1] for device in devices])
-        question = Question(
+        from_ns = min([ranges[device][0] for device in devices])
+        to_ns = max([ranges[device][1] for device in devices])
+        query = Question(
             wanted=lambda device, _tag: device in devices,
             from_ns=from_ns,
             to_ns=to_ns,
             every_ns=to_ns - from_ns,
             functions=(FunctionCall("mean"), FunctionCall("delta"), FunctionCall("std")),
-            own_ns=own,
+            own_ns=ranges,
         )
-        rows = drive(past.historian().ask(question, past.now)).rows
+        rows = drive(past.historian().ask(query, past.now)).rows
         return [row for row in rows if isinstance(row, Bucket)]
 
     assert buckets("fan", "pump") == [*buckets("fan"), *buckets("pump")]
 
 
-def test_pages_of_aggregates_read_what_is_before_them_once_though_a_tag_never_said_anything() -> None:
+def test_aggregate_pages_read_earlier_data_once_even_for_a_tag_without_values() -> None:
     past = Past()
-    begin = past.clock.wall_ns()
+    origin_ns = past.clock.wall_ns()
     past.put(PUMP, (7.0,), columns=(1,))
     for number in range(1500):
         past.put(PUMP, (float(number),), columns=(0,))
         past.wait(S)
-    whole = sum(segment.size for segment in past.bench.journal._lanes[0].log.segments())
+    total_bytes = sum(segment.size for segment in past.bench.journal._lanes[0].log.segments())
     past.disk.bytes_read = 0
-    rows = past.ask(from_ns=begin, to_ns=begin + 1500 * S, every_ns=10 * S, limit=10)
+    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 1500 * S, every_ns=10 * S, limit=10)
     assert sum(row.count for row in rows if isinstance(row, Bucket)) == 1501
     assert {(row.good, row.mean) for row in rows if row.point.tag == "t1"} == {(1.0, 7.0)}
-    assert past.disk.bytes_read < 6 * whole  # in 30 pages
+    assert past.disk.bytes_read < 6 * total_bytes  # in 30 pages
 
 
-def test_records_without_the_tag_asked_for_change_nothing_of_its_aggregates() -> None:
+def test_records_without_the_requested_tag_do_not_affect_its_aggregates() -> None:
     past = Past()
-    begin = past.clock.wall_ns()
+    origin_ns = past.clock.wall_ns()
     for number in range(40):
         past.put(PUMP, (float(number),), columns=(number % 2,))
         past.wait(S)
-    words = {"from_ns": begin, "to_ns": begin + 40 * S, "every_ns": S, "limit": 3}
-    rows = past.ask(wanted=lambda _device, tag: tag == "t1", **words)
+    params = {"from_ns": origin_ns, "to_ns": origin_ns + 40 * S, "every_ns": S, "limit": 3}
+    rows = past.ask(wanted=lambda _device, tag: tag == "t1", **params)
     assert [row.last for row in rows if isinstance(row, Bucket) and row.count] == list(range(1, 40, 2))
 
 
 @pytest.mark.parametrize("limit", [1, 2, 3, 7, 100])
-def test_pages_of_any_size_put_together_are_the_whole(limit: int) -> None:
+def test_pages_of_any_size_add_up_to_the_full_result(limit: int) -> None:
     past = Past()
-    begin = past.clock.wall_ns()
+    origin_ns = past.clock.wall_ns()
     for number in range(40):
         past.put(FAN, (float(number),), streams="ab")
         past.put(PUMP, (float(number), 0.0))
         past.wait(S)
         if number == 20:
             past.restart(5 * S)
-    rows = past.ask(from_ns=begin, to_ns=begin + 100 * S, limit=limit)
+    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 100 * S, limit=limit)
     assert [row for row in rows if isinstance(row, Sample)] == past.samples
     assert [row.why for row in rows if isinstance(row, Gap)] == [GapReason.OFF]
 
 
-def test_a_value_that_does_not_change_holds_while_the_gateway_runs_and_not_a_second_longer() -> None:
+def test_unchanged_value_holds_only_while_the_gateway_runs() -> None:
     past = Past()
     past.put(PUMP, (10.0, 0.0))
     for _ in range(10):
         past.wait(60 * S)
         past.bench.journal.maintain()
-    begin = past.samples[0].time_ns
-    past.restart(300 * S)  # off for five of the last ten minutes asked for
-    past.wait(300 * S)  # on again, and the device says nothing
-    rows = past.ask(from_ns=begin + 300 * S, to_ns=begin + 1200 * S, every_ns=300 * S)
+    origin_ns = past.samples[0].time_ns
+    past.restart(300 * S)  # off for five of the last ten minutes of the range
+    past.wait(300 * S)  # running again, but the device reports nothing
+    rows = past.ask(from_ns=origin_ns + 300 * S, to_ns=origin_ns + 1200 * S, every_ns=300 * S)
     pump = [row for row in rows if isinstance(row, Bucket) and row.point.name == "pump/t0"]
     assert [(row.mean, row.minimum, row.good, row.count) for row in pump] == [
         (10.0, 10.0, 1.0, 0), (None, None, 0.0, 0), (None, None, 0.0, 0),
     ]  # fmt: skip
-    [gap] = past.ask(from_ns=begin + 300 * S, to_ns=begin + 1200 * S)
+    [gap] = past.ask(from_ns=origin_ns + 300 * S, to_ns=origin_ns + 1200 * S)
     assert isinstance(gap, Gap)
-    assert (gap.why, gap.from_ns - begin, gap.to_ns - begin) == (GapReason.OFF, 600 * S, 900 * S)
+    assert (gap.why, gap.from_ns - origin_ns, gap.to_ns - origin_ns) == (GapReason.OFF, 600 * S, 900 * S)
 
 
-def test_after_a_power_cut_values_hold_until_the_last_sign_of_life_on_the_disk() -> None:
+def test_after_a_power_cut_values_hold_until_the_last_mark_on_disk() -> None:
     past = Past()
-    begin = past.clock.wall_ns()
+    origin_ns = past.clock.wall_ns()
     past.put(PUMP, (10.0, 0.0))
     for _ in range(100):
         past.wait(S)
         past.bench.journal.maintain()
         past.bench.journal.commit()
     past.wait(S // 2)
-    past.boots += 1  # no stop, and an hour later
+    past.boots += 1  # no clean stop; boot an hour later
     past.wait(3600 * S)
     past.clock.now_ns = S
     past.start()
-    [gap] = past.ask(from_ns=begin + 50 * S, to_ns=begin + 3700 * S)
+    [gap] = past.ask(from_ns=origin_ns + 50 * S, to_ns=origin_ns + 3700 * S)
     assert isinstance(gap, Gap)
-    assert begin + 99 * S <= gap.from_ns <= begin + 100 * S
-    assert gap.to_ns == begin + 3700 * S + S // 2
-    [one, *_] = past.ask(from_ns=begin, to_ns=begin + 200 * S, every_ns=200 * S)
-    assert isinstance(one, Bucket)
-    assert 99 / 200 <= one.good <= 100 / 200
+    assert origin_ns + 99 * S <= gap.from_ns <= origin_ns + 100 * S
+    assert gap.to_ns == origin_ns + 3700 * S + S // 2
+    [bucket, *_] = past.ask(from_ns=origin_ns, to_ns=origin_ns + 200 * S, every_ns=200 * S)
+    assert isinstance(bucket, Bucket)
+    assert 99 / 200 <= bucket.good <= 100 / 200
 
 
-def test_a_clock_set_forward_is_a_gap_and_one_set_back_counts_an_hour_twice() -> None:
+def test_forward_clock_step_is_a_gap_and_a_backward_step_repeats_the_hour() -> None:
     past = Past()
-    begin = past.clock.wall_ns()
+    origin_ns = past.clock.wall_ns()
     past.put(FAN, (1.0,))
     past.wait(60 * S)
     past.clock.now_wall_ns += 3600 * S
@@ -266,25 +270,27 @@ def test_a_clock_set_forward_is_a_gap_and_one_set_back_counts_an_hour_twice() ->
     past.clock.now_wall_ns -= 3600 * S
     past.put(FAN, (4.0,))
     past.wait(60 * S)
-    rows = past.ask(from_ns=begin, to_ns=begin + 7200 * S)
+    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 7200 * S)
     assert [row.value if isinstance(row, Sample) else row.why for row in rows] == [
         1.0, GapReason.STEPPED, 2.0, GapReason.STEPPED, 4.0,
     ]  # fmt: skip
     gaps = [row for row in rows if isinstance(row, Gap)]
-    assert [(gap.from_ns - begin, gap.to_ns - begin) for gap in gaps] == [
+    assert [(gap.from_ns - origin_ns, gap.to_ns - origin_ns) for gap in gaps] == [
         (60 * S, 3660 * S), (3720 * S, 120 * S),
     ]  # fmt: skip
-    buckets = past.ask(from_ns=begin, to_ns=begin + 3780 * S, every_ns=60 * S)
-    means = {(row.start_ns - begin) // S: (row.mean, row.good) for row in buckets if isinstance(row, Bucket)}
+    buckets = past.ask(from_ns=origin_ns, to_ns=origin_ns + 3780 * S, every_ns=60 * S)
+    means = {
+        (row.start_ns - origin_ns) // S: (row.mean, row.good) for row in buckets if isinstance(row, Bucket)
+    }
     assert means[0] == (1.0, 1.0)
-    assert means[60] == (None, 0.0)  # nobody lived through it
+    assert means[60] == (None, 0.0)  # skipped by the clock step
     assert means[120] == (4.0, 1.0)
     assert means[3660] == (2.0, 1.0)
 
 
-def test_what_is_damaged_is_a_gap_and_nothing_is_held_across_it() -> None:
+def test_damaged_record_is_a_gap_and_no_value_holds_across_it() -> None:
     past = Past()
-    begin = past.clock.wall_ns()
+    origin_ns = past.clock.wall_ns()
     for number in range(60):
         past.put(PUMP, (float(number), 0.0))
         past.wait(S)
@@ -292,34 +298,41 @@ def test_what_is_damaged_is_a_gap_and_nothing_is_held_across_it() -> None:
     segment = lane.log.segments()[1]
     content = past.disk.entries[segment.path].content
     content[len(content) // 2] ^= 0x10
-    rows = past.ask(from_ns=begin, to_ns=begin + 60 * S, wanted=lambda _device, tag: tag == "t0")
+    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 60 * S, wanted=lambda _device, tag: tag == "t0")
     values = [row.value for row in rows if isinstance(row, Sample)]
     lost = [number for number in range(60) if float(number) not in values]
     assert len(lost) == 1
     [gap] = [row for row in rows if isinstance(row, Gap)]
     assert gap.why is GapReason.DAMAGED
-    assert (gap.from_ns - begin, gap.to_ns - begin) == ((lost[0] - 1) * S, (lost[0] + 1) * S)
-    place = rows.index(gap)
-    assert rows[place - 1].value == lost[0] - 1  # type: ignore[union-attr]  # a sample stands there
+    assert (gap.from_ns - origin_ns, gap.to_ns - origin_ns) == ((lost[0] - 1) * S, (lost[0] + 1) * S)
+    index = rows.index(gap)
+    assert rows[index - 1].value == lost[0] - 1  # type: ignore[union-attr]  # that row is a sample
     assert past.bench.journal.stats().quarantined_ranges == 1
-    buckets = past.ask(from_ns=begin, to_ns=begin + 60 * S, every_ns=S, wanted=lambda _, tag: tag == "t0")
-    not_good = [(row.start_ns - begin) // S for row in buckets if isinstance(row, Bucket) and row.good < 1]
+    buckets = past.ask(
+        from_ns=origin_ns, to_ns=origin_ns + 60 * S, every_ns=S, wanted=lambda _, tag: tag == "t0"
+    )
+    not_good = [
+        (row.start_ns - origin_ns) // S for row in buckets if isinstance(row, Bucket) and row.good < 1
+    ]
     assert not_good == [lost[0] - 1, lost[0]]
 
 
-def test_an_answer_is_read_in_small_steps_and_pages_of_bounded_work(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_query_is_read_in_small_steps_and_pages_of_bounded_work(monkeypatch: pytest.MonkeyPatch) -> None:
     past = Past()
-    begin = past.clock.wall_ns()
+    origin_ns = past.clock.wall_ns()
     for number in range(300):
         past.put(PUMP, (float(number), 0.0))
         past.wait(S)
     monkeypatch.setattr("gateway.pipeline.journal.lane_scan.READ_BYTES", 400)
     monkeypatch.setattr(historian, "PAGE_BYTES_MAX", 4000)
     most, pages, after = 0, 0, ""
-    found = 0
+    row_count = 0
     while after or not pages:
-        question = Question(
-            wanted=lambda d, t: (d, t) == ("pump", "t9"), from_ns=begin, to_ns=begin + 300 * S, after=after
+        query = Question(
+            wanted=lambda d, t: (d, t) == ("pump", "t9"),
+            from_ns=origin_ns,
+            to_ns=origin_ns + 300 * S,
+            after=after,
         )
 
         def watched(pages: Pages) -> Pages:
@@ -334,46 +347,48 @@ def test_an_answer_is_read_in_small_steps_and_pages_of_bounded_work(monkeypatch:
                     most = max(most, past.disk.bytes_read - before)
                 yield
 
-        page = drive(watched(past.historian().ask(question, past.now)))
-        found += len(page.rows)
+        page = drive(watched(past.historian().ask(query, past.now)))
+        row_count += len(page.rows)
         after = page.after
         pages += 1
-    assert found == 0  # there is no such tag: the whole past was looked through, page by page
+    assert row_count == 0  # the tag does not exist, so the whole history was scanned, page by page
     assert pages > 3
-    assert most < 3 * 4096  # a piece, and a definition
+    assert most < 3 * 4096  # one chunk and one definition
 
 
-def test_a_question_about_a_minute_of_a_long_past_reads_little() -> None:
+def test_short_query_over_a_long_history_reads_little() -> None:
     past = Past()
-    begin = past.clock.wall_ns()
+    origin_ns = past.clock.wall_ns()
     for number in range(2000):
         past.put(PUMP, (float(number), 0.0))
         past.wait(S)
-    whole = sum(segment.size for segment in past.bench.journal._lanes[0].log.segments())
+    total_bytes = sum(segment.size for segment in past.bench.journal._lanes[0].log.segments())
     past.disk.bytes_read = 0
-    rows = past.ask(from_ns=begin + 1000 * S, to_ns=begin + 1003 * S, wanted=lambda _, tag: tag == "t0")
+    rows = past.ask(
+        from_ns=origin_ns + 1000 * S, to_ns=origin_ns + 1003 * S, wanted=lambda _, tag: tag == "t0"
+    )
     assert [row.value for row in rows if isinstance(row, Sample)] == [1000.0, 1001.0, 1002.0]
-    assert past.disk.bytes_read < 20_000 < whole // 5
+    assert past.disk.bytes_read < 20_000 < total_bytes // 5
     past.disk.bytes_read = 0
-    past.ask(from_ns=begin + 1000 * S, to_ns=begin + 1003 * S, every_ns=S)
+    past.ask(from_ns=origin_ns + 1000 * S, to_ns=origin_ns + 1003 * S, every_ns=S)
     assert past.disk.bytes_read < 40_000
 
 
-def test_late_events_of_a_device_are_counted_where_they_happened() -> None:
+def test_late_device_events_are_aggregated_at_their_source_time() -> None:
     past = Past()
-    begin = past.clock.wall_ns()
+    origin_ns = past.clock.wall_ns()
     past.wait(100 * S)
-    past.put(FAN, (1.0,), source_ns=begin + 80 * S)
-    past.put(FAN, (9.0,), source_ns=begin + 20 * S)
+    past.put(FAN, (1.0,), source_ns=origin_ns + 80 * S)
+    past.put(FAN, (9.0,), source_ns=origin_ns + 20 * S)
     past.wait(20 * S)
-    rows = past.ask(from_ns=begin, to_ns=begin + 120 * S, every_ns=60 * S)
+    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 120 * S, every_ns=60 * S)
     assert [(row.count, row.maximum, row.good) for row in rows if isinstance(row, Bucket)] == [
         (1, 9.0, 0.0), (1, 1.0, pytest.approx(40 / 60)),
     ]  # fmt: skip
 
 
-def test_a_question_can_be_about_what_was_recorded_since() -> None:
-    """Whatever time the values have: those of a past that was read late are found among years of others."""
+def test_query_can_filter_by_recording_time() -> None:
+    """Values that were backfilled late are found by recording time, whatever their own timestamps."""
     past = Past()
     for number in range(200):
         past.put(PUMP, (float(number), 0.0))
@@ -382,35 +397,36 @@ def test_a_question_can_be_about_what_was_recorded_since() -> None:
     for number in range(20):
         past.put(PUMP, (float(-number),), source_ns=since_ns - (150 - number) * S, columns=(0,))
         past.wait(S)
-    question = Question(
+    query = Question(
         wanted=lambda _device, tag: tag == "t0",
         from_ns=since_ns - 145 * S,
         to_ns=since_ns,
         recorded_from_ns=since_ns,
     )
     historian = past.bench.journal.historian()
-    page = drive(historian.ask(question, past.now))
+    page = drive(historian.ask(query, past.now))
     assert [row.value for row in page.rows if isinstance(row, Sample)] == [float(-n) for n in range(5, 20)]
 
 
-def test_values_taken_out_of_a_backlog_leave_a_hole_that_is_told() -> None:
+def test_values_thinned_from_a_backlog_are_reported_as_missing() -> None:
     past = Past()
-    begin = past.clock.wall_ns()
+    origin_ns = past.clock.wall_ns()
     past.put(FAN, (1.0,))
     past.wait(30 * S)
     past.put(FAN, (2.0,), missing=7)
     past.wait(30 * S)
-    rows = past.ask(from_ns=begin, to_ns=begin + 60 * S)
+    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 60 * S)
     assert [row.missing for row in rows if isinstance(row, Sample)] == [0, 7]
-    [one] = past.ask(from_ns=begin, to_ns=begin + 60 * S, every_ns=60 * S)
-    assert isinstance(one, Bucket)
-    assert (one.count, one.good, one.mean) == (2, 0.5, 2.0)  # what held before the second is not known
+    [bucket] = past.ask(from_ns=origin_ns, to_ns=origin_ns + 60 * S, every_ns=60 * S)
+    assert isinstance(bucket, Bucket)
+    # the value before the second sample is unknown
+    assert (bucket.count, bucket.good, bucket.mean) == (2, 0.5, 2.0)
 
 
-def test_what_was_recorded_before_the_clock_was_set_is_found_where_it_belongs() -> None:
+def test_records_from_before_the_clock_was_set_are_found_at_their_true_time() -> None:
     past = Past()
     true_ns = past.clock.wall_ns()
-    past.clock.now_wall_ns = 1000 * S  # no battery
+    past.clock.now_wall_ns = 1000 * S  # no battery-backed clock
     past.clock.is_synchronised = lambda: False  # type: ignore[method-assign]  # for this test
     past.put(FAN, (1.0,), time_quality=CLOCK_NOT_SYNCHRONISED)
     past.wait(60 * S)
@@ -427,11 +443,12 @@ def test_what_was_recorded_before_the_clock_was_set_is_found_where_it_belongs() 
         (1.0, 0), (2.0, 60 * S),
     ]  # fmt: skip
     assert [row for row in past.ask(from_ns=0, to_ns=2000 * S) if isinstance(row, Sample)] == []
-    means = [row.mean for row in past.ask(from_ns=true_ns, to_ns=true_ns + 120 * S, every_ns=60 * S)]  # type: ignore[union-attr]  # spans
+    # spans
+    means = [row.mean for row in past.ask(from_ns=true_ns, to_ns=true_ns + 120 * S, every_ns=60 * S)]  # type: ignore[union-attr]
     assert means == [1.0, 2.0]
 
 
-def test_before_and_after_the_clock_is_set_a_question_reads_only_what_it_needs(
+def test_query_reads_only_what_it_needs_before_and_after_the_clock_is_set(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("gateway.pipeline.journal.segment_index.CHUNK_BYTES", 1000)
@@ -444,25 +461,25 @@ def test_before_and_after_the_clock_is_set_a_question_reads_only_what_it_needs(
         past.put(PUMP, (1.0, 2.0), source_ns=true_ns + number * 60 * S)  # the device has a clock
         past.wait(60 * S)
 
-    def found(begin_ns: int) -> list[object]:
+    def fan_values(begin_ns: int) -> list[object]:
         past.disk.bytes_read = 0
         rows = past.ask(from_ns=begin_ns, to_ns=begin_ns + 120 * S)
         return [row.value for row in rows if isinstance(row, Sample) and row.point.device == "fan"]
 
     past.disk.bytes_read = 0
     assert len(past.ask(from_ns=0, to_ns=true_ns + 1000 * 60 * S)) > 1000
-    whole = past.disk.bytes_read
-    assert found(1000 * S + 300 * 60 * S) == [300.0, 301.0]
-    assert past.disk.bytes_read < whole // 5
+    total_bytes = past.disk.bytes_read
+    assert fan_values(1000 * S + 300 * 60 * S) == [300.0, 301.0]
+    assert past.disk.bytes_read < total_bytes // 5
     past.clock.now_wall_ns = true_ns + 600 * 60 * S
     del past.clock.is_synchronised
     past.bench.journal.maintain()
-    assert found(true_ns + 300 * 60 * S) == [300.0, 301.0]
-    assert past.disk.bytes_read < whole // 5
+    assert fan_values(true_ns + 300 * 60 * S) == [300.0, 301.0]
+    assert past.disk.bytes_read < total_bytes // 5
 
 
 @pytest.mark.parametrize("compression", list(Compression))
-def test_packed_or_not_the_past_is_the_same(
+def test_history_is_the_same_with_and_without_compression(
     compression: Compression, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
@@ -470,44 +487,44 @@ def test_packed_or_not_the_past_is_the_same(
         JournalSettings(segment_bytes=30_000, mark_ms=1000, compression=compression),
     )
     past = Past()
-    begin = past.clock.wall_ns()
-    for number in range(60):  # many records in each commit, so that they are packed together
+    origin_ns = past.clock.wall_ns()
+    for number in range(60):  # many records per commit, so that they are compressed together
         for more in range(20):
             past.put(PUMP, (float(number * 20 + more), 0.0), is_committed=False)
             past.wait(S // 20)
         past.bench.journal.commit()
     for low, high in ((0, 60), (7, 8), (31, 33), (59, 60)):
-        rows = past.ask(from_ns=begin + low * S, to_ns=begin + high * S, limit=17)
-        assert rows == past.values(begin + low * S, begin + high * S)
-    for row in past.ask(from_ns=begin + 20 * S, to_ns=begin + 40 * S, every_ns=S):
+        rows = past.ask(from_ns=origin_ns + low * S, to_ns=origin_ns + high * S, limit=17)
+        assert rows == past.values(origin_ns + low * S, origin_ns + high * S)
+    for row in past.ask(from_ns=origin_ns + 20 * S, to_ns=origin_ns + 40 * S, every_ns=S):
         assert isinstance(row, Bucket)
         assert row.count == 20
         assert row.good == 1.0
 
 
-def test_of_records_packed_together_only_those_of_the_time_are_told_and_each_once() -> None:
+def test_compressed_block_returns_only_records_in_range_and_each_once() -> None:
     past = Past()
-    begin = past.clock.wall_ns()
-    for hours in (10, -10, 0):  # a clock that goes away for a while, all in one commit
+    origin_ns = past.clock.wall_ns()
+    for hours in (10, -10, 0):  # the clock is wrong for a while, all within one commit
         for number in range(12):
             past.put(FAN, (float(number),), is_committed=False)
             past.wait(S)
         past.clock.now_wall_ns += hours * 3600 * S
     past.bench.journal.commit()
-    rows = past.ask(from_ns=begin, to_ns=begin + 100 * S)
+    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 100 * S)
     values = [row for row in rows if isinstance(row, Sample)]
     assert len(values) == 24
-    assert values == past.values(begin, begin + 100 * S)
+    assert values == past.values(origin_ns, origin_ns + 100 * S)
 
 
-def test_segments_that_go_while_they_are_read_are_asked_for_again() -> None:
+def test_query_restarts_if_segments_are_deleted_while_it_reads() -> None:
     past = Past()
-    begin = past.clock.wall_ns()
+    origin_ns = past.clock.wall_ns()
     for number in range(300):
         past.put(PUMP, (float(number), 0.0))
         past.wait(S)
-    question = Question(wanted=lambda _, tag: tag == "t0", from_ns=begin, to_ns=begin + 300 * S)
-    pages = past.historian().ask(question, past.now)
+    query = Question(wanted=lambda _, tag: tag == "t0", from_ns=origin_ns, to_ns=origin_ns + 300 * S)
+    pages = past.historian().ask(query, past.now)
     next(pages)
     next(pages)
     next(pages)
@@ -537,26 +554,26 @@ def numbers_of(past: Past) -> list[float]:
         ({"from_ns": 0, "to_ns": 5, "every_ns": 2, "after": "6"}, "after: found '6'"),
     ],
 )
-def test_a_question_that_makes_no_sense_is_refused_with_words(words: dict[str, int], said: str) -> None:
+def test_invalid_query_is_rejected_with_a_reason(words: dict[str, int], said: str) -> None:
     past = Past()
-    question = Question(wanted=lambda _device, _tag: True, **words)  # type: ignore[arg-type]  # by name
+    query = Question(wanted=lambda _device, _tag: True, **words)  # type: ignore[arg-type]  # by name
     with pytest.raises(HistoryError, match=said):
-        drive(past.historian().ask(question, past.now))
+        drive(past.historian().ask(query, past.now))
 
 
-def test_a_segment_of_an_older_version_is_read_once_for_what_it_does_not_say(
+def test_segment_of_an_older_version_without_an_index_is_scanned_only_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     past = Past()
-    begin = past.clock.wall_ns()
+    origin_ns = past.clock.wall_ns()
     for number in range(100):
         past.put(PUMP, (float(number), 0.0))
         past.wait(S)
     lane = past.bench.journal._lanes[0]
     for segment in lane.log.segments()[:-1]:
         segment.note = b""
-    rows = past.ask(from_ns=begin, to_ns=begin + 100 * S, wanted=lambda _, tag: tag == "t0")
+    rows = past.ask(from_ns=origin_ns, to_ns=origin_ns + 100 * S, wanted=lambda _, tag: tag == "t0")
     assert [row.value for row in rows if isinstance(row, Sample)] == [float(n) for n in range(100)]
     past.disk.bytes_read = 0
-    past.ask(from_ns=begin, to_ns=begin + S)
+    past.ask(from_ns=origin_ns, to_ns=origin_ns + S)
     assert past.disk.bytes_read < 12_000

@@ -1,4 +1,4 @@
-"""Looking into a journal: everything readable is said, damage too, and not a byte of it changes."""
+"""Inspecting a journal reports all readable data and any damage, and does not modify it."""
 
 from __future__ import annotations
 
@@ -43,13 +43,13 @@ def test_everything_is_read_over_many_segments_and_runs() -> None:
     assert [record.position for record in view.records(disk, after=expected[50])] == expected[51:]
     assert view.last == expected[-1]
     assert view.cursors is not None
-    assert [(note.name, note.low) for note in view.cursors.cursors] == [("c", cursor.low)]
+    assert [(saved.name, saved.low) for saved in view.cursors.cursors] == [("c", cursor.low)]
     assert not view.damage
     assert view.torn is None
     assert contents(disk) == before, "looking changed something"
 
 
-def test_a_torn_end_and_a_damaged_middle_are_said_and_left_as_they_are() -> None:
+def test_torn_end_and_damaged_middle_are_reported_but_not_repaired() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
     bench.cursor()
@@ -78,44 +78,44 @@ def state(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_dump_is_one_object_a_line(state: Path) -> None:
+def test_dump_prints_one_object_per_line(state: Path) -> None:
     done = CliRunner().invoke(cli, ["journal", "dump", str(state)])
     assert done.exit_code == 0, done.output
-    said = [json.loads(line) for line in done.stdout.splitlines()]
-    assert [(one["e"], one["n"]) for one in said] == [(7, seq) for seq in range(1, 21)]
-    assert said[0]["v"] == {"t0": 1, "t1": 7}
-    assert {key: said[0][key] for key in ("lane", "device", "scan", "rule", "config")} == {
+    objects = [json.loads(line) for line in done.stdout.splitlines()]
+    assert [(item["e"], item["n"]) for item in objects] == [(7, seq) for seq in range(1, 21)]
+    assert objects[0]["v"] == {"t0": 1, "t1": 7}
+    assert {key: objects[0][key] for key in ("lane", "device", "scan", "rule", "config")} == {
         "lane": "normal", "device": LAYOUT.device, "scan": "fast", "rule": "a", "config": "v1",
     }  # fmt: skip
-    assert said[0]["received"].startswith("2023-11-14T22:13:20")
-    behind = CliRunner().invoke(cli, ["journal", "dump", str(state / "journal"), "--after", "7/18"])
-    assert [json.loads(line)["n"] for line in behind.stdout.splitlines()] == [19, 20]
-    nobody = CliRunner().invoke(cli, ["journal", "dump", str(state), "--device", "other"])
-    assert (nobody.exit_code, nobody.stdout) == (0, "")
+    assert objects[0]["received"].startswith("2023-11-14T22:13:20")
+    after = CliRunner().invoke(cli, ["journal", "dump", str(state / "journal"), "--after", "7/18"])
+    assert [json.loads(line)["n"] for line in after.stdout.splitlines()] == [19, 20]
+    no_match = CliRunner().invoke(cli, ["journal", "dump", str(state), "--device", "other"])
+    assert (no_match.exit_code, no_match.stdout) == (0, "")
 
 
-def test_dump_tells_what_was_taken_out_and_which_times_cannot_be_trusted() -> None:
+def test_dump_shows_thinned_values_and_untrusted_times() -> None:
     batch = Batch(
         layout=LAYOUT, values=(1, 2), received_ns=0, epoch=1, seq=2, missing=(0, 3),
         time_quality=UNCERTAIN | CLOCK_NOT_SYNCHRONISED,
     )  # fmt: skip
-    said = as_object("normal", Record((1, 1), (1, 2), "a", batch, "v1", 0))
-    assert said["m"] == {"t1": 3}
-    assert set(said["tq"].values()) == {"uncertain/clock-not-synchronised"}
-    assert list(said["tq"]) == ["t0", "t1"]
+    dumped = as_object("normal", Record((1, 1), (1, 2), "a", batch, "v1", 0))
+    assert dumped["m"] == {"t1": 3}
+    assert set(dumped["tq"].values()) == {"uncertain/clock-not-synchronised"}
+    assert list(dumped["tq"]) == ["t0", "t1"]
 
 
-def test_stat_says_what_there_is(state: Path) -> None:
+def test_stat_summarises_the_journal(state: Path) -> None:
     done = CliRunner().invoke(cli, ["journal", "stat", "--verify", str(state)])
     assert done.exit_code == 0, done.output
     assert "lane normal: 20 records" in done.output
     assert "last 7/20" in done.output
     assert "epoch 7: 20 records, numbers 1 to 20\n" in done.output
-    assert "rule c\n    has everything up to" in done.output
+    assert "rule c\n    delivered up to" in done.output
     assert "lane alarm: 0 records" in done.output
 
 
-def test_damage_is_said_and_is_the_exit_code(state: Path) -> None:
+def test_damage_is_reported_and_sets_the_exit_code(state: Path) -> None:
     file = min((state / "journal" / "normal").iterdir())
     data = bytearray(file.read_bytes())
     data[data.index(b"\xe9\x67", 700) + 40] ^= 1
@@ -127,12 +127,12 @@ def test_damage_is_said_and_is_the_exit_code(state: Path) -> None:
     assert file.read_bytes() == data
 
 
-def test_no_journal_says_what_was_expected(tmp_path: Path) -> None:
-    with pytest.raises(StorageError, match="no journal here: expected a state directory"):
+def test_missing_journal_error_says_what_was_expected(tmp_path: Path) -> None:
+    with pytest.raises(StorageError, match="no journal found: expected a state directory"):
         journal_directory(tmp_path)
 
 
-def test_a_position_that_is_none_is_refused(state: Path) -> None:
+def test_invalid_position_is_rejected(state: Path) -> None:
     done = CliRunner().invoke(cli, ["journal", "dump", str(state), "--after", "x"])
     assert done.exit_code == 2
     assert "expected EPOCH/NUMBER" in done.output

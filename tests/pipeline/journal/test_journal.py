@@ -1,4 +1,6 @@
-"""What was accepted is delivered: over restarts, config changes, full disks and damage, within the bounds."""
+"""Accepted records are delivered across restarts, configuration changes, full disks and damage, within the
+limits.
+"""
 
 from __future__ import annotations
 
@@ -38,42 +40,42 @@ from tests.pipeline.journal.support import (
 
 
 def test_a_backlog_is_delivered_once_in_order_after_a_restart() -> None:
-    one = Bench(FaultyFileSystem())
-    cursor = one.cursor()
-    one.put(50)
+    first_run = Bench(FaultyFileSystem())
+    cursor = first_run.cursor()
+    first_run.put(50)
     cursor.acknowledge((1, 0), (1, 20))
-    one.journal.close()
-    two = again(one)
-    cursor = two.cursor()
+    first_run.journal.close()
+    second_run = again(first_run)
+    cursor = second_run.cursor()
     assert cursor.low == (1, 20)
-    records = two.backlog(cursor)
+    records = second_run.backlog(cursor)
     assert numbers(records) == up_to(1, 50, 21)
     assert all(item.batch.layout is LAYOUT for item in records)
     for item in records:
         cursor.acknowledge(item.after, item.position)
     assert cursor.low == (1, 50)
-    two.journal.close()
-    three = again(two)
-    assert three.backlog(three.cursor()) == []
-    assert three.recovery.messages == ()
+    second_run.journal.close()
+    third_run = again(second_run)
+    assert third_run.backlog(third_run.cursor()) == []
+    assert third_run.recovery.messages == ()
 
 
-def test_each_epoch_is_new_and_nothing_else_may_be_written_in_it() -> None:
-    one = Bench(FaultyFileSystem())
-    one.put(1)
-    one.journal.close()
-    two = again(one)
-    assert (one.journal.epoch, two.journal.epoch) == (1, 2)
-    assert two.journal.end(N) == (2, 0)
+def test_each_run_has_a_new_epoch_and_rejects_invalid_positions() -> None:
+    first_run = Bench(FaultyFileSystem())
+    first_run.put(1)
+    first_run.journal.close()
+    second_run = again(first_run)
+    assert (first_run.journal.epoch, second_run.journal.epoch) == (1, 2)
+    assert second_run.journal.end(N) == (2, 0)
     for epoch, seq in ((1, 2), (3, 1), (2, 0)):
         with pytest.raises(InvariantError):
-            two.journal.append(
+            second_run.journal.append(
                 Batch(layout=LAYOUT, values=(1, 2), received_ns=0, epoch=epoch, seq=seq), lane=N, stream="a"
             )
 
 
 @pytest.mark.parametrize("damage", ["gone", "zeros", "one slot", "junk"])
-def test_a_lost_epoch_file_never_brings_an_epoch_back(damage: str) -> None:
+def test_lost_epoch_file_never_causes_an_epoch_to_be_reused(damage: str) -> None:
     bench = Bench(FaultyFileSystem())
     for _ in range(4):
         bench.put(3)
@@ -96,7 +98,7 @@ def test_a_lost_epoch_file_never_brings_an_epoch_back(damage: str) -> None:
         assert "the log counts" in after.recovery.messages[0]
 
 
-def test_the_epoch_file_alone_keeps_epochs_apart_when_the_log_is_gone() -> None:
+def test_epoch_file_alone_prevents_epoch_reuse_when_the_log_is_lost() -> None:
     bench = again(again(Bench(FaultyFileSystem())))
     assert isinstance(bench.disk, FaultyFileSystem)
     bench.disk.entries = {HERE / "epoch": bench.disk.entries[HERE / "epoch"]}
@@ -104,41 +106,41 @@ def test_the_epoch_file_alone_keeps_epochs_apart_when_the_log_is_gone() -> None:
 
 
 def test_a_first_epoch_can_be_given_for_a_new_disk_only() -> None:
-    one = Bench(FaultyFileSystem(), first_epoch=1000)
-    assert one.journal.epoch == 1000
-    assert again(one, first_epoch=5000).journal.epoch == 1001
+    first_run = Bench(FaultyFileSystem(), first_epoch=1000)
+    assert first_run.journal.epoch == 1000
+    assert again(first_run, first_epoch=5000).journal.epoch == 1001
 
 
-def test_a_start_on_a_full_disk_still_gets_an_epoch_and_writes_once_there_is_room() -> None:
-    one = Bench(FaultyFileSystem())
-    one.cursor()
-    one.put(3)
-    one.journal.close()
-    assert isinstance(one.disk, FaultyFileSystem)
-    one.disk.room = 0
-    two = again(one)
-    cursor = two.cursor()
-    assert two.journal.epoch == 2
-    two.put(2)
-    assert two.journal.is_blocked()
-    assert two.journal.is_full
-    assert numbers(two.backlog(cursor)) == up_to(1, 3)
-    one.disk.room = None
-    assert two.journal.commit()
-    assert not two.journal.is_blocked()
-    assert numbers(two.backlog(cursor)) == up_to(1, 3) + up_to(2, 2)
+def test_start_on_a_full_disk_gets_an_epoch_and_writes_once_space_is_free() -> None:
+    first_run = Bench(FaultyFileSystem())
+    first_run.cursor()
+    first_run.put(3)
+    first_run.journal.close()
+    assert isinstance(first_run.disk, FaultyFileSystem)
+    first_run.disk.room = 0
+    second_run = again(first_run)
+    cursor = second_run.cursor()
+    assert second_run.journal.epoch == 2
+    second_run.put(2)
+    assert second_run.journal.is_blocked()
+    assert second_run.journal.is_full
+    assert numbers(second_run.backlog(cursor)) == up_to(1, 3)
+    first_run.disk.room = None
+    assert second_run.journal.commit()
+    assert not second_run.journal.is_blocked()
+    assert numbers(second_run.backlog(cursor)) == up_to(1, 3) + up_to(2, 2)
 
 
 def test_removed_points_drain_under_the_definition_they_were_recorded_with() -> None:
-    one = Bench(FaultyFileSystem(), config_version="v1")
-    one.cursor()
-    one.put(3)
-    one.journal.close()
+    first_run = Bench(FaultyFileSystem(), config_version="v1")
+    first_run.cursor()
+    first_run.put(3)
+    first_run.journal.close()
     changed = Layout(device="d", scan="fast", points=points(3), attributes={"site": "north"})
-    two = again(one, config_version="v2", layouts=(changed,))
-    cursor = two.cursor()
-    two.put(3, layout=changed)
-    records = two.backlog(cursor)
+    second_run = again(first_run, config_version="v2", layouts=(changed,))
+    cursor = second_run.cursor()
+    second_run.put(3, layout=changed)
+    records = second_run.backlog(cursor)
     assert numbers(records) == up_to(1, 3) + up_to(2, 3)
     old, new = records[0], records[-1]
     assert (old.config_version, new.config_version) == ("v1", "v2")
@@ -148,24 +150,24 @@ def test_removed_points_drain_under_the_definition_they_were_recorded_with() -> 
     assert (old.batch.layout.points, old.batch.layout.attributes) == (LAYOUT.points, {"site": "north"})
 
 
-def test_streams_are_kept_apart_and_the_chain_closes_over_the_others() -> None:
+def test_streams_are_separate_and_acknowledgements_span_other_streams() -> None:
     bench = Bench(FaultyFileSystem())
-    mine, both = bench.cursor("mine", streams="a"), bench.cursor("both", streams="ab")
+    cursor_a, cursor_ab = bench.cursor("mine", streams="a"), bench.cursor("both", streams="ab")
     for _ in range(30):
         bench.put(1, stream="a")
         bench.put(2, stream="b")
-    assert numbers(bench.backlog(mine)) == [(1, seq) for seq in range(1, 91, 3)]
-    assert numbers(bench.backlog(both)) == up_to(1, 90)
-    reader = bench.journal.reader(mine, mine.low)
+    assert numbers(bench.backlog(cursor_a)) == [(1, seq) for seq in range(1, 91, 3)]
+    assert numbers(bench.backlog(cursor_ab)) == up_to(1, 90)
+    reader = bench.journal.reader(cursor_a, cursor_a.low)
     for item in everything(reader):
         assert item.stream == "a"
-        mine.acknowledge(item.after, item.position)
-    mine.acknowledge(*reader.scanned())
-    assert mine.low == (1, 90)
+        cursor_a.acknowledge(item.after, item.position)
+    cursor_a.acknowledge(*reader.scanned())
+    assert cursor_a.low == (1, 90)
     assert len(everything(bench.journal.reader(N, (1, 45)))) == 45
 
 
-def test_lanes_are_apart() -> None:
+def test_lanes_are_separate() -> None:
     bench = Bench(FaultyFileSystem(), lanes=tuple(Priority))
     normal, alarm = bench.cursor(), bench.cursor(lane=Priority.ALARM)
     bench.put(2)
@@ -176,84 +178,84 @@ def test_lanes_are_apart() -> None:
 
 
 def test_damage_in_the_middle_is_counted_and_the_rest_delivered() -> None:
-    one = Bench(FaultyFileSystem())
-    one.cursor()
-    one.put(60)
-    one.journal.close()
-    assert isinstance(one.disk, FaultyFileSystem)
-    victim = sorted(path for path in one.disk.entries if path.suffix == ".log")[1]
-    content = one.disk.entries[victim].content
+    first_run = Bench(FaultyFileSystem())
+    first_run.cursor()
+    first_run.put(60)
+    first_run.journal.close()
+    assert isinstance(first_run.disk, FaultyFileSystem)
+    victim = sorted(path for path in first_run.disk.entries if path.suffix == ".log")[1]
+    content = first_run.disk.entries[victim].content
     content[len(content) // 2] ^= 0x10
-    two = again(one)
-    cursor = two.cursor()
-    got = numbers(two.backlog(cursor))
-    lost = [position for position in up_to(1, 60) if position not in got]
+    second_run = again(first_run)
+    cursor = second_run.cursor()
+    positions = numbers(second_run.backlog(cursor))
+    lost = [position for position in up_to(1, 60) if position not in positions]
     assert len(lost) == 1
-    stats = two.journal.stats()
+    stats = second_run.journal.stats()
     assert stats.quarantined_ranges == 1
     damage = stats.quarantined[0]
     assert damage.before is not None
     assert damage.after < lost[0] < damage.before
     assert str(victim.name) in str(damage)
-    numbers(two.backlog(cursor))
-    assert two.journal.stats().quarantined_ranges == 1  # counted once
+    numbers(second_run.backlog(cursor))
+    assert second_run.journal.stats().quarantined_ranges == 1  # counted once
 
 
 def test_records_whose_definition_is_damaged_are_quarantined_never_guessed() -> None:
-    one = Bench(FaultyFileSystem(), settings=JournalSettings())
-    one.cursor()
-    one.put(5)
-    one.journal.close()
-    assert isinstance(one.disk, FaultyFileSystem)
-    path = next(path for path in one.disk.entries if path.suffix == ".log")
-    content = one.disk.entries[path].content
+    first_run = Bench(FaultyFileSystem(), settings=JournalSettings())
+    first_run.cursor()
+    first_run.put(5)
+    first_run.journal.close()
+    assert isinstance(first_run.disk, FaultyFileSystem)
+    path = next(path for path in first_run.disk.entries if path.suffix == ".log")
+    content = first_run.disk.entries[path].content
     content[content.find(b"rpm")] ^= 1
-    two = again(one, settings=JournalSettings())
-    two.put(2)
-    assert numbers(two.backlog(two.cursor())) == [(2, 1), (2, 2)]
-    reasons = [str(damage) for damage in two.journal.stats().quarantined]
+    second_run = again(first_run, settings=JournalSettings())
+    second_run.put(2)
+    assert numbers(second_run.backlog(second_run.cursor())) == [(2, 1), (2, 2)]
+    reasons = [str(damage) for damage in second_run.journal.stats().quarantined]
     assert len(reasons) == 6
     assert sum("definition of its layout" in reason for reason in reasons) == 5
 
 
 def saves(disk: FaultyFileSystem) -> list[tuple[Inode, record.Entry]]:
-    """Every save of cursors in the only segment there is."""
+    """Return every cursor record in the only segment."""
     path = next(path for path in disk.entries if path.suffix == ".log")
     _, salt = parse_name(path.name) or (0, 0)
     inode = disk.entries[path]
-    found = record.entries(bytes(inode.content), HEADER_BYTES, salt, 0)
-    return [(inode, entry) for entry in found if entry.type == RecordType.CURSORS]
+    entries = record.entries(bytes(inode.content), HEADER_BYTES, salt, 0)
+    return [(inode, entry) for entry in entries if entry.type == RecordType.CURSORS]
 
 
 def test_a_new_cursor_whose_first_save_is_damaged_does_not_lose_its_start() -> None:
-    one = Bench(FaultyFileSystem(), settings=JournalSettings())
-    one.cursor("first")
-    one.put(5)
-    one.cursor("late")
-    one.put(5)
-    assert isinstance(one.disk, FaultyFileSystem)
-    inode, entry = saves(one.disk)[-1]
+    first_run = Bench(FaultyFileSystem(), settings=JournalSettings())
+    first_run.cursor("first")
+    first_run.put(5)
+    first_run.cursor("late")
+    first_run.put(5)
+    assert isinstance(first_run.disk, FaultyFileSystem)
+    inode, entry = saves(first_run.disk)[-1]
     inode.content[entry.end - 1] ^= 1
-    two = again(one, settings=JournalSettings())
-    assert set(up_to(1, 10, 6)) <= set(numbers(two.backlog(two.cursor("late"))))
+    second_run = again(first_run, settings=JournalSettings())
+    assert set(up_to(1, 10, 6)) <= set(numbers(second_run.backlog(second_run.cursor("late"))))
 
 
-def test_lost_cursors_mean_everything_again() -> None:
-    one = Bench(FaultyFileSystem(), settings=JournalSettings())
-    cursor = one.cursor()
-    one.put(5)
+def test_everything_is_redelivered_if_the_cursors_are_lost() -> None:
+    first_run = Bench(FaultyFileSystem(), settings=JournalSettings())
+    cursor = first_run.cursor()
+    first_run.put(5)
     cursor.acknowledge((1, 0), (1, 3))
-    one.journal.close()
-    assert isinstance(one.disk, FaultyFileSystem)
-    for inode, entry in saves(one.disk):
+    first_run.journal.close()
+    assert isinstance(first_run.disk, FaultyFileSystem)
+    for inode, entry in saves(first_run.disk):
         inode.content[entry.end - 1] ^= 1
-    two = again(one, settings=JournalSettings())
-    assert two.recovery.lanes[0].is_cursors_lost
-    assert "delivered again" in two.recovery.messages[-1]
-    assert numbers(two.backlog(two.cursor())) == up_to(1, 5)
+    second_run = again(first_run, settings=JournalSettings())
+    assert second_run.recovery.lanes[0].is_cursors_lost
+    assert "delivered again" in second_run.recovery.messages[-1]
+    assert numbers(second_run.backlog(second_run.cursor())) == up_to(1, 5)
 
 
-def test_a_failed_disk_refuses_and_says_why() -> None:
+def test_append_after_a_disk_failure_raises_with_the_reason() -> None:
     bench = Bench(FaultyFileSystem())
     bench.put(1)
     assert isinstance(bench.disk, FaultyFileSystem)
@@ -268,8 +270,8 @@ def test_a_failed_disk_refuses_and_says_why() -> None:
         bench.journal.close()
 
 
-def test_a_failure_is_told_once_to_the_owner() -> None:
-    disk, told = FaultyFileSystem(), []
+def test_failure_callback_is_called_once() -> None:
+    disk, failures = FaultyFileSystem(), []
     journal = Journal(
         HERE,
         filesystem=disk,
@@ -277,7 +279,7 @@ def test_a_failure_is_told_once_to_the_owner() -> None:
         config_version="v1",
         notify=lambda call: call(),
         clock=ToldClock(),
-        on_failure=told.append,
+        on_failure=failures.append,
         boot_id="boot-1",
         writing=Writing.CALLER,
     )
@@ -285,10 +287,10 @@ def test_a_failure_is_told_once_to_the_owner() -> None:
     disk.write_error = errno.EROFS
     assert not journal.commit()
     assert not journal.commit()
-    assert [type(failure) for failure in told] == [StorageError]
+    assert [type(failure) for failure in failures] == [StorageError]
 
 
-def test_a_start_that_fails_lets_go_of_the_lock(tmp_path: Path) -> None:
+def test_failed_start_releases_the_lock(tmp_path: Path) -> None:
     (tmp_path / "normal").write_text("not a directory")
     with pytest.raises(StorageError, match="cannot open"):
         Run(tmp_path, JournalSettings())
@@ -299,29 +301,29 @@ def test_a_start_that_fails_lets_go_of_the_lock(tmp_path: Path) -> None:
     run.journal.close()
 
 
-def test_a_buffer_smaller_than_a_few_marks_is_refused() -> None:
+def test_a_buffer_smaller_than_a_few_marks_is_rejected() -> None:
     with pytest.raises(ConfigError, match="expected at least 400"):
         Bench(FaultyFileSystem()).cursor(max_bytes=100)
 
 
-def test_a_large_backlog_opens_by_its_footers_and_its_last_segment() -> None:
-    one = Bench(FaultyFileSystem())
-    one.cursor()
-    one.put(3000)
-    one.journal.close()
-    disk = one.disk
+def test_opening_a_large_backlog_reads_only_footers_and_the_last_segment() -> None:
+    first_run = Bench(FaultyFileSystem())
+    first_run.cursor()
+    first_run.put(3000)
+    first_run.journal.close()
+    disk = first_run.disk
     assert isinstance(disk, FaultyFileSystem)
     files = len([path for path in disk.entries if path.suffix == ".log"])
     disk.reads = 0
-    two = again(one)
+    second_run = again(first_run)
     assert files >= 150
     assert disk.reads <= files + 10  # one for each footer
-    assert two.recovery.lanes[0].end == (1, 3000)
-    assert len(two.backlog(two.cursor())) == 3000
+    assert second_run.recovery.lanes[0].end == (1, 3000)
+    assert len(second_run.backlog(second_run.cursor())) == 3000
 
 
 class Run:
-    """A real journal with its thread, and a reader beside it."""
+    """A journal on the real file system, with its writer thread."""
 
     def __init__(self, directory: Path, settings: JournalSettings) -> None:
         self.journal = Journal(
@@ -342,16 +344,16 @@ class Run:
         )
 
 
-def test_a_reader_beside_the_writer_sees_every_committed_record_once_in_order(tmp_path: Path) -> None:
+def test_concurrent_reader_sees_every_committed_record_once_in_order(tmp_path: Path) -> None:
     run = Run(tmp_path, JournalSettings(segment_bytes=20_000, commit_interval_ms=1))
     cursor, count = run.cursor(), 5000
-    got: list[tuple[int, int]] = []
+    positions: list[tuple[int, int]] = []
 
     def follow() -> None:
         reader = run.journal.reader(cursor, cursor.low)
         limit = Limit(30)
-        while len(got) < count and not limit.passed():
-            got.extend(numbers(reader.read(3000)))
+        while len(positions) < count and not limit.passed():
+            positions.extend(numbers(reader.read(3000)))
         reader.close()
 
     thread = threading.Thread(target=follow)
@@ -360,7 +362,7 @@ def test_a_reader_beside_the_writer_sees_every_committed_record_once_in_order(tm
         batch = Batch(layout=LAYOUT, values=(seq, 1), received_ns=seq, epoch=1, seq=seq)
         run.journal.append(batch, lane=N, stream="a")
     thread.join()
-    assert got == up_to(1, count)
+    assert positions == up_to(1, count)
     cursor.acknowledge((1, 0), (1, count))
     run.journal.maintain()
     run.journal.close()
@@ -368,8 +370,8 @@ def test_a_reader_beside_the_writer_sees_every_committed_record_once_in_order(tm
 
 
 @pytest.mark.parametrize("together", [2, 7, 40, 100])
-def test_what_is_appended_together_stands_as_if_it_were_appended_alone(together: int) -> None:
-    """In segments as full, with the same marks, and readable each by itself."""
+def test_append_all_stores_the_same_as_separate_appends(together: int) -> None:
+    """The segments are equally full, have the same marks, and can each be read independently."""
     alone, several = Bench(FaultyFileSystem()), Bench(FaultyFileSystem())
     for bench in (alone, several):
         bench.cursor()
@@ -383,24 +385,24 @@ def test_what_is_appended_together_stands_as_if_it_were_appended_alone(together:
         several.journal.commit()
         assert receipt.is_committed()
     assert numbers(everything(several.journal.reader(N, (0, 0)))) == up_to(1, 200)
-    one, other = (
+    expected, other = (
         [(segment.after, segment.last, segment.size) for segment in bench.journal.segments(N)]
         for bench in (alone, several)
     )
-    assert len(one) > 3
-    assert one == other
+    assert len(expected) > 3
+    assert expected == other
 
 
-def test_a_closed_reader_goes_on_where_it_was() -> None:
+def test_closed_reader_resumes_at_its_position() -> None:
     bench = Bench(FaultyFileSystem())
     cursor = bench.cursor()
     bench.put(40)
-    reader, got = bench.journal.reader(cursor, cursor.low), []
+    reader, positions = bench.journal.reader(cursor, cursor.low), []
     while not reader.is_at_end:
-        got += numbers(reader.read(OVERHEAD_BYTES * 4))
+        positions += numbers(reader.read(OVERHEAD_BYTES * 4))
         reader.close()
-    assert got == up_to(1, 40)
+    assert positions == up_to(1, 40)
 
 
-def test_small_settings_are_what_these_tests_think_they_are() -> None:
+def test_small_settings_have_the_assumed_mark_size() -> None:
     assert SMALL.mark_bytes == 100

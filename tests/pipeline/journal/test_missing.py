@@ -1,4 +1,4 @@
-"""A file of the journal that is gone, cut short or an older copy is missed at the next start."""
+"""A journal file that is missing, truncated or replaced with an older copy is detected at the next start."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ STREAMS = "ab"
 
 
 def fill(disk: FaultyFileSystem, *, count: int = 60, is_closed: bool = True) -> Bench:
-    """Records of two streams by turns, in several segments; `a` has a cursor, and nobody takes anything."""
+    """Write alternating records of two streams over several segments.
+
+    Stream `a` has a cursor that acknowledges nothing.
+    """
     bench = Bench(disk)
     bench.cursor("c", streams="a")
     for number in range(count):
@@ -42,12 +45,12 @@ def segments(disk: FaultyFileSystem) -> Files:
 
 def reopened(disk: FaultyFileSystem) -> tuple[Bench, list[Missing]]:
     bench = Bench(disk)
-    return bench, [one for lane in bench.recovery.lanes for one in lane.missing]
+    return bench, [entry for lane in bench.recovery.lanes for entry in lane.missing]
 
 
-def remove(*places: int) -> Callable[[FaultyFileSystem], None]:
+def remove(*indexes: int) -> Callable[[FaultyFileSystem], None]:
     def harm(disk: FaultyFileSystem) -> None:
-        for path in [segments(disk)[place] for place in places]:
+        for path in [segments(disk)[index] for index in indexes]:
             del disk.entries[path]
 
     return harm
@@ -57,9 +60,9 @@ def remove_all(disk: FaultyFileSystem) -> None:
     remove(*range(len(segments(disk))))(disk)
 
 
-def cut(place: int) -> Callable[[FaultyFileSystem], None]:
+def cut(index: int) -> Callable[[FaultyFileSystem], None]:
     def harm(disk: FaultyFileSystem) -> None:
-        inode = disk.entries[segments(disk)[place]]
+        inode = disk.entries[segments(disk)[index]]
         inode.content = inode.content[: len(inode.content) // 2]
 
     return harm
@@ -70,31 +73,36 @@ def cut(place: int) -> Callable[[FaultyFileSystem], None]:
     "harm",
     [remove(0), remove(1), remove(-1), remove(0, -1), remove(1, 2), remove_all, cut(0), cut(1), cut(-1)],
 )
-def test_what_is_gone_is_said_and_counted(harm: Callable[[FaultyFileSystem], None], is_closed: bool) -> None:
+def test_missing_records_are_reported_and_counted(
+    harm: Callable[[FaultyFileSystem], None], is_closed: bool
+) -> None:
     disk = FaultyFileSystem()
     before = fill(disk, is_closed=is_closed)
     assert len(segments(disk)) >= 4
     harm(disk)
     bench, missing = reopened(disk)
     left = numbers(bench.backlog(cursor := bench.cursor("c", streams="a")))
-    gone = {(1, seq) for seq in range(1, before.seq + 1, 2)} - set(left)
-    assert gone
-    assert sum((one.records or {}).get("a", 0) for one in missing) == len(gone)
-    whole = [one for one in missing if one.reason == "the file is gone"]
-    assert all(one.values == {stream: 2 * count for stream, count in one.records.items()} for one in whole)
-    assert all(any(one.after < position <= one.upto for one in missing) for position in gone)
-    assert cursor.dropped == len(gone)
-    assert bench.journal.missing_records >= len(gone)
-    told = [line for line in bench.recovery.messages if "missing" in line]
-    assert len(told) == len(missing)
-    assert all(one.name in line for one, line in zip(missing, told, strict=True))
+    lost = {(1, seq) for seq in range(1, before.seq + 1, 2)} - set(left)
+    assert lost
+    assert sum((entry.records or {}).get("a", 0) for entry in missing) == len(lost)
+    missing_files = [entry for entry in missing if entry.reason == "the file is gone"]
+    assert all(
+        entry.values == {stream: 2 * count for stream, count in entry.records.items()}
+        for entry in missing_files
+    )
+    assert all(any(entry.after < position <= entry.upto for entry in missing) for position in lost)
+    assert cursor.dropped == len(lost)
+    assert bench.journal.missing_records >= len(lost)
+    messages = [line for line in bench.recovery.messages if "missing" in line]
+    assert len(messages) == len(missing)
+    assert all(entry.name in line for entry, line in zip(missing, messages, strict=True))
     bench.put(40)
     bench.journal.close()
-    again, missing = reopened(disk)
-    assert not missing  # it is told once
-    cursor = again.cursor("c", streams="a")
-    assert cursor.dropped == len(gone)
-    assert len(again.backlog(cursor)) == len(left) + 40
+    restarted, missing = reopened(disk)
+    assert not missing  # it is reported only once
+    cursor = restarted.cursor("c", streams="a")
+    assert cursor.dropped == len(lost)
+    assert len(restarted.backlog(cursor)) == len(left) + 40
 
 
 def test_an_older_copy_of_all_files_of_a_lane_is_noticed() -> None:
@@ -109,13 +117,13 @@ def test_an_older_copy_of_all_files_of_a_lane_is_noticed() -> None:
     for path, content in copy.items():
         disk.entries[path] = Inode(content)
     after, missing = reopened(disk)
-    assert sum(one.count_of("a") for one in missing) == 50
+    assert sum(entry.count_of("a") for entry in missing) == 50
     cursor = after.cursor("c", streams="a")
     assert len(after.backlog(cursor)) == 5
     assert cursor.dropped == 50
 
 
-def test_what_everybody_has_is_missed_in_the_history_only() -> None:
+def test_missing_file_with_only_delivered_records_counts_as_no_drop() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
     bench.journal._lanes[N].keeps_history = True
@@ -125,12 +133,12 @@ def test_what_everybody_has_is_missed_in_the_history_only() -> None:
     bench.journal.close()
     remove(1)(disk)
     after, missing = reopened(disk)
-    assert [one.reason for one in missing] == ["the file is gone"]
+    assert [entry.reason for entry in missing] == ["the file is gone"]
     assert after.cursor("c", streams="a").dropped == 0
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_what_was_deleted_on_purpose_is_not_missed(seed: int) -> None:
+def test_deliberately_deleted_segments_are_not_reported_as_missing(seed: int) -> None:
     disk, chance = FaultyFileSystem(seed), random.Random(seed)
     last = (0, 0)
     for _ in range(5):
@@ -151,16 +159,16 @@ def test_what_was_deleted_on_purpose_is_not_missed(seed: int) -> None:
 def test_a_run_of_an_older_version_in_between_raises_no_alarm() -> None:
     disk = FaultyFileSystem()
     fill(disk)
-    kept = {path: inode for path, inode in disk.entries.items() if path.name.startswith("normal.")}
+    inventory = {path: inode for path, inode in disk.entries.items() if path.name.startswith("normal.")}
     older = Bench(disk)
     cursor = older.cursor("c", streams="a")
     cursor.acknowledge((1, 0), (1, 60))
     older.journal.maintain()
     older.journal.close()
-    contents = {path: bytes(inode.content) for path, inode in kept.items()}
+    contents = {path: bytes(inode.content) for path, inode in inventory.items()}
     fresh = FaultyFileSystem()
     fill(fresh)
-    for path in contents:  # as the older version leaves them: what the run before said
+    for path in contents:  # an older version leaves the inventory of the previous run unchanged
         disk.entries[path] = fresh.entries[path]
     _, missing = reopened(disk)
     assert not missing
@@ -180,7 +188,7 @@ def test_without_an_inventory_a_gap_between_two_files_is_noticed_once() -> None:
     assert not reopened(disk)[1]
 
 
-def test_a_disk_without_room_deletes_and_raises_no_alarm_later() -> None:
+def test_deletion_on_a_full_disk_raises_no_alarm_later() -> None:
     disk = FaultyFileSystem()
     bench = fill(disk, is_closed=False)
     for path in [path for path in disk.entries if path.suffix == ".first"]:
@@ -195,15 +203,15 @@ def test_a_disk_without_room_deletes_and_raises_no_alarm_later() -> None:
     assert not missing
 
 
-def test_an_inspection_says_what_is_missing() -> None:
+def test_inspection_reports_missing_files() -> None:
     disk = FaultyFileSystem()
     fill(disk)
     remove(1)(disk)
     view = next(view for view in look(HERE, disk) if view.priority is Priority.NORMAL)
-    assert [one.reason for one in view.missing] == ["the file is gone"]
+    assert [entry.reason for entry in view.missing] == ["the file is gone"]
 
 
-def test_history_does_not_draw_across_a_missing_file() -> None:
+def test_history_reports_a_gap_for_a_missing_file() -> None:
     disk = FaultyFileSystem()
     before = Bench(disk)
     before.journal._lanes[N].keeps_history = True
@@ -213,8 +221,8 @@ def test_history_does_not_draw_across_a_missing_file() -> None:
     before.journal.close()
     remove(1)(disk)
     bench = Bench(disk)
-    question = Question(wanted=lambda device, tag: tag == "t0", from_ns=0, to_ns=1 << 62)
-    pages = bench.journal.historian().ask(question, RunningEpoch(before.clock.now_wall_ns, 2))
+    query = Question(wanted=lambda device, tag: tag == "t0", from_ns=0, to_ns=1 << 62)
+    pages = bench.journal.historian().ask(query, RunningEpoch(before.clock.now_wall_ns, 2))
     try:
         while True:
             next(pages)

@@ -1,7 +1,7 @@
-"""A journal that version 0.1's code wrote, before compression: what it accepted is delivered after an update.
+"""Records in a journal written by version 0.1, before compression existed, are delivered after an update.
 
-`format1/`: two lanes, 35 records of stream `a` in two segments (positions 1 to 4 and 8 to 9 acknowledged by
-cursor `a`) and 3 of `b`; written by the code of the first format itself and closed.
+`format1/` has two lanes: 35 records of stream `a` in two segments (cursor `a` has acknowledged positions 1 to
+4 and 8 to 9) and 3 records of `b`. It was written and closed by the original format 1 code.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def update() -> Bench:
     return Bench(RealFileSystem(), lanes=(Priority.ALARM, N, Priority.SPILLED))
 
 
-def test_a_journal_of_the_first_format_is_delivered_where_it_was_left(older: Path) -> None:
+def test_format_1_journal_resumes_delivery_at_its_cursors(older: Path) -> None:
     before = {path: path.read_bytes() for path in older.rglob("*.log")}
     bench = update()
     assert bench.recovery.epoch == 2
@@ -44,28 +44,28 @@ def test_a_journal_of_the_first_format_is_delivered_where_it_was_left(older: Pat
     assert numbers(bench.backlog(alarms)) == [(1, 31), (1, 32), (1, 33)]
     bench.journal.close()
     assert all(path.read_bytes().startswith(content) for path, content in before.items())
-    again = update()
-    assert len(again.backlog(again.cursor("a", streams="a"))) == len(WAITING) + 40
+    restarted = update()
+    assert len(restarted.backlog(restarted.cursor("a", streams="a"))) == len(WAITING) + 40
 
 
-def test_a_journal_of_the_first_format_that_was_killed_is_cut_and_goes_on(older: Path) -> None:
+def test_torn_format_1_journal_is_truncated_and_continues(older: Path) -> None:
     last = max((older / "normal").iterdir())
-    last.write_bytes(last.read_bytes()[:-7])  # the last save of cursors, half written
+    last.write_bytes(last.read_bytes()[:-7])  # the last cursor record is half written
     bench = update()
     assert len(bench.recovery.messages) == 1
     cursor = bench.cursor("a", streams="a")
     assert {(1, n) for n in WAITING} <= set(numbers(bench.backlog(cursor)))
 
 
-def test_segments_of_the_first_format_can_be_made_thinner(older: Path) -> None:
+def test_format_1_segments_can_be_thinned(older: Path) -> None:
     bench = update()
     cursor = bench.cursor("a", streams="a", full=OverflowPolicy.THIN, max_bytes=4000)
-    for _ in range(6):  # never so much at once that the oldest have to be dropped
+    for _ in range(6):  # small steps, so that the oldest records need not be dropped
         bench.put(2)
         bench.clock.now_ns += SECOND_NS
         bench.journal.maintain()
         bench.journal.commit()
-    gone = len(WAITING) + 12 - len(numbers(bench.backlog(cursor)))
-    assert cursor.thinned == 2 * gone > 0
+    removed = len(WAITING) + 12 - len(numbers(bench.backlog(cursor)))
+    assert cursor.thinned == 2 * removed > 0
     assert cursor.dropped == 0
     assert bench.journal.stats().quarantined_ranges == 0

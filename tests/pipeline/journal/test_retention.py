@@ -1,4 +1,6 @@
-"""History is kept as long and as much as asked, by running time, and always gives way to what is not sent."""
+"""History is retained up to its configured age (in running time) and size, and always yields space to unsent
+data.
+"""
 
 from __future__ import annotations
 
@@ -25,15 +27,16 @@ class Keeping(Bench):
     def __init__(self, disk: FaultyFileSystem, *, keep_ns: int, max_bytes: int, **more: object) -> None:
         real = Journal.__init__
 
-        def init(journal: Journal, *args: object, **words: object) -> None:
-            real(journal, *args, history_keep_ns=keep_ns, history_max_bytes=max_bytes, **words)  # type: ignore[arg-type]  # passed on
+        def init(journal: Journal, *args: object, **kwargs: object) -> None:
+            # passed on
+            real(journal, *args, history_keep_ns=keep_ns, history_max_bytes=max_bytes, **kwargs)  # type: ignore[arg-type]
 
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(Journal, "__init__", init)
             super().__init__(disk, settings=SETTINGS, **more)  # type: ignore[arg-type]  # passed on
 
     def live(self, seconds: int) -> None:
-        """Put one record a second, deliver it, care for the journal."""
+        """Each second, put one record, deliver it and run the journal's maintenance."""
         for _ in range(seconds):
             self.clock.now_ns += SECOND_NS
             self.clock.now_wall_ns += SECOND_NS
@@ -48,9 +51,9 @@ class Keeping(Bench):
 
     @property
     def history(self) -> RetentionStats:
-        found = self.journal.stats().history
-        assert found is not None
-        return found
+        stats = self.journal.stats().history
+        assert stats is not None
+        return stats
 
     def oldest(self) -> int:
         return numbers(everything(self.journal.reader(N, (0, 0))))[0][1]
@@ -60,19 +63,20 @@ def on_disk(disk: FaultyFileSystem) -> int:
     return sum(len(inode.content) for path, inode in disk.entries.items() if path.suffix == ".log")
 
 
-def test_what_was_delivered_stays_until_it_is_too_old() -> None:
+def test_delivered_records_are_retained_until_they_are_too_old() -> None:
     bench = Keeping(FaultyFileSystem(), keep_ns=100 * SECOND_NS, max_bytes=1 << 30)
     bench.cursor()
     bench.live(90)
     assert bench.oldest() == 1
     bench.live(300)
     oldest = bench.oldest()
-    assert 390 - 100 - 20 <= oldest <= 390 - 100  # segments of some seconds go as a whole, never too early
+    # segments span several seconds and are deleted whole, never too early
+    assert 390 - 100 - 20 <= oldest <= 390 - 100
     assert bench.history.deleted_segments > 5
     assert bench.history.gave_way_segments == 0
 
 
-def test_a_segment_that_does_not_say_its_age_keeps_no_others() -> None:
+def test_segment_of_unknown_age_does_not_block_deletion_of_others() -> None:
     bench = Keeping(FaultyFileSystem(), keep_ns=100 * SECOND_NS, max_bytes=1 << 30)
     bench.live(90)
     bench.journal._lanes[N].log.segments()[1].note = b""
@@ -80,7 +84,7 @@ def test_a_segment_that_does_not_say_its_age_keeps_no_others() -> None:
     assert bench.oldest() >= 390 - 100 - 20
 
 
-def test_steps_of_the_clock_and_time_switched_off_delete_nothing() -> None:
+def test_clock_steps_and_downtime_delete_nothing() -> None:
     disk = FaultyFileSystem()
     bench = Keeping(disk, keep_ns=1000 * SECOND_NS, max_bytes=1 << 30)
     bench.live(50)
@@ -89,17 +93,19 @@ def test_steps_of_the_clock_and_time_switched_off_delete_nothing() -> None:
         bench.live(5)
     assert bench.oldest() == 1
     bench.journal.close()
-    bench.clock.now_wall_ns += 4000 * DAY_NS  # years in a drawer
+    bench.clock.now_wall_ns += 4000 * DAY_NS  # switched off for years
     bench.clock.now_ns = SECOND_NS
-    again = Keeping(disk, keep_ns=1000 * SECOND_NS, max_bytes=1 << 30, clock=bench.clock, boot_id="boot-2")
-    again.live(50)
-    assert again.oldest() == 1
-    again.live(1000)
-    assert again.oldest() > 1
+    restarted = Keeping(
+        disk, keep_ns=1000 * SECOND_NS, max_bytes=1 << 30, clock=bench.clock, boot_id="boot-2"
+    )
+    restarted.live(50)
+    assert restarted.oldest() == 1
+    restarted.live(1000)
+    assert restarted.oldest() > 1
 
 
 @reaches("gateway.config.journal.HistorySection.max_bytes")
-def test_the_journal_takes_no_more_than_was_given_to_it() -> None:
+def test_history_stays_within_max_bytes() -> None:
     disk = FaultyFileSystem()
     bench = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=20_000)
     bench.cursor()
@@ -112,13 +118,13 @@ def test_the_journal_takes_no_more_than_was_given_to_it() -> None:
     assert bench.history.oldest_ns is not None
 
 
-def test_a_backlog_that_needs_the_room_takes_it_and_loses_nothing() -> None:
+def test_backlog_displaces_history_and_loses_nothing() -> None:
     disk = FaultyFileSystem()
     bench = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=20_000)
     cursor = bench.cursor()
     bench.live(100)
     low = cursor.low
-    for _ in range(400):  # the uplink is away
+    for _ in range(400):  # the uplink is offline
         bench.put()
         bench.care()
     assert on_disk(disk) > 30_000
@@ -128,16 +134,16 @@ def test_a_backlog_that_needs_the_room_takes_it_and_loses_nothing() -> None:
     assert bench.history.kept_bytes == 0
 
 
-def test_a_full_disk_takes_history_first_and_says_so(caplog: pytest.LogCaptureFixture) -> None:
+def test_low_disk_space_deletes_history_first_and_logs_it(caplog: pytest.LogCaptureFixture) -> None:
     disk = FaultyFileSystem()
     bench = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
     cursor = bench.cursor()
     disk.room = 60_000
     bench.live(300)
     low = cursor.low
-    for _ in range(400):  # away; there is no room for this beside the history
+    for _ in range(400):  # offline; the disk cannot hold both this backlog and the history
         bench.put()
-        assert not bench.journal.is_full  # it gave way before it came to that
+        assert not bench.journal.is_full  # history was deleted before the disk filled up
         bench.care()
     assert bench.history.gave_way_segments > 0
     assert bench.history.gave_way_bytes > 0
@@ -147,15 +153,15 @@ def test_a_full_disk_takes_history_first_and_says_so(caplog: pytest.LogCaptureFi
 
 
 @pytest.mark.parametrize("is_told", [True, False])
-def test_a_disk_that_is_full_at_once_gets_room_from_history(
+def test_suddenly_full_disk_gets_space_by_deleting_history(
     is_told: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     disk = FaultyFileSystem()
-    if not is_told:  # a quota, say: there is room, and not for us
+    if not is_told:  # for example a quota: free space is reported but cannot be used
         monkeypatch.setattr(disk, "free_bytes", lambda _directory: 1 << 40)
     bench = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
     bench.live(300)
-    disk.room = 0  # somebody else wrote
+    disk.room = 0  # another process filled the disk
     bench.put()
     assert bench.journal.is_full
     bench.care()
@@ -164,30 +170,32 @@ def test_a_disk_that_is_full_at_once_gets_room_from_history(
     assert bench.history.gave_way_segments > 0
 
 
-def test_thinning_a_backlog_leaves_history_that_was_delivered_and_tells_what_it_took() -> None:
+def test_thinning_spares_delivered_history_and_counts_removed_values() -> None:
     disk = FaultyFileSystem()
     bench = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
     cursor = bench.cursor(full=OverflowPolicy.THIN, max_bytes=20_000)
     bench.live(200)
     assert cursor.low == (1, 200)
-    for _ in range(600):  # the uplink is away
+    for _ in range(600):  # the uplink is offline
         bench.clock.now_ns += SECOND_NS
         bench.clock.now_wall_ns += SECOND_NS
         bench.put()
         bench.care()
     left = everything(bench.journal.reader(N, (0, 0)))
-    assert numbers([one for one in left if one.position <= (1, 200)]) == [(1, seq) for seq in range(1, 201)]
+    assert numbers([record for record in left if record.position <= (1, 200)]) == [
+        (1, seq) for seq in range(1, 201)
+    ]
     assert len(left) < 700
     pages = bench.journal.historian().ask(
         Question(wanted=lambda _, tag: tag == "t0", from_ns=0, to_ns=1 << 62, limit=10_000),
         RunningEpoch(bench.clock.wall_ns(), bench.journal.epoch),
     )
     rows = [row for row in drive(pages).rows if isinstance(row, Sample)]
-    assert [row.value for row in rows] == [one.batch.values[0] for one in left]
-    assert sum(1 + row.missing for row in rows) == 800  # each value is there, or counted
+    assert [row.value for row in rows] == [record.batch.values[0] for record in left]
+    assert sum(1 + row.missing for row in rows) == 800  # each value is present or counted
 
 
-def test_without_retention_segments_go_as_soon_as_they_were_delivered() -> None:
+def test_without_retention_segments_are_deleted_once_delivered() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk, settings=SETTINGS)
     cursor = bench.cursor()
@@ -209,16 +217,16 @@ def test_a_start_with_a_long_history_reads_no_sealed_segment() -> None:
     files = sum(path.suffix == ".log" for path in disk.entries)
     assert files > 100
     disk.reads = disk.bytes_read = 0
-    again = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30, clock=bench.clock)
-    again.cursor()
+    restarted = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30, clock=bench.clock)
+    restarted.cursor()
     assert disk.reads <= files + 10  # one for each footer
     disk.reads = 0
-    again.live(1)
+    restarted.live(1)
     assert disk.reads == 0  # and none before the first live value
-    assert again.oldest() == 1
+    assert restarted.oldest() == 1
 
 
-def test_months_of_history_keep_no_memory_for_each_minute() -> None:
+def test_memory_does_not_grow_with_the_length_of_history() -> None:
     bench = Keeping(FaultyFileSystem(), keep_ns=365 * DAY_NS, max_bytes=1 << 30)
     bench.cursor()
     bench.live(500)

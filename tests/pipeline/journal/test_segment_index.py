@@ -1,4 +1,4 @@
-"""A reader in the middle of a segment starts there, whoever wrote the segment and whatever is damaged."""
+"""A reader can seek into the middle of a segment, whichever run wrote it and even if it is damaged."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def _small_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def written(*, runs: int = 2, records: int = 3000) -> tuple[Bench, FaultyFileSystem]:
-    """Some segments, of two runs; the last one is being written."""
+    """Write several segments over `runs` runs. The last segment is still active."""
     disk = FaultyFileSystem()
     bench = Bench(disk, settings=BIG)
     for _ in range(runs - 1):
@@ -37,7 +37,7 @@ def written(*, runs: int = 2, records: int = 3000) -> tuple[Bench, FaultyFileSys
 
 
 @pytest.mark.parametrize("where", [(1, 500), (1, 2999), (2, 0), (2, 1), (2, 1500), (2, 2999)])
-def test_a_reader_from_anywhere_reads_the_same_as_from_the_start(where: tuple[int, int]) -> None:
+def test_reader_from_any_position_reads_the_same_as_from_the_start(where: tuple[int, int]) -> None:
     bench, disk = written()
     bench.journal._lanes[N].keeps_history = True
     every = numbers(everything(bench.journal.reader(N, (0, 0))))
@@ -50,48 +50,49 @@ def test_a_reader_from_anywhere_reads_the_same_as_from_the_start(where: tuple[in
     assert {record.stream for record in first} == {"a"}
 
 
-def test_a_segment_that_does_not_say_is_read_from_its_start(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_segment_without_an_index_is_read_from_its_start(monkeypatch: pytest.MonkeyPatch) -> None:
     bench, _ = written()
     monkeypatch.setattr(bench.journal._lanes[N].places, "of", lambda _segment: None)
     assert numbers(everything(bench.journal.reader(N, (2, 1500)))) == [(2, seq) for seq in range(1501, 3001)]
 
 
-def test_damage_at_the_place_where_it_would_start_costs_only_that_record() -> None:
+def test_damage_at_the_seek_position_loses_only_that_record() -> None:
     bench, disk = written(runs=1)
     lane = bench.journal._lanes[N]
     segment = lane.log.segments()[0]
-    found = lane.places.of(segment)
-    assert found is not None
-    chunk = found.chunks[5]
+    index = lane.places.of(segment)
+    assert index is not None
+    chunk = index.chunks[5]
     disk.entries[segment.path].content[chunk.offset + 50] ^= 1
-    got = numbers(everything(bench.journal.reader(N, chunk.after)))
+    positions = numbers(everything(bench.journal.reader(N, chunk.after)))
     lost = (1, chunk.after[1] + 1)
-    assert got == [(1, seq) for seq in range(chunk.after[1] + 2, 3001)]
+    assert positions == [(1, seq) for seq in range(chunk.after[1] + 2, 3001)]
     [damage] = bench.journal.stats().quarantined
     assert damage.after < lost
     assert damage.before == (1, lost[1] + 1)
 
 
-def test_every_value_lies_in_the_times_of_its_chunk() -> None:
+def test_every_value_lies_in_the_time_range_of_its_chunk() -> None:
     bench, _ = written()
     lane = bench.journal._lanes[N]
     for segment in lane.log.segments():
-        found = lane.places.of(segment)
-        assert found is not None
-        assert len(found.chunks) >= segment.size // 8192
-        for chunk in found.chunks:
+        index = lane.places.of(segment)
+        assert index is not None
+        assert len(index.chunks) >= segment.size // 8192
+        for chunk in index.chunks:
             assert chunk.low_ns <= bench.clock.wall_ns() <= chunk.high_ns
-    runs = [run.epoch for segment in lane.log.segments() for run in lane.places.of(segment).runs]  # type: ignore[union-attr]  # seen above
+    # seen above
+    runs = [run.epoch for segment in lane.log.segments() for run in lane.places.of(segment).runs]  # type: ignore[union-attr]
     assert sorted(set(runs)) == [1, 2]
 
 
-def test_times_of_a_batch_are_those_of_its_values() -> None:
+def test_time_range_of_a_batch_is_that_of_its_values() -> None:
     batch = Batch(layout=LAYOUT, values=(1, 2), received_ns=9 * SECOND_NS)
     assert value_times(batch.source_time_ns, 0, 9) == (9, 9)
     assert value_times(5, 0, 9) == (5, 5)
     assert value_times((5, None), 0, 9) == (5, 9)
     assert value_times((), 0, 9) == (9, 9)
-    assert value_times(5, 1 << 7, 9) == ANY_TIME  # what is dated later
+    assert value_times(5, 1 << 7, 9) == ANY_TIME  # the time is corrected later
 
 
 QUALITIES = st.sampled_from(
@@ -108,27 +109,27 @@ TIMES = st.none() | st.integers(1, 10**6)
     ),
     is_alike=st.booleans(),
 )
-def test_batches_that_come_together_are_placed_as_if_each_came_alone(
+def test_batches_added_together_are_indexed_as_if_added_separately(
     batches: list[tuple[int, int, int | None, int]], is_alike: bool
 ) -> None:
-    if is_alike:  # as scans are
+    if is_alike:  # like scans
         batches = [(*times, None, batches[0][3]) for *times, _, _ in batches]
     alone, together = SegmentIndexBuilder(), SegmentIndexBuilder()
-    made = [
+    built = [
         Batch(
             layout=LAYOUT, values=(1,), received_ns=received_ns, monotonic_ns=monotonic_ns, epoch=3, seq=seq,
             source_time_ns=source, time_quality=quality,
         )
         for seq, (received_ns, monotonic_ns, source, quality) in enumerate(batches, 1)
     ]  # fmt: skip
-    for one in made:
-        span, doubt = times_and_doubt(
-            one.source_time_ns, one.time_quality, one.received_ns, one.monotonic_ns, 3
+    for batch in built:
+        span, uncertain = times_and_doubt(
+            batch.source_time_ns, batch.time_quality, batch.received_ns, batch.monotonic_ns, 3
         )
-        alone.add_batch(100, (3, 0), span, 3, one.received_ns, doubt)
-    together.add_batches(100, (3, 0), made[:1])
-    if made[1:]:
-        together.add_batches(100, (3, 0), made[1:])
+        alone.add_batch(100, (3, 0), span, 3, batch.received_ns, uncertain)
+    together.add_batches(100, (3, 0), built[:1])
+    if built[1:]:
+        together.add_batches(100, (3, 0), built[1:])
     assert together.build() == alone.build()
 
 
@@ -138,19 +139,19 @@ def test_batches_that_come_together_are_placed_as_if_each_came_alone(
     monotonic_ns=st.sampled_from([0, 50]),
     is_anchored=st.booleans(),
 )
-def test_wherever_a_doubtful_value_is_dated_its_chunk_says_so(
+def test_chunk_range_covers_the_corrected_time_of_an_uncertain_value(
     rows: list[tuple[int | None, int]], is_each: bool, monotonic_ns: int, is_anchored: bool
 ) -> None:
-    """One batch as `Boots.date` leaves it."""
-    sources, qualities = tuple([time for time, _ in rows]), tuple([one for _, one in rows])
+    """Check one batch after `Boots.date` has corrected it."""
+    sources, qualities = tuple([time for time, _ in rows]), tuple([flags for _, flags in rows])
     source, quality = (sources, qualities) if is_each else (sources[0], qualities[0])
     batch = Batch(
         layout=LAYOUT, values=(1,) * len(rows), received_ns=7000, monotonic_ns=monotonic_ns, epoch=3,
         source_time_ns=source, time_quality=quality,
     )  # fmt: skip
-    span, doubt = times_and_doubt(source, quality, 7000, monotonic_ns, 3)
+    span, uncertain = times_and_doubt(source, quality, 7000, monotonic_ns, 3)
     builder = SegmentIndexBuilder()
-    builder.add_batch(0, (3, 0), span, 3, 7000, doubt)
+    builder.add_batch(0, (3, 0), span, 3, 7000, uncertain)
     boots = Boots()
     boots.begin("b", 3)
     if is_anchored:

@@ -71,7 +71,7 @@ def test_time_that_the_clock_skipped_is_not_good_on_any_page(monkeypatch: pytest
     assert [span.good for span in spans(past, start_ns, 1, limit=2)] == [1] * 2 + [0] * 8
 
 
-def test_stored_events_behind_the_current_value_fill_the_gap() -> None:
+def test_buffered_events_that_arrive_late_fill_the_gap() -> None:
     past = Past()
     start_ns = past.clock.wall_ns()
     past.put(FAN, (0.0,))
@@ -99,12 +99,14 @@ def test_stored_events_behind_the_current_value_fill_the_gap() -> None:
 
 
 @pytest.mark.parametrize("name", ["share", "hours", "starts"])
-def test_a_function_of_switches_is_rejected_for_a_number(name: str) -> None:
+def test_a_boolean_function_is_rejected_for_a_number(name: str) -> None:
     past = Past()
     start_ns = past.clock.wall_ns()
     past.put(FAN, (25.0,))
     past.wait(S)
-    with pytest.raises(HistoryError, match=f"found {name} of fan/t0, which is float, expected what is true"):
+    with pytest.raises(
+        HistoryError, match=f"found {name} of fan/t0, which is float, expected a boolean point"
+    ):
         spans(past, start_ns, 1, functions=(FunctionCall(name),))
 
 

@@ -1,4 +1,4 @@
-"""`full: thin`: the whole outage stays covered, evenly, and what is missing is counted where it is."""
+"""`full: thin` keeps the whole outage evenly covered, and counts removed values at each gap."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ def open_thin(disk: FaultyFileSystem, settings: object = PLAIN) -> tuple[Bench, 
 
 
 def missing(record: Record, column: int) -> int:
-    told = record.batch.missing
+    counts = record.batch.missing
     columns = record.batch.columns
     if columns is not None:
         if column not in columns:
             return 0
-        return told[columns.index(column)] if isinstance(told, tuple) else told
-    return told[column] if isinstance(told, tuple) else told
+        return counts[columns.index(column)] if isinstance(counts, tuple) else counts
+    return counts[column] if isinstance(counts, tuple) else counts
 
 
 def run(bench: Bench, count: int, *, stream: str = "a") -> None:
@@ -46,7 +46,7 @@ def run(bench: Bench, count: int, *, stream: str = "a") -> None:
 
 
 def live(bench: Bench, count: int) -> None:
-    """As `run`, with a second between."""
+    """Like `run`, but with one second and the journal's maintenance between records."""
     for _ in range(count):
         bench.put(1)
         bench.clock.now_ns += SECOND_NS
@@ -55,7 +55,7 @@ def live(bench: Bench, count: int) -> None:
 
 
 @BOTH
-def test_the_outage_is_covered_evenly_and_each_gap_says_how_many(settings: object) -> None:
+def test_outage_is_covered_evenly_and_each_gap_has_a_count(settings: object) -> None:
     bench, cursor = open_thin(FaultyFileSystem(), settings)
     run(bench, 6000)
     records = bench.backlog(cursor)
@@ -68,30 +68,31 @@ def test_the_outage_is_covered_evenly_and_each_gap_says_how_many(settings: objec
         assert missing(record, 0) == missing(record, 1) == seq - before - 1, seq
         before = seq
     stats = bench.journal.stats().lanes[0]
-    assert stats.size_bytes <= BOUND + settings.segment_bytes  # type: ignore[attr-defined]  # a parameter of pytest
+    # a parameter of pytest
+    assert stats.size_bytes <= BOUND + settings.segment_bytes  # type: ignore[attr-defined]
     assert (cursor.dropped, cursor.thinned) == (0, 2 * (6000 - len(records)))
     old = positions[1 : len(positions) // 2]
     steps = [b - a for a, b in itertools.pairwise(old)]
     assert max(steps) <= 4 * sum(steps) / len(steps)
-    again, cursor = open_thin(bench.disk, settings)  # type: ignore[arg-type]  # it is one
-    assert [seq for _, seq in numbers(again.backlog(cursor))] == positions
+    restarted, cursor = open_thin(bench.disk, settings)  # type: ignore[arg-type]  # it is a FaultyFileSystem
+    assert [seq for _, seq in numbers(restarted.backlog(cursor))] == positions
     assert cursor.thinned == 2 * (6000 - len(records))
 
 
-def test_changes_of_quality_events_and_the_last_value_of_a_rare_tag_stay() -> None:
+def test_quality_changes_events_and_the_last_value_of_a_rare_tag_are_kept() -> None:
     bench, cursor = open_thin(FaultyFileSystem())
     changes, events = set(), set()
     quality, last_rare = GOOD, 0
-    for turn in range(1, 4001):
+    for step in range(1, 4001):
         bench.seq += 1
         kind, columns, values = Kind.SCAN, None, (bench.seq, 1)
-        if turn % 701 == 0:
+        if step % 701 == 0:
             quality = BAD | COMM_LOST if quality == GOOD else GOOD
             changes.add(bench.seq)
-        if turn % 907 == 0:
+        if step % 907 == 0:
             kind = Kind.EVENT
             events.add(bench.seq)
-        if turn == 1000:  # a tag by itself, seldom
+        if step == 1000:  # a rare update of a single tag
             columns, values, last_rare = (1,), (1,), bench.seq
         batch = Batch(
             layout=LAYOUT, values=values, received_ns=0, quality=quality, columns=columns, kind=kind
@@ -99,35 +100,37 @@ def test_changes_of_quality_events_and_the_last_value_of_a_rare_tag_stay() -> No
         batch.epoch, batch.seq = 1, bench.seq
         bench.journal.append(batch, lane=N, stream="a")
         bench.journal.commit()
-    found = {record.position[1]: record.batch for record in bench.backlog(cursor)}
-    assert changes <= found.keys()
-    assert events <= found.keys()
-    assert all(found[seq].kind is Kind.EVENT for seq in events)
-    assert len(found) < 1500
+    batches = {record.position[1]: record.batch for record in bench.backlog(cursor)}
+    assert changes <= batches.keys()
+    assert events <= batches.keys()
+    assert all(batches[seq].kind is Kind.EVENT for seq in events)
+    assert len(batches) < 1500
     assert cursor.dropped == 0
-    assert last_rare not in found or found[last_rare].columns == (1,)
-    for column in (0, 1):  # all that ever was of the tag is there or counted
+    assert last_rare not in batches or batches[last_rare].columns == (1,)
+    for column in (0, 1):  # every value of the tag is present or counted
         seen = 0
-        for seq in sorted(found):
-            batch = found[seq]
+        for seq in sorted(batches):
+            batch = batches[seq]
             if batch.columns is None or column in batch.columns:
                 row = column if batch.columns is None else batch.columns.index(column)
                 seen += 1 + (batch.missing[row] if isinstance(batch.missing, tuple) else batch.missing)
         assert seen == (3999 if column == 0 else 4000)
 
 
-def test_what_another_cursor_needs_is_not_touched_and_what_nobody_needs_goes() -> None:
+def test_thinning_spares_other_cursors_records_and_removes_unneeded_ones() -> None:
     bench, thin = open_thin(FaultyFileSystem())
     full = bench.cursor("full", streams="b", max_bytes=1 << 30)
-    for turn in range(600):
+    for step in range(600):
         bench.put(1, stream="a")
-        bench.put(1, stream="z")  # of no cursor
-        if turn < 60:
+        bench.put(1, stream="z")  # no cursor reads this stream
+        if step < 60:
             bench.put(1, stream="b")
-    kept = [record.position for record in everything(bench.journal.reader(N, (0, 0))) if record.stream == "z"]
+    remaining = [
+        record.position for record in everything(bench.journal.reader(N, (0, 0))) if record.stream == "z"
+    ]
     assert len(bench.backlog(full)) == 60
     assert thin.dropped == 0
-    assert len(kept) < 400
+    assert len(remaining) < 400
 
 
 def test_events_alone_cannot_be_thinned_and_the_oldest_are_dropped() -> None:
@@ -145,26 +148,26 @@ def test_events_alone_cannot_be_thinned_and_the_oldest_are_dropped() -> None:
 
 
 @BOTH
-def test_a_reader_in_the_middle_of_what_is_rewritten_misses_nothing(settings: object) -> None:
+def test_reader_inside_a_rewritten_segment_misses_nothing(settings: object) -> None:
     bench, cursor = open_thin(FaultyFileSystem(), settings)
     run(bench, 300)
     reader = bench.journal.reader(cursor, cursor.low)
-    got = numbers(reader.read(3000))
+    positions = numbers(reader.read(3000))
     while bench.journal.stats().lanes[0].cursors[0].thinned_values == 0:
         run(bench, 20)
         if bench.seq % 3 == 0:
-            reader.close()  # it gives its file back and looks for it again
-        got += numbers(reader.read(700))
+            reader.close()  # it closes its file and has to find it again
+        positions += numbers(reader.read(700))
     run(bench, 500)
-    got += numbers(everything(reader))
-    assert got == sorted(set(got))
-    there = numbers(bench.backlog(cursor))
-    assert set(there) <= set(got) | {one for one in there if one <= got[0]}
+    positions += numbers(everything(reader))
+    assert positions == sorted(set(positions))
+    remaining = numbers(bench.backlog(cursor))
+    assert set(remaining) <= set(positions) | {position for position in remaining if position <= positions[0]}
     assert bench.journal.stats().quarantined_ranges == 0
 
 
 @pytest.mark.long
-def test_a_disk_without_room_for_it_drops_instead_and_goes_on_once_there_is_room(
+def test_thinning_falls_back_to_dropping_until_the_disk_has_space(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     bench, cursor = open_thin(FaultyFileSystem())
@@ -177,30 +180,30 @@ def test_a_disk_without_room_for_it_drops_instead_and_goes_on_once_there_is_room
             raise OSError(errno.ENOSPC, "No space left on device")
         return create(path)
 
-    disk.create = refuse  # type: ignore[method-assign]  # a stand-in
+    disk.create = refuse  # type: ignore[method-assign]  # a test double
     live(bench, 1000)
     assert cursor.dropped > 0
     assert cursor.thinned == 0
     assert bench.journal.failure is None
     assert not [path for path in disk.entries if path.suffix == ".tmp"]
     assert bench.journal.stats().lanes[0].cursors[0].lag_bytes <= BOUND + 8 * PLAIN.mark_bytes
-    assert [one.levelname for one in caplog.records] == ["WARNING"]
-    disk.create = create  # type: ignore[method-assign]  # as it was
+    assert [record.levelname for record in caplog.records] == ["WARNING"]
+    disk.create = create  # type: ignore[method-assign]  # restore the original
     live(bench, 5)
     assert cursor.thinned > 0
 
 
-def test_thinning_does_not_begin_where_it_could_not_end() -> None:
+def test_thinning_does_not_start_without_enough_space_to_finish() -> None:
     bench, cursor = open_thin(FaultyFileSystem())
     disk = bench.disk
     assert isinstance(disk, FaultyFileSystem)
-    disk.free_bytes = lambda directory: 4000  # type: ignore[method-assign]  # a stand-in
+    disk.free_bytes = lambda directory: 4000  # type: ignore[method-assign]  # a test double
     live(bench, 1000)
     assert cursor.dropped > 0
     assert not rewritten(disk)
 
 
-def test_a_disk_that_does_not_read_the_same_twice_changes_nothing(caplog: pytest.LogCaptureFixture) -> None:
+def test_inconsistent_reads_abort_thinning_without_changes(caplog: pytest.LogCaptureFixture) -> None:
     bench, cursor = open_thin(FaultyFileSystem())
     disk = bench.disk
     assert isinstance(disk, FaultyFileSystem)
@@ -213,12 +216,12 @@ def test_a_disk_that_does_not_read_the_same_twice_changes_nothing(caplog: pytest
             file.inode = Inode(bytes(file.inode.content[:300]) + b"?" * (len(file.inode.content) - 300))
         return file
 
-    disk.open_read = other  # type: ignore[method-assign]  # a stand-in
+    disk.open_read = other  # type: ignore[method-assign]  # a test double
     live(bench, 600)
     assert cursor.thinned == 0
     assert not rewritten(disk)
     assert not [path for path in disk.entries if path.suffix == ".tmp"]
-    assert "reads differently each time" in str([vars(one) for one in caplog.records])
+    assert "reads differently each time" in str([vars(record) for record in caplog.records])
 
 
 def test_a_stop_does_not_wait_for_thinning() -> None:
@@ -231,17 +234,17 @@ def test_a_stop_does_not_wait_for_thinning() -> None:
     bench.journal.close()
     assert not rewritten(disk)
     assert not [path for path in disk.entries if path.suffix == ".tmp"]
-    again, cursor = open_thin(disk)
-    assert [seq for _, seq in numbers(again.backlog(cursor))] == list(range(1, bench.seq + 1))
+    restarted, cursor = open_thin(disk)
+    assert [seq for _, seq in numbers(restarted.backlog(cursor))] == list(range(1, bench.seq + 1))
 
 
-def test_history_keeps_what_was_passed_though_a_backlog_is_thinned() -> None:
+def test_thinning_keeps_acknowledged_records_for_history() -> None:
     bench, cursor = open_thin(FaultyFileSystem())
     bench.journal._lanes[Priority.NORMAL].keeps_history = True
     run(bench, 200)
     cursor.acknowledge((1, 0), (1, 150))
     run(bench, 2000)
-    there = [seq for _, seq in numbers(everything(bench.journal.reader(N, (0, 0))))]
-    assert there[0] == 1
-    assert sum(seq <= 150 for seq in there) > 30
-    assert there[-1] == 2200
+    remaining = [seq for _, seq in numbers(everything(bench.journal.reader(N, (0, 0))))]
+    assert remaining[0] == 1
+    assert sum(seq <= 150 for seq in remaining) > 30
+    assert remaining[-1] == 2200

@@ -14,7 +14,7 @@ from tests.pipeline.journal.support import ToldClock
 from tests.system.waiting import until
 
 
-def test_only_a_writer_that_is_stuck_in_file_work_is_silent(tmp_path: Path) -> None:
+def test_only_a_writer_stuck_in_file_io_is_unresponsive(tmp_path: Path) -> None:
     journal = Journal(
         tmp_path,
         filesystem=RealFileSystem(),
