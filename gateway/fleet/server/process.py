@@ -99,9 +99,8 @@ class ServerProcess:
         settings = read_settings(self._settings_file, ServerSettings)
         if settings is None:
             raise FleetError(
-                "the gateway with the state "
-                f"directory {self._locations.state} is not a fleet server: add `fleet: {{server: {{repository: FOLDER}}}}` "
-                "to its configuration, and start or reload it"
+                f"the gateway with the state directory {self._locations.state} is not a fleet server: set "
+                "`fleet: server: repository` in its configuration, and start or reload it"
             )
         async with contextlib.AsyncExitStack() as exit_stack:
             await self._open_socket(exit_stack)
