@@ -1,6 +1,6 @@
-"""Which drivers come with the gateway, and which one is meant where users name none.
+"""The drivers that ship with the gateway, and the default driver.
 
-A list, though the gateway finds drivers by their folders: only with one can it say that a folder is missing.
+The gateway discovers drivers by their folders, but needs this list to report that a folder is missing.
 """
 
 from __future__ import annotations
@@ -8,7 +8,10 @@ from __future__ import annotations
 from typing import Final
 
 SHIPPED_DRIVERS: Final = ("modbus", "iec104", "dnp3", "opcua", "can", "s7", "rtos")
-"""As people see them. Links of one whose folder is missing are left out, and that is said."""
+"""The shipped drivers by their user-facing names.
+
+If a driver's folder is missing, its links are skipped with a warning.
+"""
 
 DRIVER_LIBRARIES: Final = {
     "asyncua": ("asyncua", "opcua"),
@@ -18,7 +21,11 @@ DRIVER_LIBRARIES: Final = {
     "pydicom": ("pydicom", "dicom"),
     "pynetdicom": ("pynetdicom", "dicom"),
 }
-"""What drivers can need: module → its package, and the extra that has it and is named after the driver."""
+"""Optional driver dependencies: module → (its package, the extra that installs it, named
+after the driver).
+"""
 
 DEFAULT_DRIVER: Final = "modbus"
-"""Of a device with `host:` and no link, of `gateway probe` without a kind, and of the demo's plant."""
+"""The driver for a device with `host:` and no link, for `gateway probe` without a kind, and for the demo
+plant.
+"""

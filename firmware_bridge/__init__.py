@@ -1,4 +1,4 @@
-"""The client for boards that speak SMP: values, files and signed firmware updates.
+"""The client for boards that use SMP (Simple Management Protocol): values, files and signed firmware updates.
 
-Start with `board`; `update` installs an image.
+Start reading at `board`. `update` installs an image.
 """

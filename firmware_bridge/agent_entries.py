@@ -1,4 +1,7 @@
-"""Entries of the agent's lists, as `agent/answers.c` writes them: each is a list of its own."""
+"""The types of the entries in the agent's lists, as written by `agent/answers.c`.
+
+Each entry is itself a list.
+"""
 
 from __future__ import annotations
 
@@ -15,38 +18,41 @@ _State: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=4)]
 Number: TypeAlias = bool | int | float
 
 TASK: Final = tuple[int, str, int, _State, Whole, Whole, Whole]
-"""Number, name, priority, state, size and least free part of the stack, run time."""
+"""A task: number, name, priority, state, stack size, minimum free stack, run time."""
 HEAP: Final = tuple[str, Whole, Whole, Whole, Whole]
-"""Name, size, free, lowest free, largest free."""
+"""A heap: name, size, free bytes, minimum free bytes, largest free block."""
 POOL: Final = tuple[str, int, int, int, Whole]
-"""Name, size of a block, blocks, free, lowest free."""
+"""A memory pool: name, block size, total blocks, free blocks, minimum free blocks."""
 INTERRUPT: Final = tuple[int, str, Whole, Whole, bool | int]
-"""Number, name, count, longest, whether it is masked."""
+"""An interrupt: number, name, count, longest duration, whether it is masked."""
 JOB: Final = tuple[str, int, int, int, int, int, int, int]
-"""Name, period, deadline, runs, missed, longest, latest start, number of the task."""
+"""A job: name, period, deadline, runs, missed deadlines, longest run, latest start, task number."""
 TIMER: Final = tuple[str, int, Whole]
-"""Name, period, what is left."""
+"""A timer: name, period, remaining time."""
 LOG_LINE: Final = tuple[str, int, int]
-"""Text, the number behind it, when it was written."""
+"""A log line: text, its numeric argument, time of writing."""
 LOCK: Final = tuple[str, Whole, int, int, int]
-"""Name, owner, waiting, inversions, longest wait."""
+"""A lock: name, owner, waiting tasks, priority inversions, longest wait."""
 POINT: Final = tuple[str, str, int, bool | int]
-"""Name, unit, type, whether it is writable."""
+"""A point: name, unit, type, whether it is writable."""
 VALUE: Final = tuple[int, Number | None, int]
-"""Number of the point, value, when it was set."""
+"""A value: point number, value, time when it was set."""
 EVENT: Final = tuple[int, int, int, int]
-"""Kind, which, value, when it happened."""
+"""An event: kind, number of the affected object, value, time."""
 
 T = TypeVar("T")
 
 
-def entries(answer: Mapping[str, Value], key: str, kind: type[T]) -> Iterator[T]:
-    """Raises `RemoteProtocolError` for one that is made otherwise."""
-    found = answer.get(key)
-    if not isinstance(found, list):
-        raise RemoteProtocolError(f"an answer without {key!r}")
-    for entry in found:
+def entries(response: Mapping[str, Value], key: str, kind: type[T]) -> Iterator[T]:
+    """Yield the entries under `key`, converted to `kind`.
+
+    Raises `RemoteProtocolError` for a malformed entry.
+    """
+    raw_entries = response.get(key)
+    if not isinstance(raw_entries, list):
+        raise RemoteProtocolError(f"a response without {key!r}")
+    for entry in raw_entries:
         try:
             yield msgspec.convert(entry, kind)
         except msgspec.ValidationError as error:
-            raise RemoteProtocolError(f"an entry of {key!r} that cannot be read: {error}") from None
+            raise RemoteProtocolError(f"an invalid entry in {key!r}: {error}") from None

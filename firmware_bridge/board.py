@@ -1,4 +1,4 @@
-"""One board behind a link that stays open: asks it, and says what its answers mean."""
+"""A persistent link to one board, which sends requests and turns error responses into exceptions."""
 
 from __future__ import annotations
 
@@ -16,22 +16,22 @@ from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.wire_counts import WireCounts
 
-BUFFER_BYTES: Final = 256  # of a board that does not say how much it takes
-_TOO_LATE: Final = "its time ran out before the board could be asked"
+BUFFER_BYTES: Final = 256  # default for a board that does not report its buffer size
+_TOO_LATE: Final = "the request timed out before it could be sent to the board"
 
 
 class BoardRefusal(GatewayError):
-    """The board answered that it does not do it."""
+    """The board responded with an error."""
 
     def __init__(self, request: Request) -> None:
         super().__init__(request.refusal())
         assert request.error is not None
         self.code, self.group = request.error
-        self.is_repeated: Final = request.times_sent > 1  # an earlier one may have been carried out
+        self.is_repeated: Final = request.times_sent > 1  # an earlier copy may have been executed
 
     @property
     def is_not_supported(self) -> bool:
-        """The firmware does not have this command at all."""
+        """Whether the firmware does not support this command."""
         return (self.code, self.group) == (NOT_SUPPORTED, None)
 
     @property
@@ -55,19 +55,22 @@ class BoardRefusal(GatewayError):
 
 
 class NoAnswer(LinkError):
-    """The link is open, and the board is mute."""
+    """The link is open, but the board does not respond."""
 
 
 class NotSentInTime(LinkError):
-    """The board was busy with other questions until it was too late to ask."""
+    """The request expired before it could be sent, because the board was busy with other requests."""
 
 
 class OutcomeUnknown(LinkError):
-    """A change was sent, and nobody knows whether the board carried it out."""
+    """A write request was sent, and it is unknown whether the board executed it."""
 
 
 class Board:
-    """Keeps the link open while `keep` runs. Requests wait for each other, never for a link that is down."""
+    """The connection to one board, which stays open while `keep` runs.
+
+    Requests are sent one at a time. They fail immediately while the link is down.
+    """
 
     def __init__(
         self,
@@ -79,8 +82,8 @@ class Board:
         timeout_ns: int = 2_000_000_000,
         backoff: Backoff | None = None,
     ) -> None:
-        """`line_byte_ns`: as `SmpSession` has it."""
-        first = random.randrange(256)  # noqa: S311 - tells answers apart, guards nothing
+        """Create the board. See `SmpSession` for `line_byte_ns`."""
+        first = random.randrange(256)  # noqa: S311 - a sequence number, not for security
         self.session: Final = SmpSession(line_byte_ns=line_byte_ns, first_number=first)
         back = RestoredWhen.HEARD if line_byte_ns is None else RestoredWhen.OPEN
         self.endpoint: Final = Endpoint(name, opener, clock=clock, backoff=backoff, back=back)
@@ -91,7 +94,7 @@ class Board:
         self._is_open: bool = False
 
     async def keep(self, *, up: Callable[[], None] = lambda: None) -> None:
-        """Open the link, again and again, until cancelled. `up` is called each time it is open."""
+        """Keep the link open, reconnecting as needed, until cancelled. `up` is called each time it opens."""
         self._up = up
         await self.endpoint.keep(self)
 
@@ -110,13 +113,15 @@ class Board:
         is_change: bool = False,
         sent_within_s: float | None = None,
     ) -> Mapping[str, Value]:
-        """The answer. Raises `BoardRefusal`, `LinkError` without an answer, and `OutcomeUnknown`.
+        """Send a request and return the response body.
 
-        `may_repeat`: whether the board may get it twice without harm; then it is asked `attempts` times.
-        `sign`, `rest_ns`: as `Request` has them.
-        `is_change`: the board answers a repetition as before. Without an answer its outcome is unknown,
-        unless it was not sent. `sent_within_s`: later it is not repeated; if it was not even sent,
-        `NotSentInTime` is raised.
+        Raises `BoardRefusal`, `LinkError` if there is no response, and `OutcomeUnknown`.
+
+        `may_repeat` means that the board can safely receive the request twice; it is then sent up to
+        `attempts` times. See `Request` for `sign` and `rest_ns`. `is_change` marks a write whose
+        retransmissions the board detects; without a response its outcome is unknown, unless it was never
+        sent. After `sent_within_s` the request is not retried, and `NotSentInTime` is raised if it was never
+        sent.
         """
         if not self._is_open:
             raise LinkError(self.endpoint.reason_down)
@@ -127,17 +132,17 @@ class Board:
             attempts=attempts, timeout_ns=timeout_ns or self.timeout_ns, sign=sign, rest_ns=rest_ns,
             waits_for_busy=not is_change,
         )  # fmt: skip
-        answered = asyncio.get_running_loop().create_future()
-        self._asked[request] = answered
+        completed = asyncio.get_running_loop().create_future()
+        self._asked[request] = completed
         self.session.ask(request)
-        self.endpoint.flush()  # boards are asked one thing at a time: there is nothing to send with it
+        self.endpoint.flush()  # only one request is in flight, so there is nothing to batch
         try:
             if sent_within_s is not None:
-                await asyncio.wait([answered], timeout=sent_within_s)
-                if not request.times_sent and not answered.done():
+                await asyncio.wait([completed], timeout=sent_within_s)
+                if not request.times_sent and not completed.done():
                     raise NotSentInTime(_TOO_LATE)
                 request.attempts = 0  # the board must not get an expired command
-            await answered
+            await completed
         finally:
             self._asked.pop(request, None)
             self.session.give_up(request)
@@ -147,45 +152,47 @@ class Board:
             raise BoardRefusal(request)
         reason = self.endpoint.reason_down if request.is_lost else request.reason
         if request.times_sent and (is_change or not may_repeat):
-            raise OutcomeUnknown(f"{reason}: whether the board carried it out is unknown")
+            raise OutcomeUnknown(f"{reason}: it is unknown whether the board executed the request")
         raise (LinkError if request.is_lost else NoAnswer)(reason)
 
     async def buffer_bytes(self) -> int:
-        """The longest message that the board takes, header and all (OS group, "MCUmgr parameters")."""
+        """Return the longest message that the board accepts, including the header (OS group, "MCUmgr
+        parameters").
+        """
         if not self._buffer_bytes:
             try:
-                found = (await self.ask(0, 6)).get("buf_size")
+                reported = (await self.ask(0, 6)).get("buf_size")
             except BoardRefusal:
-                found = None
-            self._buffer_bytes = found if isinstance(found, int) and found > 0 else BUFFER_BYTES
+                reported = None
+            self._buffer_bytes = reported if isinstance(reported, int) and reported > 0 else BUFFER_BYTES
         return self._buffer_bytes
 
     def counts(self) -> WireCounts:
-        """For the status."""
+        """Return the request and error counters for the status."""
         session = self.session
         return WireCounts(
             requests=session.requests, timeouts=session.timeouts, late=session.late,
             errors=session.not_understood, check_errors=session.spoiled,
         )  # fmt: skip
 
-    # Owner
+    # Owner protocol
 
     def link_up(self) -> None:
-        """As `Owner.link_up`."""
+        """Handle the link opening. See `Owner.link_up`."""
         self._is_open = True
-        self._buffer_bytes = 0  # it may be another firmware now
+        self._buffer_bytes = 0  # the firmware may have changed
         self._up()
 
     def link_events(self, events: list[Request]) -> None:
-        """As `Owner.link_events`."""
+        """Wake the callers whose requests have completed. See `Owner.link_events`."""
         for request in events:
-            answered = self._asked.pop(request, None)
-            if answered is not None and not answered.done():
-                answered.set_result(request)
+            completed = self._asked.pop(request, None)
+            if completed is not None and not completed.done():
+                completed.set_result(request)
 
     def link_closing(self) -> None:
-        """As `Owner.link_closing`."""
+        """Do nothing before the link closes. See `Owner.link_closing`."""
 
-    def link_down(self, reason: str) -> None:  # noqa: ARG002 - as the interface has it
-        """As `Owner.link_down`: the session tells each request."""
+    def link_down(self, reason: str) -> None:  # noqa: ARG002 - required by Owner
+        """Mark the link as down. The session fails each pending request."""
         self._is_open = False

@@ -1,4 +1,4 @@
-"""Files and settings on a board, by SMP's own groups.
+"""Reads and writes files and settings on a board, using the standard SMP groups.
 
 See "File management" and "Settings (Config) management" in Zephyr's "SMP groups".
 """
@@ -17,56 +17,59 @@ from firmware_bridge.wire.message import HEADER
 from gateway.core.errors import GatewayError, RemoteProtocolError
 from gateway.core.transfer_time import check_progress
 
-FILES: Final = 8  # the groups
+FILES: Final = 8  # SMP group ids
 SETTINGS: Final = 3
-# Limit (RTOS): One file that is read from a board.
+# Limit (RTOS): Size of one file that is read from a board.
 # Beyond: The file is not read.
 FILE_BYTES_MAX: Final = 64 << 20
 _LENGTH_BYTES: Final = 4
 
 
 class FileFault(GatewayError):
-    """The file on the board is another one than what was sent or read."""
+    """A file transfer failed, or the file on the board differs from the data that was sent or read."""
 
 
 async def read_file(board: Board, name: str) -> bytes:
-    """All of it. Raises `FileFault`, and what `Board.ask` raises."""
+    """Read a whole file from the board. Raises `FileFault` and the errors of `Board.ask`."""
     data, size = b"", None
     now_s = asyncio.get_running_loop().time
-    begun_s = now_s()
+    started_s = now_s()
     while size is None or len(data) < size:
-        check_progress(len(data), elapsed_s=now_s() - begun_s)
-        answer = await board.ask(FILES, 0, {"name": name, "off": len(data)})
-        part, told = answer.get("data"), answer.get("len")
+        check_progress(len(data), elapsed_s=now_s() - started_s)
+        response = await board.ask(FILES, 0, {"name": name, "off": len(data)})
+        part, reported_size = response.get("data"), response.get("len")
         if size is None:
-            size = told if isinstance(told, int) else None
+            size = reported_size if isinstance(reported_size, int) else None
         if not isinstance(part, bytes) or size is None:
-            raise RemoteProtocolError("a part of a file without data")
+            raise RemoteProtocolError("a file chunk without data")
         if size > FILE_BYTES_MAX:
-            raise FileFault(f"{name} has {size} bytes; at most {FILE_BYTES_MAX} are read")
+            raise FileFault(f"{name} has {size} bytes; the limit is {FILE_BYTES_MAX}")
         if not part and len(data) < size:
-            raise FileFault(f"{name} has {size} bytes, and the board gives no more than {len(data)}")
+            raise FileFault(f"{name} has {size} bytes, but the board returned only {len(data)}")
         data += part
     await _check(board, name, data)
     return data
 
 
 async def write_file(board: Board, name: str, data: bytes) -> None:
-    """In the place of one that has this name. Raises `FileFault`, and what `Board.ask` raises."""
-    room = await longest_message(board)
+    """Write a file to the board, replacing any existing one.
+
+    Raises `FileFault` and the errors of `Board.ask`.
+    """
+    message_bytes = await longest_message(board)
     offset = 0
     while True:
         body: dict[str, Value] = {"name": name, "off": offset, "data": b""}
         if not offset:
             body["len"] = len(data)
-        part = room - HEADER.size - _LENGTH_BYTES - len(encode(body))
+        part = message_bytes - HEADER.size - _LENGTH_BYTES - len(encode(body))
         if part <= 0:
-            raise FileFault(f"the board's messages have no room for a name of {len(name)} characters")
+            raise FileFault(f"a file name of {len(name)} characters is too long for the board's messages")
         body["data"] = data[offset : offset + part]
-        wanted = (await board.ask(FILES, 0, body, is_write=True)).get("off")
+        next_offset = (await board.ask(FILES, 0, body, is_write=True)).get("off")
         expected = min(offset + part, len(data))
-        if wanted != expected:
-            raise FileFault(f"the board wants byte {wanted} of {name}, expected {expected}")
+        if next_offset != expected:
+            raise FileFault(f"the board requested offset {next_offset} of {name}, expected {expected}")
         offset = expected
         if offset == len(data):
             break
@@ -74,19 +77,19 @@ async def write_file(board: Board, name: str, data: bytes) -> None:
 
 
 async def _check(board: Board, name: str, data: bytes) -> None:
-    """By its SHA-256, where the firmware can calculate it."""
+    """Compare the file's SHA-256 on the board with `data`, if the firmware can calculate it."""
     if not data:
         return
     try:
-        found = (await board.ask(FILES, 2, {"name": name, "type": "sha256"})).get("output")
+        digest = (await board.ask(FILES, 2, {"name": name, "type": "sha256"})).get("output")
     except BoardRefusal:
         return
-    if found != hashlib.sha256(data).digest():
-        raise FileFault(f"{name} changed on its way or meanwhile: its hash is another one")
+    if digest != hashlib.sha256(data).digest():
+        raise FileFault(f"{name} changed during the transfer: its hash does not match")
 
 
 async def read_setting(board: Board, name: str) -> bytes:
-    """As the firmware stores it."""
+    """Return the raw value of a setting as the firmware stores it."""
     value = (await board.ask(SETTINGS, 0, {"name": name})).get("val")
     if not isinstance(value, bytes):
         raise RemoteProtocolError("a setting without a value")
@@ -94,24 +97,24 @@ async def read_setting(board: Board, name: str) -> bytes:
 
 
 async def write_setting(board: Board, name: str, value: bytes) -> None:
-    """It counts at once, and after the next start too."""
+    """Write a setting. It takes effect immediately and persists across restarts."""
     await _set(board, 0, {"name": name, "val": value})
     await _save(board)
 
 
 async def delete_setting(board: Board, name: str) -> None:
-    """The firmware's own value counts again after the next start."""
+    """Delete a setting. The firmware's default applies again after the next restart."""
     await _set(board, 1, {"name": name})
     await _save(board)
 
 
 async def _save(board: Board) -> None:
-    """Some firmware needs a word before a change counts, and one before it is kept; some has neither."""
+    """Commit and save the settings. The firmware may not support either command, which is ignored."""
     for command in (2, 3):
         try:
             await _set(board, command, {})
-        except BoardRefusal as refusal:
-            if not refusal.is_not_supported:
+        except BoardRefusal as rejection:
+            if not rejection.is_not_supported:
                 raise
 
 

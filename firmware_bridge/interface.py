@@ -1,4 +1,4 @@
-"""What all systems have in common, in the same words and units: bytes, ms, and ranks of priority."""
+"""Types common to all operating systems, with uniform terms and units: bytes, ms, and priority ranks."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import msgspec
 
 from gateway.core.errors import GatewayError
 
-_COUNTER: Final = 1 << 32  # where the run times of small systems begin anew
+_COUNTER: Final = 1 << 32  # run time counters of small systems wrap at this value
 _TASK_LIMITS: Final = {
     "FreeRTOS": "EDGE_FREERTOS_TASKS",
     "QNX": "EDGE_QNX_THREADS",
@@ -21,27 +21,27 @@ TaskState: TypeAlias = Literal["ready", "waiting", "sleeping", "suspended", "end
 
 
 class Task(msgspec.Struct, frozen=True, kw_only=True):
-    """One task or thread. What the system does not tell is None."""
+    """One task or thread. Values that the system does not report are None."""
 
-    name: str  # `#3` for the third one where it has none
+    name: str  # `#3` for task 3 if it has no name
     number: int
-    priority: int | None = None  # as the system has it
-    rank: int = 0  # 1 is the most urgent one; equal priorities share a rank
+    priority: int | None = None  # the system's native priority
+    rank: int = 0  # 1 is the highest priority; equal priorities share a rank
     state: TaskState = "unknown"
     stack_bytes: int | None = None
-    stack_free_bytes: int | None = None  # the least that ever was
-    runtime: int | None = None  # in units of the system, since the start; may wrap
+    stack_free_bytes: int | None = None  # the minimum so far
+    runtime: int | None = None  # in the system's units, since boot; may wrap
 
     @property
     def stack_used_bytes(self) -> int | None:
-        """The most that ever was."""
+        """The peak stack usage."""
         if self.stack_bytes is None or self.stack_free_bytes is None:
             return None
         return self.stack_bytes - self.stack_free_bytes
 
 
 class Pool(msgspec.Struct, frozen=True, kw_only=True):
-    """Memory in blocks of one size."""
+    """A memory pool with blocks of one size."""
 
     name: str
     block_bytes: int
@@ -51,17 +51,17 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Heap(msgspec.Struct, frozen=True, kw_only=True):
-    """Memory that is taken in any size. None: the system does not tell it."""
+    """A heap that allocates memory of any size. Values that the system does not report are None."""
 
     name: str
     size_bytes: int | None
     free_bytes: int | None
     lowest_free_bytes: int | None
-    largest_free_bytes: int | None  # what one request can have
+    largest_free_bytes: int | None  # the largest possible allocation
 
 
 class Interrupt(msgspec.Struct, frozen=True, kw_only=True):
-    """One source of interrupts."""
+    """One interrupt source."""
 
     number: int
     name: str
@@ -71,51 +71,54 @@ class Interrupt(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Job(msgspec.Struct, frozen=True, kw_only=True):
-    """Work that the firmware declared, with its timing since the start."""
+    """A unit of work that the firmware declares, with its timing statistics since boot."""
 
     name: str
-    period_us: int  # 0: only when it is asked for
-    deadline_us: int  # from the moment at which it is due; 0: none
+    period_us: int  # 0 if it runs only on request
+    deadline_us: int  # measured from when it is due; 0 for no deadline
     runs: int
-    missed: int  # ended behind the deadline
+    missed: int  # runs that ended after the deadline
     longest_us: int
-    latest_start_us: int  # behind the moment at which it was due
-    task: int | None = None  # number of the one that runs it; None before its first run
+    latest_start_us: int  # longest delay between being due and starting
+    task: int | None = None  # number of the task that runs it; None before its first run
 
 
 class Lock(msgspec.Struct, frozen=True, kw_only=True):
-    """What tasks take in turns."""
+    """A lock that tasks hold one at a time, with its contention statistics."""
 
     name: str
     owner: int | None  # number of the task that holds it
     waiting: int
-    inversions: int  # how often a more urgent task had to wait for a less urgent one
+    inversions: int  # how often a higher-priority task had to wait for a lower-priority one
     longest_wait_us: int
 
 
 class Timer(msgspec.Struct, frozen=True, kw_only=True):
-    """What the system does later, or again and again."""
+    """A one-shot or periodic timer."""
 
     name: str
-    period_ms: int  # 0: it runs once
-    left_ms: int | None  # None: it stands still
+    period_ms: int  # 0 for a one-shot timer
+    left_ms: int | None  # None if it is stopped
 
 
 class LogLine(msgspec.Struct, frozen=True, kw_only=True):
-    """What the firmware wrote for people."""
+    """A line of the firmware's log."""
 
     text: str
-    number: int  # that belongs to it
+    number: int  # the numeric argument logged with the text
     age_ms: int
 
 
 class NotSupportedOnPlatformError(GatewayError):
-    """The board's system cannot do it, or its firmware does not offer it."""
+    """The board's operating system or firmware does not support the operation."""
 
     def __init__(
         self, *, device: str, system: str, operation: str, offers: Sequence[str], remedy: str
     ) -> None:
-        """`operation`: as in "cannot …". `offers`: what there is instead. `remedy`: what to do."""
+        """Build the message.
+
+        `operation` completes "cannot …", `offers` lists alternatives, `remedy` is the advice.
+        """
         instead = f"; it offers {', '.join(offers)}" if offers else ""
         super().__init__(f"{device}: {system} cannot {operation} here{instead}. {remedy}")
         self.operation = operation
@@ -125,16 +128,21 @@ class TooManyTasksError(GatewayError):
     """The board has more tasks than its agent can list."""
 
     def __init__(self, system: str) -> None:
-        """`system`: its name and version, as the agent reports them."""
+        """Build the message. `system` is the system's name and version as the agent reports them."""
         limit = _TASK_LIMITS.get(system.partition(" ")[0], "the limit in the agent's port")
         super().__init__(f"the board has more tasks than its agent can list: raise {limit} in the firmware")
 
 
 def ranked(tasks: Sequence[Task], *, lower_is_urgent: bool) -> list[Task]:
-    """The same tasks with their ranks, the most urgent first. Those that share a name get their numbers."""
+    """Return the tasks with their ranks, highest priority first.
+
+    Duplicate names get the task number appended.
+    """
     names = Counter(task.name for task in tasks)
-    known = {task.priority for task in tasks if task.priority is not None}
-    ranks = {priority: rank for rank, priority in enumerate(sorted(known, reverse=not lower_is_urgent), 1)}
+    priorities = {task.priority for task in tasks if task.priority is not None}
+    ranks = {
+        priority: rank for rank, priority in enumerate(sorted(priorities, reverse=not lower_is_urgent), 1)
+    }
     with_rank = [
         msgspec.structs.replace(
             task,
@@ -147,16 +155,17 @@ def ranked(tasks: Sequence[Task], *, lower_is_urgent: bool) -> list[Task]:
 
 
 def load_percent(before: Sequence[Task], now: Sequence[Task]) -> dict[str, float]:
-    """Share of the processor that each task had between two looks, 0 to 100.
+    """Return each task's CPU share between two samples, from 0 to 100.
 
-    Nothing where the board started anew between them. A counter of 32 bits that only ran over goes on.
+    The result is empty if the board restarted in between. Wrap-around of a 32-bit counter is handled.
     """
     runtimes = {task.name: task.runtime or 0 for task in before}
     used: dict[str, int] = {}
     for task in now:
         if task.runtime is None:
             continue
-        difference = task.runtime - runtimes.get(task.name, 0)  # a task that is new ran since the last look
+        # a new task has run only since the last sample
+        difference = task.runtime - runtimes.get(task.name, 0)
         if difference < 0:
             difference += _COUNTER
             if not 0 <= difference < _COUNTER // 2:

@@ -1,4 +1,4 @@
-"""Images for the bootloader MCUboot, read before anything is sent (MCUboot, "Bootloader", image format)."""
+"""Parses and validates MCUboot images before they are sent (MCUboot, "Bootloader", image format)."""
 
 from __future__ import annotations
 
@@ -21,36 +21,36 @@ _CLASS: Final = 0x75
 
 
 class ImageFault(ValueError):
-    """The file is no image that the board would start."""
+    """The file is not an image that the board would boot."""
 
 
 class Image(msgspec.Struct, frozen=True, kw_only=True):
-    """One image that is whole."""
+    """A complete MCUboot image with a verified hash."""
 
     data: bytes
-    version: str  # 1.2.3.4, as the board tells it: imgtool writes 1.2.3+4
-    hash: bytes  # by which the board names it
-    entries: tuple[tuple[int, bytes], ...] = ()  # (type, content) behind the program: hash, signature …
+    version: str  # 1.2.3.4 as the board reports it; imgtool writes 1.2.3+4
+    hash: bytes  # the hash by which the board identifies the image
+    entries: tuple[tuple[int, bytes], ...] = ()  # (type, content) of the trailer entries: hash, signature …
 
     @property
     def signed(self) -> bytes:
-        """What its hash and its signature are of."""
+        """The bytes that the hash and the signature cover."""
         _, _, header, protected, size, *_ = _HEADER.unpack_from(self.data)
         return self.data[: header + size + protected]
 
     @property
     def vendor(self) -> UUID | None:
-        """Whose boards it is for."""
+        """The UUID of the vendor whose boards the image is for."""
         return next((UUID(bytes=content) for kind, content in self.entries if kind == _VENDOR), None)
 
     @property
     def model(self) -> UUID | None:
-        """The kind of boards that it is for; MCUboot calls it the class."""
+        """The UUID of the board model that the image is for. MCUboot calls it the class."""
         return next((UUID(bytes=content) for kind, content in self.entries if kind == _CLASS), None)
 
 
 def read_image(data: bytes) -> Image:
-    """Raises `ImageFault`."""
+    """Parse an image and verify its hash. Raises `ImageFault`."""
     if len(data) < _HEADER.size:
         raise ImageFault(f"found {len(data)} bytes, expected an image signed for MCUboot with imgtool")
     magic, _address, header, protected, size, _flags, major, minor, revision, build, _ = _HEADER.unpack_from(
@@ -60,20 +60,20 @@ def read_image(data: bytes) -> Image:
         hint = "an ELF file" if data[:4] == b"\x7fELF" else "Intel HEX" if data[:1] == b":" else "other data"
         raise ImageFault(f"found {hint}, expected an image signed for MCUboot with imgtool (….signed.bin)")
     end = header + size + protected
-    own = _entries(data, end - protected, _PROTECTED_MAGIC) if protected else []
-    entries = (*own, *_entries(data, end, _TRAILER_MAGIC))
-    told = next((content for kind, content in entries if kind == _SHA256), None)
-    if told is None:
+    protected_entries = _entries(data, end - protected, _PROTECTED_MAGIC) if protected else []
+    entries = (*protected_entries, *_entries(data, end, _TRAILER_MAGIC))
+    declared = next((content for kind, content in entries if kind == _SHA256), None)
+    if declared is None:
         raise ImageFault("found no SHA-256 in its trailer, expected one: sign it with imgtool")
-    found = hashlib.sha256(data[:end]).digest()
-    if told != found:
-        raise ImageFault("its content does not fit its hash: the file was damaged or cut off")
+    digest = hashlib.sha256(data[:end]).digest()
+    if declared != digest:
+        raise ImageFault("its content does not match its hash: the file is corrupt or truncated")
     version = f"{major}.{minor}.{revision}" + (f".{build}" if build else "")
-    return Image(data=data, version=version, hash=found, entries=entries)
+    return Image(data=data, version=version, hash=digest, entries=entries)
 
 
 def check_board(image: Image, *, vendor: str | None, model: str | None) -> None:
-    """Raises `ImageFault` for an image that is not for these boards. Names as imgtool has them."""
+    """Raise `ImageFault` unless the image is for this vendor and model, which are named as for imgtool."""
     if vendor is not None and image.vendor != _uuid(vendor, NAMESPACE_DNS):
         raise ImageFault(f"it is not for boards of {vendor}: sign it with --vid {vendor}")
     if model is not None and image.model != _uuid(model, image.vendor or NAMESPACE_DNS):
@@ -89,18 +89,18 @@ def _uuid(name: str, space: UUID) -> UUID:
 
 def _entries(data: bytes, at: int, expected: int) -> list[tuple[int, bytes]]:
     if at + _TRAILER.size > len(data):
-        raise ImageFault(f"found {len(data)} bytes, expected more than {at}: the file was cut off")
+        raise ImageFault(f"found {len(data)} bytes, expected more than {at}: the file is truncated")
     magic, length = _TRAILER.unpack_from(data, at)
     if magic != expected:
-        raise ImageFault("found no trailer behind the program, expected one made by imgtool")
+        raise ImageFault("found no trailer after the program, expected one created by imgtool")
     end = min(at + length, len(data))
     at += _TRAILER.size
-    found = []
+    entries = []
     while at + _TRAILER.size <= end:
         kind, length = _TRAILER.unpack_from(data, at)
         at += _TRAILER.size
         if at + length > end:
-            raise ImageFault("its trailer was cut off")
-        found.append((kind, data[at : at + length]))
+            raise ImageFault("its trailer is truncated")
+        entries.append((kind, data[at : at + length]))
         at += length
-    return found
+    return entries

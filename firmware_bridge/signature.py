@@ -1,4 +1,4 @@
-"""Whether an image was signed by its maker, before a board gets it (MCUboot, "Signed images")."""
+"""Verifies the maker's signature of an image before it is sent to a board (MCUboot, "Signed images")."""
 
 from __future__ import annotations
 
@@ -22,19 +22,22 @@ _SALT_BYTES: Final = 32
 
 
 def check_signature(image: Image, key: bytes) -> None:
-    """Raises `ImageFault`. `key`: the public one, as `imgtool getpub --encoding pem` writes it."""
+    """Verify an image's signature. Raises `ImageFault`.
+
+    `key` is the public key as written by `imgtool getpub --encoding pem`.
+    """
     try:
         public = load_pem_public_key(key)
     except ValueError:
-        raise ImageFault("the key for its signature is no public key in PEM") from None
+        raise ImageFault("the key for verifying its signature is not a public key in PEM") from None
     for kind, signature in image.entries:
         try:
             if kind in _RSA and isinstance(public, RSAPublicKey):
                 padding = PSS(mgf=MGF1(SHA256()), salt_length=_SALT_BYTES)
                 public.verify(signature, image.signed, padding, SHA256())
             elif kind == _ECDSA and isinstance(public, EllipticCurvePublicKey):
-                whole = signature[: 2 + signature[1]]  # some are filled up with zeros
-                public.verify(whole, image.signed, ECDSA(SHA256()))
+                unpadded = signature[: 2 + signature[1]]  # some signatures are padded with zeros
+                public.verify(unpadded, image.signed, ECDSA(SHA256()))
             elif kind == _ED25519 and isinstance(public, Ed25519PublicKey):
                 public.verify(signature, hashlib.sha256(image.signed).digest())
             else:
@@ -42,4 +45,4 @@ def check_signature(image: Image, key: bytes) -> None:
         except (InvalidSignature, IndexError):
             continue
         return
-    raise ImageFault("it is not signed with the key that the configuration names")
+    raise ImageFault("it is not signed with the configured key")

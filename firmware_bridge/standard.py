@@ -1,6 +1,7 @@
-"""What boards with Zephyr's MCUmgr tell without any code of ours: its groups for the system and statistics.
+"""The standard MCUmgr groups for the OS and statistics, which Zephyr boards support without the gateway's
+agent.
 
-Numbers and units are those of Zephyr's "SMP groups": stacks count in words of 4 bytes.
+Numbers and units follow Zephyr's "SMP groups": stack sizes are in 4-byte words.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ STATISTICS: Final = 2
 SHELL: Final = 9
 _MESSAGE_BYTES_MIN: Final = 96  # the smallest buffer that firmware is built with
 _START_NS: Final = 3_000_000_000
-_ECHO_BYTES: Final = 8 + 6  # around the text of an echo
+_ECHO_BYTES: Final = 8 + 6  # overhead around the text of an echo request
 _WORD_BYTES: Final = 4
 _STATES: Final[tuple[tuple[int, TaskState], ...]] = (  # bits of Zephyr's `thread_state`
     (0x08 | 0x20, "ended"),
@@ -31,30 +32,37 @@ _STATES: Final[tuple[tuple[int, TaskState], ...]] = (  # bits of Zephyr's `threa
 
 
 async def read_tasks(board: Board) -> list[Task]:
-    """All tasks, the most urgent first."""
+    """Return all tasks, highest priority first."""
     tasks = _map(await board.ask(SYSTEM, 2), "tasks")
     entries = [*pairs_of(tasks)]
-    found = [_task(number, name, one) for number, (name, one) in enumerate(entries)]
-    if any(_is_negative_byte(task.priority) for task in found) and not _is_mynewt(entries):
-        found = [
+    parsed = [_task(number, name, entry) for number, (name, entry) in enumerate(entries)]
+    if any(_is_negative_byte(task.priority) for task in parsed) and not _is_mynewt(entries):
+        parsed = [
             replace(task, priority=task.priority - 256) if _is_negative_byte(task.priority) else task
-            for task in found
+            for task in parsed
         ]
-    # Zephyr can be built to send 0 for all that it does not measure, which always includes context switches.
-    if not any(task.runtime for task in found) and any(
+    # Zephyr can be built to send 0 for everything that it does not measure, which always includes context
+    # switches.
+    if not any(task.runtime for task in parsed) and any(
         _map(tasks, name).get("cswcnt") == 0 for name in tasks
     ):
-        found = [replace(task, runtime=None) for task in found]
-    return ranked(found, lower_is_urgent=True)
+        parsed = [replace(task, runtime=None) for task in parsed]
+    return ranked(parsed, lower_is_urgent=True)
 
 
 def _is_negative_byte(priority: int | None) -> TypeGuard[int]:
-    """Zephyr before 3.2 sends its signed 8-bit priorities without sign: -1 as 255."""
+    """Return whether a priority is a negative byte.
+
+    Zephyr before 3.2 sends them unsigned, so -1 arrives as 255.
+    """
     return priority is not None and priority in range(128, 256)
 
 
 def _is_mynewt(tasks: Iterable[tuple[str, Value]]) -> bool:
-    """Mynewt's priorities do go up to 255, which its idle task has. Only Mynewt counts context switches."""
+    """Return whether the tasks come from Mynewt, whose priorities really go up to 255.
+
+    Its idle task has priority 255, and only Mynewt counts context switches.
+    """
     return any(
         isinstance(task, Mapping) and (task.get("cswcnt") or (name, task.get("prio")) == ("idle", 255))
         for name, task in tasks
@@ -62,10 +70,10 @@ def _is_mynewt(tasks: Iterable[tuple[str, Value]]) -> bool:
 
 
 async def read_pools(board: Board) -> list[Pool]:
-    """Memory pools."""
-    answer = await board.ask(SYSTEM, 3)
+    """Return the board's memory pools."""
+    response = await board.ask(SYSTEM, 3)
     pools = []
-    for name, entry in pairs_of(answer):
+    for name, entry in pairs_of(response):
         if isinstance(entry, Mapping):
             size, blocks, free, lowest = (_whole(entry, key) for key in ("blksiz", "nblks", "nfree", "min"))
             if size is not None and blocks is not None and free is not None:
@@ -74,29 +82,34 @@ async def read_pools(board: Board) -> list[Pool]:
 
 
 async def read_statistics(board: Board, group: str) -> dict[str, int]:
-    """The counters of one group."""
+    """Return the counters of one statistics group."""
     fields = _map(await board.ask(STATISTICS, 0, {"name": group}), "fields")
     return {name: count for name, count in fields.items() if isinstance(count, int)}
 
 
 async def list_statistics(board: Board) -> list[str]:
-    """Names of the groups of counters."""
-    found = (await board.ask(STATISTICS, 1)).get("stat_list")
-    return [name for name in found if isinstance(name, str)] if isinstance(found, list) else []
+    """Return the names of the statistics groups."""
+    names = (await board.ask(STATISTICS, 1)).get("stat_list")
+    return [name for name in names if isinstance(name, str)] if isinstance(names, list) else []
 
 
 async def read_system(board: Board) -> dict[str, str]:
-    """Kernel, its version, the processor and the platform, as far as the firmware tells."""
-    found: dict[str, str] = {}
+    """Return the kernel name and version, the processor and the board, as far as the firmware
+    reports them.
+    """
+    details: dict[str, str] = {}
     for key, letter in (("system", "s"), ("version", "v"), ("processor", "p"), ("board", "i")):
         text = (await board.ask(SYSTEM, 7, {"format": letter})).get("output")
         if isinstance(text, str) and text not in {"", "unknown"}:
-            found[key] = text
-    return found
+            details[key] = text
+    return details
 
 
 async def longest_message(board: Board) -> int:
-    """How many bytes of a message arrive. Small boards lose long ones that their buffer would hold."""
+    """Probe the longest message that reaches the board.
+
+    Small boards lose long ones that would fit their buffer.
+    """
     size = await board.buffer_bytes()
     while True:
         text = "x" * (size - _ECHO_BYTES)
@@ -106,48 +119,48 @@ async def longest_message(board: Board) -> int:
             if size <= _MESSAGE_BYTES_MIN:
                 raise
             size = max(_MESSAGE_BYTES_MIN, size // 2)
-        except BoardRefusal:  # it came, and was not liked
+        except BoardRefusal:  # the message arrived, even though it was rejected
             return size
         else:
             return size
 
 
 class ShellAnswer(NamedTuple):
-    """Of a command."""
+    """The output and exit code of a shell command."""
 
     output: str
-    code: int  # 0: it went well
+    code: int  # 0 means success
 
 
-async def run_shell(board: Board, words: Sequence[str]) -> ShellAnswer:
-    """Carry out a command of the board's shell, once (shell group, "Shell command line execute")."""
-    answer = await board.ask(SHELL, 0, {"argv": list(words)}, is_write=True, may_repeat=False)
-    output = answer.get("o")
-    return ShellAnswer(output if isinstance(output, str) else "", _whole(answer, "ret") or 0)
+async def run_shell(board: Board, arguments: Sequence[str]) -> ShellAnswer:
+    """Run a command in the board's shell, without retries (shell group, "Shell command line execute")."""
+    response = await board.ask(SHELL, 0, {"argv": list(arguments)}, is_write=True, may_repeat=False)
+    output = response.get("o")
+    return ShellAnswer(output if isinstance(output, str) else "", _whole(response, "ret") or 0)
 
 
 async def reset(board: Board) -> None:
-    """Start the board anew. It answers before it does so.
+    """Reset the board, which responds before it restarts.
 
-    Then it is left alone for some time, as a bootloader may take what comes in for somebody at a console.
+    Nothing is sent for a while afterwards, because a bootloader may treat incoming data as console input.
     """
     await board.ask(SYSTEM, 5, is_write=True, may_repeat=False, rest_ns=_START_NS)
 
 
-def _task(position: int, name: str, found: Value) -> Task:
-    if not isinstance(found, Mapping):
-        raise RemoteProtocolError("a task that is no map")
-    number = _whole(found, "tid")
-    size, used = _whole(found, "stksiz"), _whole(found, "stkuse")
+def _task(position: int, name: str, entry: Value) -> Task:
+    if not isinstance(entry, Mapping):
+        raise RemoteProtocolError("a task that is not a map")
+    number = _whole(entry, "tid")
+    size, used = _whole(entry, "stksiz"), _whole(entry, "stkuse")
     # Every task uses some stack: 0 means that it is not measured, as in Zephyr without CONFIG_INIT_STACKS.
     return Task(
         name=name or f"#{position if number is None else number}",
         number=position if number is None else number,
-        priority=_whole(found, "prio"),
-        state=_state(_whole(found, "state")),
+        priority=_whole(entry, "prio"),
+        state=_state(_whole(entry, "state")),
         stack_bytes=None if not size else size * _WORD_BYTES,
         stack_free_bytes=None if not size or not used else max(size - used, 0) * _WORD_BYTES,
-        runtime=_whole(found, "runtime"),
+        runtime=_whole(entry, "runtime"),
     )
 
 
@@ -157,13 +170,13 @@ def _state(bits: int | None) -> TaskState:
     return next((state for mask, state in _STATES if bits & mask), "ready")
 
 
-def _whole(found: Mapping[str, Value], key: str) -> int | None:
-    value = found.get(key)
+def _whole(fields: Mapping[str, Value], key: str) -> int | None:
+    value = fields.get(key)
     return value if isinstance(value, int) and not isinstance(value, bool) else None
 
 
-def _map(answer: Mapping[str, Value], key: str) -> Mapping[str, Value]:
-    found = answer.get(key)
-    if not isinstance(found, Mapping):
-        raise RemoteProtocolError(f"an answer without {key!r}")
-    return found
+def _map(response: Mapping[str, Value], key: str) -> Mapping[str, Value]:
+    value = response.get(key)
+    if not isinstance(value, Mapping):
+        raise RemoteProtocolError(f"a response without {key!r}")
+    return value

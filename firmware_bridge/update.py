@@ -1,4 +1,6 @@
-"""New firmware for a board as one operation, which ends with the new image or with the one before."""
+"""A firmware update of a board as a single operation, which ends with either the new image or the previous
+one.
+"""
 
 from __future__ import annotations
 
@@ -15,22 +17,22 @@ from firmware_bridge.mcuboot import Image
 from firmware_bridge.wire.errors import ACCESS_DENIED
 from gateway.core.errors import GatewayError, LinkError
 
-START_S: Final = 180.0  # for the bootloader, which copies images, and the start of the system
-SILENCE_S: Final = 30.0  # in which an image on trial has to answer
+START_S: Final = 180.0  # time for the bootloader to copy images and for the system to boot
+SILENCE_S: Final = 30.0  # how long an image on probation may be unresponsive
 LOOK_MS: Final = 5_000
-SERVICE_MS: Final = 600_000  # as long as the agent allows it
+SERVICE_MS: Final = 600_000  # the maximum that the agent allows
 _LOOK_S: Final = 1.0
-_REVERTING: Final = frozenset(
-    {1, 3, 5, 9}
-)  # modes of MCUboot: three ways to swap, and direct XIP with revert
+_REVERTING: Final = frozenset({1, 3, 5, 9})  # MCUboot modes: three swap modes, and direct XIP with revert
 
 
 class UpdateFailed(GatewayError):
-    """The new image does not run. The message says which one does."""
+    """The new image is not running. The message says which image is."""
 
 
 async def read_mode(board: Board) -> int | None:
-    """MCUboot's mode of operation (OS group, "Bootloader information"); None where nobody tells it."""
+    """Return MCUboot's mode of operation (OS group, "Bootloader information"), or None if it is
+    not reported.
+    """
     try:
         mode = (await board.ask(standard.SYSTEM, 8, {"query": "mode"})).get("mode")
     except BoardRefusal:
@@ -39,27 +41,32 @@ async def read_mode(board: Board) -> int | None:
 
 
 async def can_return(board: Board) -> bool:
-    """Whether the image before comes back if the new one fails; true where the firmware does not tell."""
+    """Return whether the previous image is restored if the new one fails.
+
+    True if the mode is not reported.
+    """
     mode = await read_mode(board)
     return mode is None or mode in _REVERTING
 
 
 async def read_trial_warning(agent: AgentClient) -> str:
-    """What happens if the new image hangs, where the board does not help itself; else empty."""
+    """Return a warning if the board does not revert a hanging image automatically, otherwise an
+    empty string.
+    """
     try:
         if (await agent.about()).trial:
             return ""
     except NoAgent:
         pass
-    return "this board does not end a trial by itself: if the new firmware hangs, restart it by hand"
+    return "this board does not roll back automatically: if the new firmware hangs, restart it manually"
 
 
 async def look_at_slots(board: Board, agent: AgentClient) -> list[Slot]:
-    """The images, also of a board that guards them: it is opened for this question only."""
+    """Read the image slots. If the board protects them, unlock it for this request only."""
     try:
         return await images.read_slots(board)
-    except BoardRefusal as refusal:
-        if refusal.code != ACCESS_DENIED:
+    except BoardRefusal as rejection:
+        if rejection.code != ACCESS_DENIED:
             raise
     await agent.open_service(LOOK_MS)
     try:
@@ -69,21 +76,21 @@ async def look_at_slots(board: Board, agent: AgentClient) -> list[Slot]:
 
 
 async def allow_changes(agent: AgentClient) -> None:
-    """Open what a board with a key guards: uploads, files, settings, its shell and its reset."""
+    """Unlock the commands that a board with a key protects: uploads, files, settings, shell and reset."""
     with contextlib.suppress(NoAgent):
         if (await agent.about()).signed:
             await agent.open_service(SERVICE_MS)
 
 
 async def shut_changes(agent: AgentClient) -> None:
-    """Guard them again, on a board that did not start anew meanwhile: a start shuts them by itself."""
-    with contextlib.suppress(GatewayError):  # else the board shuts them when their time is over
+    """Lock the protected commands again. A restart of the board also locks them."""
+    with contextlib.suppress(GatewayError):  # on failure, the board locks them when the lease expires
         if (await agent.about()).signed:
             await agent.open_service(0)
 
 
 class Update:
-    """Of one board. `run` once."""
+    """A firmware update of one board. Call `run` once."""
 
     def __init__(
         self,
@@ -96,11 +103,11 @@ class Update:
         trial_s: float,
         tell: Callable[[str], None],
     ) -> None:
-        """`allow()` opens SMP's own changes of a board that guards them, see `allow_changes`.
+        """Create the update.
 
-        `restart()` starts the board anew, once it may. `look()`: what is wrong with its health.
-
-        `trial_s`: how long that has to be good. `tell(text)`: how far it is.
+        `allow()` unlocks the standard SMP write commands on a protected board; see `allow_changes`.
+        `restart()` restarts the board as soon as that is permitted. `look()` returns a health problem, or an
+        empty string. `trial_s` is how long the board must stay healthy. `tell(text)` reports progress.
         """
         self._board: Final = board
         self._image: Final = image
@@ -111,26 +118,29 @@ class Update:
         self._tell: Final = tell
 
     async def run(self) -> None:
-        """Raises `UpdateFailed`, and what `Board.ask` raises before the board was started anew."""
+        """Upload, boot, monitor and confirm the image.
+
+        Raises `UpdateFailed`, and the errors of `Board.ask` until the board has been restarted.
+        """
         image = self._image
         active = _active(await self._slots())
         if active.hash != image.hash:
             if not active.is_confirmed:
                 raise UpdateFailed(
-                    f"version {active.version} is on trial: confirm it or restart the board first"
+                    f"version {active.version} is on probation: confirm it or restart the board first"
                 )
-            room = await read_room(self._board)
-            if room is not None and len(image.data) > room:
+            slot_bytes = await read_room(self._board)
+            if slot_bytes is not None and len(image.data) > slot_bytes:
                 raise UpdateFailed(
-                    f"the image has {len(image.data)} bytes, and the board has room for {room}"
+                    f"the image has {len(image.data)} bytes, but the board's slot holds only {slot_bytes}"
                 )
             await self._send()
-            self._tell(f"version {image.version} waits for a restart of the board")
+            self._tell(f"version {image.version} is waiting for a restart of the board")
             await self._restart()
-            self._tell(f"version {image.version} is started")
+            self._tell(f"version {image.version} is starting")
             running = await self._started()
             if running.hash != image.hash:
-                raise UpdateFailed(f"the new image did not start: version {running.version} runs again")
+                raise UpdateFailed(f"the new image did not start: version {running.version} is running again")
         elif active.is_confirmed:
             return
         await self._try()
@@ -138,14 +148,14 @@ class Update:
         await images.confirm(self._board)
         running = _active(await self._slots())
         if running.hash != image.hash or not running.is_confirmed:
-            raise UpdateFailed(f"the board did not keep the new image: version {running.version} runs")
+            raise UpdateFailed(f"the board did not keep the new image: version {running.version} is running")
 
     async def _slots(self) -> list[Slot]:
-        """A board with a key may have shut them meanwhile: by its restart, or as the time was over."""
+        """Read the slots, unlocking the board again if a restart or an expired lease has locked it."""
         try:
             return await images.read_slots(self._board)
-        except BoardRefusal as refusal:
-            if refusal.code != ACCESS_DENIED:
+        except BoardRefusal as rejection:
+            if rejection.code != ACCESS_DENIED:
                 raise
         await self._allow()
         return await images.read_slots(self._board)
@@ -154,7 +164,7 @@ class Update:
         image = self._image
 
         def progress(sent: int) -> None:
-            self._tell(f"version {image.version} is sent, {100 * sent // len(image.data)} %")
+            self._tell(f"version {image.version} is being uploaded, {100 * sent // len(image.data)} %")
 
         await self._allow()
         if not any(slot.hash == image.hash for slot in await self._slots()):
@@ -163,7 +173,10 @@ class Update:
         await images.set_for_test(self._board, image.hash)
 
     async def _started(self) -> Slot:
-        """What runs after the restart. The old image may answer a little longer: the new one waits then."""
+        """Wait for the restart and return the active slot.
+
+        The old image may still respond while the new is pending.
+        """
         try:
             async with asyncio.timeout(START_S):
                 while True:
@@ -176,50 +189,62 @@ class Update:
                         return _active(slots)
         except TimeoutError:
             raise UpdateFailed(
-                f"the board does not answer since its restart {START_S:g} s ago: the next one brings the "
-                "image before back"
+                f"the board has not responded since its restart {START_S:g} s ago: the next restart restores "
+                "the previous image"
             ) from None
 
     async def _try(self) -> None:
-        """Returns once its health was good for long enough."""
+        """Monitor the new image, and return once it has been healthy for long enough."""
         version = self._image.version
         loop = asyncio.get_running_loop()
-        begun_s = heard_s = loop.time()
-        self._tell(f"version {version} is on trial")
-        while loop.time() < begun_s + self._trial_s:
+        started_s = last_response_s = loop.time()
+        self._tell(f"version {version} is on probation")
+        while loop.time() < started_s + self._trial_s:
             await asyncio.sleep(min(_LOOK_S, self._trial_s))
             try:
                 running = _active(await self._slots())
-                fault = await self._look() if running.hash == self._image.hash else ""
+                problem = await self._look() if running.hash == self._image.hash else ""
             except (LinkError, BoardRefusal) as error:
-                if loop.time() > heard_s + SILENCE_S:
+                if loop.time() > last_response_s + SILENCE_S:
                     raise UpdateFailed(
-                        f"version {version} no longer answers ({error}): the next restart of the board "
-                        "brings the image before back"
+                        f"version {version} stopped responding ({error}): the next restart of the board "
+                        "restores the previous image"
                     ) from error
                 continue
-            heard_s = loop.time()
+            last_response_s = loop.time()
             if running.hash != self._image.hash:
-                raise UpdateFailed(f"version {version} failed: version {running.version} runs again")
-            if fault:
-                self._tell(f"version {version} is given up: {fault}")
+                raise UpdateFailed(f"version {version} failed: version {running.version} is running again")
+            if problem:
+                self._tell(f"version {version} is being rolled back: {problem}")
                 await self._restart()
                 before = await self._started()
                 is_back = before.hash != self._image.hash
-                outcome = f"version {before.version} runs again" if is_back else "but the board kept it"
-                raise UpdateFailed(f"version {version} was not healthy, {outcome}: {fault}")
-        if loop.time() > heard_s + 2 * _LOOK_S + self._board.timeout_ns / 1e9:
-            raise UpdateFailed(f"version {version} does not answer at the end of its trial")
+                outcome = f"version {before.version} is running again" if is_back else "but the board kept it"
+                raise UpdateFailed(f"version {version} was not healthy, {outcome}: {problem}")
+        if loop.time() > last_response_s + 2 * _LOOK_S + self._board.timeout_ns / 1e9:
+            raise UpdateFailed(f"version {version} is not responding at the end of its probation")
 
 
 async def read_room(board: Board) -> int | None:
-    """Bytes of its smallest slot (image group, "Slot info"); None where the firmware does not tell."""
+    """Return the size of the smallest slot in bytes (image group, "Slot info"), or None if it is not
+    reported.
+    """
     try:
-        found = (await board.ask(images.IMAGES, 6)).get("images")
+        entries = (await board.ask(images.IMAGES, 6)).get("images")
     except BoardRefusal:
         return None
-    listed = [one.get("slots") for one in found if isinstance(one, dict)] if isinstance(found, list) else []
-    slots = [slot for one in listed if isinstance(one, list) for slot in one if isinstance(slot, dict)]
+    listed = (
+        [entry.get("slots") for entry in entries if isinstance(entry, dict)]
+        if isinstance(entries, list)
+        else []
+    )
+    slots = [
+        slot
+        for image_slots in listed
+        if isinstance(image_slots, list)
+        for slot in image_slots
+        if isinstance(slot, dict)
+    ]
     return min([size for slot in slots if isinstance(size := slot.get("size"), int)], default=None)
 
 
@@ -227,4 +252,4 @@ def _active(slots: list[Slot]) -> Slot:
     for slot in slots:
         if slot.is_active:
             return slot
-    raise UpdateFailed("the board does not tell which image runs: MCUboot is missing there")
+    raise UpdateFailed("the board does not report a running image: it has no MCUboot")

@@ -176,7 +176,7 @@ MOVED: Final = {
 
 
 class _Alias:
-    """Loads an old name as the very module that has the new name."""
+    """An import loader that makes an old module name refer to the same module object as the new name."""
 
     def __init__(self, new_name: str) -> None:
         self._new_name: Final = new_name
@@ -194,7 +194,7 @@ class _Alias:
 
 
 class _MovedModules:
-    """Finds the modules of `MOVED` by their old names."""
+    """An import finder that resolves the old module names in `MOVED`."""
 
     @staticmethod
     def find_spec(name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
@@ -208,7 +208,8 @@ class _MovedModules:
         if spec is None:
             return None
         is_package = spec.submodule_search_locations is not None
-        return ModuleSpec(name, _Alias(new_name), origin=spec.origin, is_package=is_package)  # type: ignore[arg-type]  # importlib.abc is slow to import
+        # importlib.abc is slow to import
+        return ModuleSpec(name, _Alias(new_name), origin=spec.origin, is_package=is_package)  # type: ignore[arg-type]
 
 
 sys.meta_path.insert(0, _MovedModules)

@@ -1,4 +1,7 @@
-"""`python -m gateway` is the command `gateway`. Releases start so, as a script would name its folder."""
+"""`python -m gateway` runs the `gateway` command.
+
+Releases are started this way, because a script would contain the path of its own folder.
+"""
 
 from gateway.cli.main import main
 

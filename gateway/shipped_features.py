@@ -1,4 +1,4 @@
-"""The list of features that come with the gateway. It imports none of them."""
+"""The list of features that ship with the gateway. This module imports none of them."""
 
 from __future__ import annotations
 
@@ -15,13 +15,16 @@ SHIPPED_FEATURES: Final = {
     "gateway.features.demo": (),
     "gateway.fleet": ("fleet",),
 }
-"""Each package with its configuration sections, so that a missing package can be named in a warning."""
+"""The configuration sections of each feature package, so that a warning can name a missing package."""
 
 SHIPPED_SECRETS: Final = {
     "shadows": ("shadows", "shared"),
     "fleet": ("fleet", "fleet-updates", "fleet-server"),
 }
-"""Entries of the state that can hold a feature's secrets. While it is missing, they are secret as a whole."""
+"""The entries of the state directory that may contain a feature's secrets.
+
+If the feature is not installed, they are treated as entirely secret.
+"""
 
 SHIPPED_COMMANDS: Final = {
     "alarms": ("alarms",),
@@ -34,7 +37,7 @@ SHIPPED_COMMANDS: Final = {
     "demo": ("demo", "cluster demo"),
     "fleet": ("fleet",),
 }
-"""The commands of each feature, so that a command of a missing feature can say so."""
+"""The commands of each feature, so that a command can report that its feature is not installed."""
 
 SECTION_ORDER: Final = (
     *(
@@ -51,10 +54,11 @@ SECTION_ORDER: Final = (
     ),
     *("alarms", "sync", "analyze", "console", "notify", "fleet"),
 )
-"""The order in which messages and the schema list sections, and in which those of features are read.
+"""The order in which messages and the schema list sections, and in which feature sections are parsed.
 
-Of two sections with the same topic, the later one has the error. Sections of other packages come last.
+If two sections use the same topic, the error is reported for the later one. Sections of other packages come
+last.
 """
 
 TAG_KEYS: Final = {"alarm": "alarms"}
-"""Keys of every tag and device that have no effect without a feature, each with the feature's name."""
+"""Tag and device keys that have no effect without a feature, mapped to that feature's name."""

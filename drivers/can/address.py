@@ -1,4 +1,4 @@
-"""Where a value is on a CAN bus: each protocol has its own forms, collected here."""
+"""Parses CAN tag addresses. Each protocol has its own address forms, which are combined here."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from gateway.config.values import fault
 TagAddress: TypeAlias = signals.SignalAddress | j1939.Address | canopen.CanopenAddress
 
 EXPECTED: Final = (
-    "a signal of a database such as EEC1.EngineSpeed, bits such as 0x123:24|16@1+, spn:100 on J1939, or an "
-    "object such as 0x6041/0:uint16 on CANopen"
+    "a database signal such as EEC1.EngineSpeed, bits such as 0x123:24|16@1+, spn:100 on J1939, or an object "
+    "such as 0x6041/0:uint16 on CANopen"
 )
 _PARSERS: Final = {"j1939": j1939.parse, "canopen": canopen.parse, "signals": signals.parse}
-"""By the folder of the protocol."""
+"""The address parsers, keyed by the protocol's package name."""
 
 
 class Address(NamedTuple):
-    """As users write it, and what its protocol made of it."""
+    """A tag address: its text, its protocol, and the parsed form."""
 
     text: str
-    protocol: str  # its folder
+    protocol: str  # the protocol's package name
     place: TagAddress
 
     def __str__(self) -> str:
@@ -34,12 +34,12 @@ class Address(NamedTuple):
 
 
 def parse_address(text: str) -> Address:
-    """Raises a fault with what was found and expected."""
+    """Parse a tag address of any protocol. Raises a validation error with what was found and expected."""
     text = text.strip()
     for protocol, parse in _PARSERS.items():
-        place = parse(text)
-        if place is not None:
-            return Address(str(place), protocol, place)
+        parsed = parse(text)
+        if parsed is not None:
+            return Address(str(parsed), protocol, parsed)
     raise fault(shown(text), EXPECTED)
 
 

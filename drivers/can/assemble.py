@@ -1,4 +1,4 @@
-"""From the configuration of one bus and its devices to the driver that reads them."""
+"""Compiles the configuration of one bus and its devices into the plan for a CAN driver."""
 
 from __future__ import annotations
 
@@ -30,22 +30,22 @@ if TYPE_CHECKING:
 
 
 class LinkParts(LinkPlan, frozen=True):
-    """Implements `CompiledLink`."""
+    """A compiled CAN link. Implements `CompiledLink`."""
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> CanDriver:
-        """As `CompiledLink.make_driver`."""
+        """Create the driver for this link."""
         from drivers.can.driver import CanDriver
 
         return CanDriver(self, sink=sink, clock=clock)
 
 
 def _compile_protocol_of(name: str) -> CompileProtocol | None:
-    """Imported only for those who use it. None if it is not there yet."""
+    """Import a protocol on demand and return its compile function, or None if its package does not exist."""
     module = f"drivers.can.{name}.protocol"
-    found: CompileProtocol | None = (
+    compile_protocol: CompileProtocol | None = (
         None if find_spec(module) is None else import_module(module).compile_protocol
     )
-    return found
+    return compile_protocol
 
 
 def compile_link(
@@ -55,12 +55,15 @@ def compile_link(
     *,
     find: Callable[[str], CompileProtocol | None] = _compile_protocol_of,
 ) -> LinkParts:
-    """Each tag goes to the protocol that its device speaks. `find` says how that is compiled."""
+    """Compile a link, assigning each tag to its device's protocol.
+
+    `find` returns a protocol's compile function.
+    """
     layouts: list[Layout] = []
     parts: dict[str, list[ProtocolDevice]] = {}
     tags: dict[tuple[str, str], str] = {}
     database, problems = _database_of(link)
-    periods_ns = {name: one.every_ns for name, one in scans.items()}
+    periods_ns = {name: scan.every_ns for name, scan in scans.items()}
     for device in devices:
         classes: dict[str, list[Point]] = {}
         columns: dict[str, list[int]] = {}
@@ -72,16 +75,18 @@ def compile_link(
             Layout(device=device.name, scan=name, points=points, attributes=device.attributes)
             for name, points in classes.items()
         ]
-        whole = Layout(device=device.name, scan="", points=[tag.point for tag in device.tags.values()])
-        for protocol, found in columns.items():
-            parts.setdefault(protocol, []).append(ProtocolDevice(device, whole, tuple(found), periods_ns))
+        full_layout = Layout(device=device.name, scan="", points=[tag.point for tag in device.tags.values()])
+        for protocol, protocol_columns in columns.items():
+            parts.setdefault(protocol, []).append(
+                ProtocolDevice(device, full_layout, tuple(protocol_columns), periods_ns)
+            )
         problems += _write_problems(link, device)
     protocols: dict[str, CompiledProtocol] = {}
     for name, found_devices in parts.items():
         compile_protocol = find(name)
         if compile_protocol is None:
             problems.append(
-                Problem(link.path, f"tags of {name}", "none, as this version does not know it yet")
+                Problem(link.path, f"tags of {name}", "none, because this version does not support it")
             )
             continue
         protocols[name] = compile_protocol(link, found_devices, database)
@@ -104,12 +109,20 @@ def _doubts(
 ) -> list[Problem]:
     assert isinstance(link.model, CanLink)
     specs = {device.name: device for device in devices}
-    plans = [plan for one in protocols.values() if isinstance(one, HasMessages) for plan in one.messages]
-    return [doubt for plan in plans for doubt in doubts_of(plan, specs[plan.device], is_fd=link.model.fd)]
+    plans = [
+        plan
+        for protocol in protocols.values()
+        if isinstance(protocol, HasMessages)
+        for plan in protocol.messages
+    ]
+    return [warning for plan in plans for warning in doubts_of(plan, specs[plan.device], is_fd=link.model.fd)]
 
 
 def protocol_of(link: LinkSpec, device: DeviceSpec, tag: TagSpec, database: Database) -> str:
-    """By the address; a signal of a database is one of J1939 where its device, or the database, says so."""
+    """Return a tag's protocol from its address.
+
+    A database signal is J1939 if its link, device or database says so.
+    """
     assert isinstance(link.model, CanLink)
     assert isinstance(device.model, CanDevice)
     address = _model_of(tag).at
@@ -123,7 +136,9 @@ def protocol_of(link: LinkSpec, device: DeviceSpec, tag: TagSpec, database: Data
 
 
 def _point_of(tag: TagSpec, database: Database, protocol: str) -> Point:
-    """With unit and names of states as the database has them, unless the user says others or calculates."""
+    """Return a tag's point with the unit and state names from the database, unless overridden
+    or calculated.
+    """
     point, model = tag.point, _model_of(tag)
     signal = None if model.is_calculated else _signal_of(model.at.place, database, protocol)
     if signal is None:
@@ -135,18 +150,21 @@ def _point_of(tag: TagSpec, database: Database, protocol: str) -> Point:
     return msgspec.structs.replace(point, unit=point.unit or signal.unit, states=states, labels=labels)
 
 
-def _signal_of(place: object, database: Database, protocol: str) -> Signal | None:
-    """Where a tag names one; on J1939 also one of the common parameters."""
-    known = [database]
+def _signal_of(address: object, database: Database, protocol: str) -> Signal | None:
+    """Return the database signal that an address refers to, if any.
+
+    On J1939, the common parameters are searched too.
+    """
+    databases = [database]
     if protocol == J1939:
         from drivers.can.j1939.parameters import common_parameters
 
-        known.append(common_parameters())
-    for one in known:
-        if isinstance(place, NamedSignal) and message_named(one, place.message):
-            return named_signal(one, place)
-        if isinstance(place, ParameterAddress) and place.spn in one.by_spn:
-            return one.by_spn[place.spn][1]
+        databases.append(common_parameters())
+    for candidate in databases:
+        if isinstance(address, NamedSignal) and message_named(candidate, address.message):
+            return named_signal(candidate, address)
+        if isinstance(address, ParameterAddress) and address.spn in candidate.by_spn:
+            return candidate.by_spn[address.spn][1]
     return None
 
 
@@ -159,7 +177,7 @@ def _database_of(link: LinkSpec) -> tuple[Database, list[Problem]]:
     try:
         return load_databases(map(Path, link.model.database)), []
     except ConfigError as error:
-        return Database(), [Problem((*link.path, "database"), str(error), "a file that can be read")]
+        return Database(), [Problem((*link.path, "database"), str(error), "a readable file")]
 
 
 def _model_of(tag: TagSpec) -> CanTag:
@@ -175,9 +193,9 @@ def _write_problems(link: LinkSpec, device: DeviceSpec) -> list[Problem]:
         if write is None:
             continue
         if link.model.listen_only:
-            found, expected = "a writable tag on a bus with listen_only", "no write, or no listen_only"
-            problems.append(Problem((*tag.path, "write"), found, expected))
+            actual, expected = "a writable tag on a bus with listen_only", "no write, or no listen_only"
+            problems.append(Problem((*tag.path, "write"), actual, expected))
         if write.answer is not None and write.answer not in device.tags:
-            found, expected = f"the tag '{write.answer}'", choice(write.answer, device.tags)
-            problems.append(Problem((*tag.path, "write", "answer"), found, expected))
+            actual, expected = f"the tag '{write.answer}'", choice(write.answer, device.tags)
+            problems.append(Problem((*tag.path, "write", "answer"), actual, expected))
     return problems

@@ -1,7 +1,7 @@
-"""What cases of device maps ask of this driver: frames to values, and a command to frames, as when it runs.
+"""Runs the test cases of device maps for CAN: frames to values, and a command to frames, as at run time.
 
-A device has messages, by identifier (`0x181`, `0x18FEF100`) or PGN (`pgn:65265`), or objects of a CANopen
-node (`0x6041/0`). What is sent is the identifier in four bytes, as Linux has it, and the data.
+A device has messages, by identifier (`0x181`, `0x18FEF100`) or PGN (`pgn:65265`), or the objects of a CANopen
+node (`0x6041/0`). A sent frame is represented as its four-byte Linux identifier followed by the data.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ from gateway.core.driver import CompiledLink
 from gateway.core.point import Value
 
 MODEL: Final = {"driver": "can", "channel": "can0", "address": 0xF9, "fd": True}
-"""A link that a site for cases can have; nothing is opened."""
+"""The link configuration for the site that runs test cases. Nothing is opened."""
 DEVICE: Final[Mapping[str, object]] = {}
-"""What a device of it needs besides its link."""
-NODE: Final = 1  # of CANopen; a map has none
+"""The keys that a test device needs in addition to its link."""
+NODE: Final = 1  # CANopen node id; a map does not specify one
 
 _PGN: Final = re.compile(r"pgn:(0x[0-9a-f]{1,5}|[0-9]{1,6})", re.IGNORECASE)
 _EXPECTED: Final = "an identifier such as 0x181, pgn:65265, or an object such as 0x6041/0"
@@ -39,45 +39,48 @@ _SDO_READS: Final = (0x40, 0x60)
 
 
 class Device(msgspec.Struct):
-    """What a device sends or answers, as a case has it."""
+    """The frames, messages and objects that a device provides in a test case."""
 
     frames: list[tuple[int, bytes]]
-    messages: list[tuple[int, bytes]]  # of J1939, by PGN
+    messages: list[tuple[int, bytes]]  # J1939 messages by PGN
     objects: dict[tuple[int, int], bytes]
-    destination: int = GLOBAL  # of `messages`
+    destination: int = GLOBAL  # destination address of `messages`
 
 
 def device_keys(template: Mapping[str, object]) -> Mapping[str, object]:
-    """As `AddressingCases.device_keys`."""
+    """Return a node id for a device with CANopen tags that has none. See `AddressingCases.device_keys`."""
     tags = template.get("tags")
-    places = (
+    addresses = (
         [tag.get("at") for tag in tags.values() if isinstance(tag, dict)] if isinstance(tags, dict) else []
     )
-    is_node = any(isinstance(place, str) and _is_of_node(place) for place in places)
+    is_node = any(isinstance(address, str) and _is_of_node(address) for address in addresses)
     return {"node": NODE} if is_node and "node" not in template else {}
 
 
-def _is_of_node(place: str) -> bool:
+def _is_of_node(address: str) -> bool:
     try:
-        return parse_object(place) is not None
-    except PydanticCustomError:  # wrong, or with the `{n}` of a series
+        return parse_object(address) is not None
+    except PydanticCustomError:  # an invalid object, or one with the `{n}` of a series
         return True
 
 
-def device_of(given: Mapping[str | int, Given]) -> Device:
-    """Raises ValueError, for people, for what no device can have."""
+def device_of(case_data: Mapping[str | int, Given]) -> Device:
+    """Build a `Device` from a test case's data.
+
+    Raises ValueError with a user-facing message for invalid data.
+    """
     device = Device([], [], {})
-    for key, data in given.items():
+    for key, data in case_data.items():
         octets = data if isinstance(data, bytes) else _octets(key, data)
         if isinstance(key, int):
             device.frames.append((key if key <= STANDARD_MASK else key | EXTENDED, octets))
         elif match := _PGN.fullmatch(key.strip()):
             device.messages.append((int(match[1], 0), octets))
         elif "/" in key:
-            place = parse_object(key.strip())
-            if not isinstance(place, ObjectAddress):
+            address = parse_object(key.strip())
+            if not isinstance(address, ObjectAddress):
                 raise ValueError(f"found {shown(key)}, expected {_EXPECTED}")
-            device.objects[place.index, place.subindex] = octets
+            device.objects[address.index, address.subindex] = octets
         elif (identifier := parse_identifier(key)) is not None:
             device.frames.append((identifier, octets))
         else:
@@ -91,45 +94,51 @@ def _octets(key: str | int, numbers: tuple[int, ...]) -> bytes:
     return bytes(numbers)
 
 
-def rehearse(parts: LinkParts, device: str, has: Device) -> Rehearsal:
-    """The link with this device on it, which has said everything once."""
-    rehearsal = Rehearsal(parts)
-    rehearsal.open(has.objects)
-    for identifier, data in has.frames:
-        rehearsal.receive(identifier, data)
-    for pgn, data in has.messages:
-        rehearsal.receive_message(pgn, source_of(parts, device), data, has.destination)
-    return rehearsal
+def rehearse(parts: LinkParts, device: str, contents: Device) -> Rehearsal:
+    """Return a dry run of the link in which the device has sent each of its frames and messages once."""
+    dry_run = Rehearsal(parts)
+    dry_run.open(contents.objects)
+    for identifier, data in contents.frames:
+        dry_run.receive(identifier, data)
+    for pgn, data in contents.messages:
+        dry_run.receive_message(pgn, source_of(parts, device), data, contents.destination)
+    return dry_run
 
 
-def read_case(parts: CompiledLink, given: Mapping[str | int, Given]) -> Reading:
-    """Tag → (value, quality) of every tag about which something is given. Raises ValueError, for people."""
+def read_case(parts: CompiledLink, case_data: Mapping[str | int, Given]) -> Reading:
+    """Return tag → (value, quality) for every tag that has data.
+
+    Raises ValueError with a user-facing message.
+    """
     assert isinstance(parts, LinkParts)
     (device,) = parts.devices
-    return rehearse(parts, device.name, device_of(given)).shown(device.name)
+    return rehearse(parts, device.name, device_of(case_data)).shown(device.name)
 
 
 def write_case(
-    parts: CompiledLink, tag: str, value: Value, given: Mapping[str | int, Given]
+    parts: CompiledLink, tag: str, value: Value, case_data: Mapping[str | int, Given]
 ) -> tuple[bytes, ...]:
-    """The frames that write a value to a tag. Raises ValueError, for people, for a refusal."""
+    """Return the frames that write a value to a tag.
+
+    Raises ValueError with a user-facing message if rejected.
+    """
     assert isinstance(parts, LinkParts)
     (device,) = parts.devices
-    writable = [name for name, one in device.tags.items() if one.point.writable]
+    writable = [name for name, spec in device.tags.items() if spec.point.writable]
     if tag not in writable:
         raise ValueError(f"found no writable tag {tag}, expected one of {', '.join(writable) or 'none'}")
-    return written(parts, device.name, tag, value, device_of(given))
+    return written(parts, device.name, tag, value, device_of(case_data))
 
 
-def written(parts: LinkParts, device: str, tag: str, value: Value, has: Device) -> tuple[bytes, ...]:
-    """As `write_case`."""
-    rehearsal = rehearse(parts, device, has)
-    rehearsal.sent.clear()
-    result = rehearsal.write(device, tag, value)
+def written(parts: LinkParts, device: str, tag: str, value: Value, contents: Device) -> tuple[bytes, ...]:
+    """Return the frames that write a value to a tag of the given device. See `write_case`."""
+    dry_run = rehearse(parts, device, contents)
+    dry_run.sent.clear()
+    result = dry_run.write(device, tag, value)
     if result is not None and result.outcome is not Outcome.SENT:
         raise ValueError(result.reason)
     return tuple(
         (identifier & 0xFFFF_FFFF).to_bytes(4, "big") + data
-        for identifier, data, _ in rehearsal.sent
+        for identifier, data, _ in dry_run.sent
         if identifier not in _SDO or data[0] & 0xE0 not in _SDO_READS
     )

@@ -45,20 +45,20 @@ from gateway.core.wire_counts import WireCounts
 
 _log: Final = logging.getLogger("drivers.can")
 COMMANDS, SELECTIONS = command_bounds("can", "devices")
-OPEN_TIMEOUT_S: Final = 15.0  # python-can waits for some adapters for seconds
-QUIET_NS: Final = 5_000_000_000  # how long a device may say nothing before people are told
+OPEN_TIMEOUT_S: Final = 15.0  # python-can takes seconds to open some adapters
+QUIET_NS: Final = 5_000_000_000  # how long a device may stay silent before the status reports it
 EVENTS_MAX: Final = 10_000
 HELD: Final = Bound(
     noun="can_held_events",
     unit="events",
-    what="events of CAN devices that wait for storage",
-    beyond="further ones are dropped",
+    what="CAN device events that are waiting to be stored",
+    beyond="further events are dropped",
     labels=("link",),
 )
 
 
 class CanDriver(DeviceCommands[Writable, None]):
-    """One link. `run` until cancelled."""
+    """The driver for one CAN link. Call `run`, which continues until cancelled."""
 
     def __init__(self, parts: LinkPlan, *, sink: Sink, clock: Clock) -> None:
         model = parts.link.model
@@ -71,14 +71,14 @@ class CanDriver(DeviceCommands[Writable, None]):
         self._alarm: DeadlineTimer | None = None
         self._reported: ReportedAlarms | None = None
         self._fault_devices: Final = frozenset(parts.fault_devices)
-        self._is_taking = False  # frames, in this moment
-        self._is_alarm_due = False  # meanwhile, something was due earlier than before
+        self._is_taking = False  # a batch of frames is being processed
+        self._is_alarm_due = False  # a deadline changed during that batch
         self._bus: Bus | None = None
         self._protocols: Final[dict[str, BusProtocol]] = {}
         self._router: Final = FrameRouter(parts.link.name, self._protocols.values(), self.frames)
         self._held: HeldBack[Batch] = HeldBack(parts.link.name, sink, most=EVENTS_MAX)
         self._lost: Final = LostValues(sink, clock)
-        self._gone: Final = SharedLine()  # which devices are
+        self._gone: Final = SharedLine()  # tracks which devices are offline
         self._opened_ns = 0
         self._readings: Final = {device.name: self._readings_of(device.name) for device in parts.devices}
         self._transmitter: Final = Transmitter(clock, is_silent=model.listen_only)
@@ -93,7 +93,7 @@ class CanDriver(DeviceCommands[Writable, None]):
             identified=self._identified,
             unreadable=_log_unreadable,
         )
-        self._protocols.update({name: one.make(host) for name, one in parts.protocols.items()})
+        self._protocols.update({name: protocol.make(host) for name, protocol in parts.protocols.items()})
         self._connection: Final = ClientConnection(
             parts.link.name,
             model.peer(),
@@ -117,11 +117,11 @@ class CanDriver(DeviceCommands[Writable, None]):
         self._command_levels: Final = commands.levels
 
     def report_faults_to(self, alarms: ReportedAlarms) -> None:
-        """As `FaultReportingDriver.report_faults_to`."""
+        """Set the receiver of device faults. See `FaultReportingDriver.report_faults_to`."""
         self._reported = alarms
 
     async def run(self) -> None:
-        """As `LinkDriver.run`."""
+        """Keep the bus open and process frames until cancelled."""
         self._alarm = DeadlineTimer(
             loop=asyncio.get_running_loop(), clock=self._clock, fire=self._on_deadline
         )
@@ -132,12 +132,12 @@ class CanDriver(DeviceCommands[Writable, None]):
             self._alarm = None
 
     def report(self, now_ns: int) -> LinkReport:
-        """As `LinkDriver.report`."""
+        """Return the status of the link and its devices."""
         devices = self._readings.values()
         if self._bus is not None and now_ns - self._opened_ns > QUIET_NS:
-            for one in devices:
-                if not one.health.is_there and not one.health.reason:
-                    one.health.reason = "no message of it came yet"
+            for readings in devices:
+                if not readings.health.is_there and not readings.health.reason:
+                    readings.health.reason = "no message received from it yet"
         bus = BusReport() if self._bus is None else self._bus.report()
         counters = {
             "frames received": self._router.frames,
@@ -151,9 +151,9 @@ class CanDriver(DeviceCommands[Writable, None]):
         report = link_report(
             self._connection,
             WireCounts(requests=self._transmitter.frames_sent, busy_ns=busy_ns),
-            [one.health for one in devices],
-            points_read=sum(one.values_taken for one in devices),
-            paused_scans=sum(one.paused for one in devices),
+            [readings.health for readings in devices],
+            points_read=sum(readings.values_taken for readings in devices),
+            paused_scans=sum(readings.paused for readings in devices),
         )
         warning = bus.warning
         if not warning and self._router.skipped:
@@ -163,26 +163,29 @@ class CanDriver(DeviceCommands[Writable, None]):
         )
 
     def levels(self) -> tuple[Level, ...]:
-        """As `LinkDriver.levels`."""
-        protocols = [level for one in self._protocols.values() for level in one.levels()]
-        held = HELD.at(len(self._held), EVENTS_MAX, self._held.dropped)
+        """Return the depths and limits of the driver's queues."""
+        protocols = [level for protocol in self._protocols.values() for level in protocol.levels()]
+        held_events = HELD.at(len(self._held), EVENTS_MAX, self._held.dropped)
         of_bus = () if self._bus is None else self._bus.levels()
-        return (*self._command_levels(), self._transmitter.level(), held, *of_bus, *protocols)
+        return (*self._command_levels(), self._transmitter.level(), held_events, *of_bus, *protocols)
 
     def last_message(self, device: str, tag: str) -> bytes | None:
-        """The last message with a tag's value; None if the protocol keeps none."""
+        """Return the last raw message that contained a tag's value, or None if the protocol
+        does not keep it.
+        """
         protocol = self._protocols[self._parts.protocol_of[device, tag]]
         return protocol.last_message(device, tag) if isinstance(protocol, KeepsRawData) else None
 
-    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - as the interface has it
-        """As `LinkDriver.offline_reason`.
+    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - required by LinkDriver
+        """Return why commands cannot be sent, or an empty string while the bus is up.
 
-        Many devices say nothing until they are commanded. Protocols refuse what needs an answer.
+        The device's state is ignored, because many devices send nothing until they are commanded. The
+        protocols reject commands that need a response.
         """
         return "" if self._connection.state is LinkState.UP else self._connection.reason_down
 
     def read_now(self, device: str) -> None:
-        """As `AskableDriver.read_now`. Of what cannot be asked for, the next message is shown at once."""
+        """Poll a device now. For values that cannot be polled, the next message is published immediately."""
         self._connection.hurry()
         if self._bus is None:
             return
@@ -193,7 +196,7 @@ class CanDriver(DeviceCommands[Writable, None]):
                 protocol.read_now(device, now_ns)
         self._set_alarm()
 
-    # The bus
+    # Bus
 
     @asynccontextmanager
     async def _open(self) -> AsyncIterator[Bus]:
@@ -202,7 +205,7 @@ class CanDriver(DeviceCommands[Writable, None]):
                 opening = open_bus(self._model, self._parts.filters(), gather_s=self._parts.gather_s)
                 bus = await stack.enter_async_context(opening)
             except (LinkError, OSError) as error:
-                self._lose(str(error))  # also where it never was open
+                self._lose(str(error))  # even if the bus was never open
                 raise
             yield bus
 
@@ -211,7 +214,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         now_ns = self._clock.monotonic_ns()
         self._router.forget()
         self._opened_ns = now_ns
-        self._gone.silent.clear()  # some only listen: commands reach them without a word from them
+        self._gone.silent.clear()  # some devices only listen, so commands must reach them before they send
         for readings in self._readings.values():
             readings.opened(now_ns)
             readings.health.reason = ""
@@ -229,7 +232,7 @@ class CanDriver(DeviceCommands[Writable, None]):
                 protocol.lost()
 
     def _take(self, frames: Sequence[Frame]) -> None:
-        """A block of frames. What has to be handed over at once is so after the last one."""
+        """Process a batch of frames. Values that are due immediately are delivered after the last frame."""
         self._is_taking = True
         try:
             self._router.take(frames, self._clock.monotonic_ns())
@@ -243,13 +246,13 @@ class CanDriver(DeviceCommands[Writable, None]):
             self._set_alarm()
 
     def _send(self, bus: Bus, frame: Frame) -> bool:
-        is_taken = bus.send(frame)
-        if is_taken:
+        is_accepted = bus.send(frame)
+        if is_accepted:
             self.frames.add(self._clock.monotonic_ns(), "sent", *frame[:2])
-        return is_taken
+        return is_accepted
 
     def _lose(self, reason: str = "") -> None:
-        """Nothing is known of any device now."""
+        """Mark all devices as offline and their values as lost."""
         reason = reason or self._connection.reason_down
         now_ns = self._clock.monotonic_ns()
         for readings in self._readings.values():
@@ -265,7 +268,7 @@ class CanDriver(DeviceCommands[Writable, None]):
     # Devices
 
     def _readings_of(self, name: str) -> DeviceReadings:
-        device = next(one for one in self._parts.devices if one.name == name)
+        device = next(spec for spec in self._parts.devices if spec.name == name)
         column_of = {tag: column for column, tag in enumerate(device.tags)}
         scans = [
             ScannedTags(
@@ -288,7 +291,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         )
 
     def _hear(self, readings: DeviceReadings) -> None:
-        """It was not there until now."""
+        """Mark a device as online after it was offline."""
         readings.health.answered()
         readings.health.reason = ""
         for scan in readings.scans:
@@ -297,7 +300,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         self._set_alarm()
 
     def _set_state(self, device: str, reason: str) -> None:
-        """As `ProtocolHost.state`."""
+        """Mark a device as offline for `reason`, or as online if it is empty. See `ProtocolHost.state`."""
         readings, now_ns = self._readings[device], self._clock.monotonic_ns()
         if not reason:
             self._hear(readings)
@@ -306,15 +309,15 @@ class CanDriver(DeviceCommands[Writable, None]):
         readings.health.demote(now_ns)
         self._forget_faults(device)
 
-    def _identified(self, device: str, identity: Mapping[str, str], doubt: str) -> None:
-        """As `ProtocolHost.identified`."""
+    def _identified(self, device: str, identity: Mapping[str, str], warning: str) -> None:
+        """Record a device's identity and any warning about it. See `ProtocolHost.identified`."""
         health = self._readings[device].health
-        if doubt and doubt != health.doubt:
-            _log.warning("device may show wrong values", extra={"device": device, "reason": doubt})
-        health.identity, health.doubt, health.reason = dict(identity), doubt, doubt
+        if warning and warning != health.doubt:
+            _log.warning("device may report wrong values", extra={"device": device, "reason": warning})
+        health.identity, health.doubt, health.reason = dict(identity), warning, warning
 
     def _report_faults(self, device: str, faults: Collection[Fault], part: str) -> None:
-        """As `ProtocolHost.faults`."""
+        """Forward a device's active faults to the alarm system. See `ProtocolHost.faults`."""
         if self._reported is not None and device in self._fault_devices:
             self._reported.report(device, faults, part=part)
 
@@ -329,7 +332,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         else:
             self._sink.put(batch)
 
-    # Time
+    # Timers
 
     def _set_alarm(self) -> None:
         if self._is_taking:
@@ -339,9 +342,9 @@ class CanDriver(DeviceCommands[Writable, None]):
             return
         times = [self._lost.deadline_ns, self._held.deadline_ns]
         if self._bus is not None:
-            times += [one.deadline_ns() for one in self._protocols.values()]
-            times += [one.deadline_ns() for one in self._readings.values()]
-        next_ns = min([one for one in times if one is not None], default=NEVER_NS)
+            times += [protocol.deadline_ns() for protocol in self._protocols.values()]
+            times += [readings.deadline_ns() for readings in self._readings.values()]
+        next_ns = min([time_ns for time_ns in times if time_ns is not None], default=NEVER_NS)
         self._alarm.set(None if next_ns == NEVER_NS else next_ns)
 
     def _on_deadline(self, now_ns: int) -> None:
@@ -364,26 +367,27 @@ class CanDriver(DeviceCommands[Writable, None]):
     # Commands
 
     def objection(self, target: Writable, value: Value) -> str:
-        """As `DeviceCommands.objection`."""
+        """Return why `value` cannot be written to `target`, or an empty string."""
         return target.protocol.objection(target.device, target.tag, value)
 
     def rounded(self, target: Writable, value: Value) -> Value:
-        """As `DeviceCommands.rounded`."""
+        """Return `value` rounded to the target's resolution."""
         return target.rounded(value)
 
     def waits(self, target: Writable) -> bool:
-        """As `DeviceCommands.waits`."""
+        """Return whether a command may wait in a queue, which is true except for switches."""
         return not target.is_switch
 
-    async def operate(self, command: Command, target: Writable, selection: None) -> CommandResult | None:  # noqa: ARG002 - there are none
-        """As `DeviceCommands.operate`."""
+    # there are none
+    async def operate(self, command: Command, target: Writable, selection: None) -> CommandResult | None:  # noqa: ARG002
+        """Send a command through its protocol. The outcome is unknown if the frame is not confirmed."""
         try:
             return await target.protocol.write(command)
         except UnconfirmedFrameError as error:
             return command.result(Outcome.UNKNOWN, str(error))
 
     def read_back(self, target: Writable, value: Value) -> ReadBack | None:
-        """As `DeviceCommands.read_back`."""
+        """Return how to verify a written value, or None if the tag has no read-back."""
         if not target.read_back_ns:
             return None
         return ReadBack(
@@ -402,12 +406,12 @@ def _at_once(model: object) -> int:
 
 
 def _it_comes_by_itself() -> None:
-    """A CAN device sends its values again and again."""
+    """Do nothing: a CAN device sends its values cyclically, so no read request is needed."""
 
 
 def _log_unreadable(device: str, tag: str, reason: str) -> None:
-    """As `ProtocolHost.unreadable`."""
+    """Log that a tag cannot be read, or that it can be read again if `reason` is empty."""
     if reason:
-        _log.warning("tag cannot be read", extra={"tag": f"{device}/{tag}", "reason": reason})
+        _log.warning("cannot read tag", extra={"tag": f"{device}/{tag}", "reason": reason})
     else:
         _log.info("tag can be read again", extra={"tag": f"{device}/{tag}"})

@@ -1,6 +1,8 @@
-"""What this driver tells of a tag's way: a frame to a value, and a value to frames. See `core/way.py`.
+"""Explains how the CAN driver decodes a frame into a value, and encodes a value into frames.
 
-`data` is the whole message; of an object of a CANopen node it is the object's value.
+See `core/way.py`.
+
+`data` is the whole message or, for a CANopen object, the object's value.
 """
 
 from __future__ import annotations
@@ -34,55 +36,60 @@ IS_SAMPLED = True  # see `Explainer`
 
 
 def read_steps(parts: CompiledLink, device: str, tag: str, data: bytes) -> Read:
-    """As `Explainer.read_steps`."""
+    """Return the steps that decode `data` into a tag's value. See `Explainer.read_steps`."""
     assert isinstance(parts, LinkParts)
-    found = _signal_of(parts, device, tag)
-    has = _device(parts, device, tag, data, found)
-    if found is None:
+    message_and_signal = _signal_of(parts, device, tag)
+    test_device = _device(parts, device, tag, data, message_and_signal)
+    if message_and_signal is None:
         steps = [Step(name="message", how=str(_model(parts, device, tag).at), value=data.hex(" "))]
     else:
-        steps = [*_signal_steps(*found, data)]
-    shown = rehearse(parts, device, has).shown(device)
-    value, quality = shown.get(tag, (None, BAD | NOT_YET_READ))
+        steps = [*_signal_steps(*message_and_signal, data)]
+    values = rehearse(parts, device, test_device).shown(device)
+    value, quality = values.get(tag, (None, BAD | NOT_YET_READ))
     return Read(steps, value, quality)
 
 
-def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> bytes | None:  # noqa: ARG001 - as every driver has it
-    """As `Explainer.held`."""
+# as every driver has it
+def held(parts: CompiledLink, driver: LinkDriver, device: str, tag: str) -> bytes | None:  # noqa: ARG001
+    """Return the last raw message that the running driver received for a tag. See `Explainer.held`."""
     assert isinstance(driver, CanDriver)
     return driver.last_message(device, tag)
 
 
 def write_steps(parts: CompiledLink, device: str, tag: str, value: Value, data: bytes | None) -> list[Step]:
-    """As `Explainer.write_steps`."""
+    """Return the steps that encode `value` into frames. See `Explainer.write_steps`."""
     assert isinstance(parts, LinkParts)
-    found = _signal_of(parts, device, tag)
-    has = Device([], [], {}) if data is None else _device(parts, device, tag, data, found)
+    message_and_signal = _signal_of(parts, device, tag)
+    test_device = (
+        Device([], [], {}) if data is None else _device(parts, device, tag, data, message_and_signal)
+    )
     steps = []
-    for frame in written(parts, device, tag, value, has):
+    for frame in written(parts, device, tag, value, test_device):
         identifier, octets = int.from_bytes(frame[:4], "big"), frame[4:]
         steps.append(Step(name="frame", how=named(identifier), value=octets.hex(" ")))
-        if found is not None:
-            steps.append(Step(name="bits", how=draw_bits(found[1], octets)))
+        if message_and_signal is not None:
+            steps.append(Step(name="bits", how=draw_bits(message_and_signal[1], octets)))
     return steps
 
 
 def _signal_steps(message: Message, signal: Signal, data: bytes) -> Iterator[Step]:
-    place = f", {message.place}" if message.place else ""
-    yield Step(name="message", how=f"{message}, {len(data)} bytes{place}", value=data.hex(" "))
+    position = f", {message.place}" if message.place else ""
+    yield Step(name="message", how=f"{message}, {len(data)} bytes{position}", value=data.hex(" "))
     below = signal
     for multiplexer in multiplexers_above(message, signal):
-        assert below.selection is not None  # else there is no multiplexer above it
-        wanted = ", ".join(
-            str(one[0]) if len(one) == 1 else f"{one[0]} to {one[-1]}" for one in below.selection.ranges
+        assert below.selection is not None  # otherwise it would have no multiplexer
+        selector_values = ", ".join(
+            str(span[0]) if len(span) == 1 else f"{span[0]} to {span[-1]}" for span in below.selection.ranges
         )
-        has = raw_number(multiplexer, data) if multiplexer.end <= len(data) else "nothing"
+        selector = raw_number(multiplexer, data) if multiplexer.end <= len(data) else "nothing"
         yield Step(
-            name="multiplexer", how=f"{below.name} is there with {multiplexer.name} = {wanted}", value=has
+            name="multiplexer",
+            how=f"{below.name} is present when {multiplexer.name} = {selector_values}",
+            value=selector,
         )
         below = multiplexer
     if signal.end > len(data):
-        yield Step(name="bits", how=f"{describe_bits(signal)}; the message ends before it")
+        yield Step(name="bits", how=f"{describe_bits(signal)}; the message is too short to contain it")
         return
     yield Step(name="bits", how=f"{describe_bits(signal)}\n{draw_bits(signal, data)}")
     if not is_present(message, signal, data) or signal.is_float:
@@ -97,7 +104,7 @@ def _signal_steps(message: Message, signal: Signal, data: bytes) -> Iterator[Ste
 
 
 def _signal_of(parts: LinkParts, device: str, tag: str) -> tuple[Message, Signal] | None:
-    """None for what is no signal of a message."""
+    """Return the message and signal of a tag, or None if the tag is not a signal."""
     column = next(column for column, name in enumerate(_tags(parts, device)) if name == tag)
     protocol = parts.protocols[parts.protocol_of[device, tag]]
     plans: Sequence[MessagePlan] = ()
@@ -106,39 +113,41 @@ def _signal_of(parts: LinkParts, device: str, tag: str) -> tuple[Message, Signal
     elif isinstance(protocol, CompiledJ1939):
         plans = protocol.plans[device].messages
     for plan in plans:
-        for one in plan.tags:
-            if plan.device == device and one.column == column:
-                return plan.message, one.signal
+        for tag_plan in plan.tags:
+            if plan.device == device and tag_plan.column == column:
+                return plan.message, tag_plan.signal
     return None
 
 
 def _device(
-    parts: LinkParts, device: str, tag: str, data: bytes, found: tuple[Message, Signal] | None
+    parts: LinkParts, device: str, tag: str, data: bytes, message_and_signal: tuple[Message, Signal] | None
 ) -> Device:
-    """One that says exactly this."""
-    place = _model(parts, device, tag).at.place
-    if found is not None:
-        message = found[0]
+    """Return a test device that provides exactly `data` for the tag."""
+    address = _model(parts, device, tag).at.place
+    if message_and_signal is not None:
+        message = message_and_signal[0]
         protocol = parts.protocols[parts.protocol_of[device, tag]]
         if isinstance(protocol, CompiledJ1939):
             plan = next(plan for plan in protocol.plans[device].messages if tag in plan.signals)
             destination = GLOBAL if plan.destination is None else plan.destination
             return Device([], [(message.pgn, data)], {}, destination)
         return Device([(message.identifier, data)], [], {})
-    if isinstance(place, FaultAddress):
-        return Device([], [(FAULTS[place.message], data)], {})
-    if isinstance(place, IdentityAddress) and place.part in PGN_OF:
-        return Device([], [(PGN_OF[place.part], data)], {})
-    if isinstance(place, ObjectAddress):
-        return Device([], [], {(place.index, place.subindex): data})
-    raise ValueError(f"found data for {device}/{tag} at {place}, expected a tag that one message shows")
+    if isinstance(address, FaultAddress):
+        return Device([], [(FAULTS[address.message], data)], {})
+    if isinstance(address, IdentityAddress) and address.part in PGN_OF:
+        return Device([], [(PGN_OF[address.part], data)], {})
+    if isinstance(address, ObjectAddress):
+        return Device([], [], {(address.index, address.subindex): data})
+    raise ValueError(
+        f"found data for {device}/{tag} at {address}, expected a tag whose value comes from a single message"
+    )
 
 
 def _tags(parts: LinkParts, device: str) -> list[str]:
-    return [*next(one for one in parts.devices if one.name == device).tags]
+    return [*next(spec for spec in parts.devices if spec.name == device).tags]
 
 
 def _model(parts: LinkParts, device: str, tag: str) -> CanTag:
-    model = next(one for one in parts.devices if one.name == device).tags[tag].model
+    model = next(spec for spec in parts.devices if spec.name == device).tags[tag].model
     assert isinstance(model, CanTag)
     return model

@@ -1,4 +1,4 @@
-"""Frames in words, for `gateway frames`: the message and its values, as the database has them."""
+"""Formats CAN frames for `gateway frames`: the message name and its values, decoded with the database."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from gateway.core.frames import Way
 
 
 class FrameWords:
-    """Of one link. Only what people look at is decoded."""
+    """The frame formatter of one link. Frames are decoded only when they are displayed."""
 
     def __init__(self, describe: Callable[[], Database]) -> None:
-        """`describe()`: the messages that are known."""
+        """Create the formatter. `describe()` returns the database of known messages."""
         self._describe: Final = describe
-        self._decoders: Final[dict[str, Decoder]] = {}  # by message
+        self._decoders: Final[dict[str, Decoder]] = {}  # by message name
 
-    def __call__(self, way: Way, identifier: int, data: bytes) -> tuple[str, str]:  # noqa: ARG002 - as all have it
-        """As `gateway.core.frames.Words`."""
+    def __call__(self, way: Way, identifier: int, data: bytes) -> tuple[str, str]:  # noqa: ARG002 - unused
+        """Return a frame as hex and as a decoded description. See `gateway.core.frames.Words`."""
         kind = " FD" if identifier & FD else " remote" if identifier & REMOTE else ""
         message = self._message_of(identifier & MESSAGE_MASK)
         if message is None or identifier & REMOTE:
@@ -34,10 +34,10 @@ class FrameWords:
         return self._describe()
 
     def _message_of(self, identifier: int) -> Message | None:
-        found = self._database.by_identifier.get(identifier)
-        if found is None and identifier & EXTENDED:
-            found = self._database.by_pgn.get(pgn_of(identifier))
-        return found
+        message = self._database.by_identifier.get(identifier)
+        if message is None and identifier & EXTENDED:
+            message = self._database.by_pgn.get(pgn_of(identifier))
+        return message
 
     def _values(self, message: Message, data: bytes) -> str:
         decode = self._decoders.get(message.name)
@@ -45,9 +45,9 @@ class FrameWords:
             decode = compile_decoder(message, [signal.name for signal in message.signals])
             self._decoders[message.name] = decode
         values, _ = decode(data)
-        shown = [
+        formatted = [
             f"{signal.name} {value:g}{f' {signal.unit}' if signal.unit else ''}"
             for signal, value in zip(message.signals, values, strict=True)
             if isinstance(value, int | float)
         ]
-        return ", ".join(shown) or data.hex(" ")
+        return ", ".join(formatted) or data.hex(" ")

@@ -1,4 +1,4 @@
-"""What the driver of one bus needs to know, worked out without I/O."""
+"""The compiled plan that the driver of one CAN bus runs. No I/O."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ CANOPEN: Final = "canopen"
 
 
 class LinkPlan(msgspec.Struct, frozen=True):
-    """Everything of one bus that needs no I/O."""
+    """The compiled configuration of one CAN bus: its devices, layouts and protocols."""
 
     link: LinkSpec
     devices: tuple[DeviceSpec, ...]
@@ -31,23 +31,25 @@ class LinkPlan(msgspec.Struct, frozen=True):
     protocol_of: Mapping[tuple[str, str], str]  # by device and tag
     periods_ns: Mapping[str, int]  # by scan class
     problems: tuple[Problem, ...] = ()
-    warnings: tuple[str, ...] = ()  # faults of its databases, and tags that may not work as meant
+    warnings: tuple[str, ...] = ()  # errors in its databases, and tags that may not work as intended
     database: Database = Database()
 
     def reports(self) -> str:
-        """What comes over the bus, for people who plan."""
+        """Return a description of the bus traffic for the planning report."""
         points, devices = sum(map(len, self.layouts)), len(self.devices)
         tags = counted(points, "point")
-        return f"{tags} of {counted(devices, 'device')}, which send by themselves"
+        return f"{tags} of {counted(devices, 'device')}, which send unsolicited"
 
     @property
     def fault_devices(self) -> Collection[str]:
-        """As `FaultReportingLink.fault_devices`."""
-        reporting = [one for one in self.protocols.values() if isinstance(one, FaultReportingLink)]
-        return tuple(name for one in reporting for name in one.fault_devices)
+        """The names of the devices that report faults. See `FaultReportingLink.fault_devices`."""
+        reporting = [
+            protocol for protocol in self.protocols.values() if isinstance(protocol, FaultReportingLink)
+        ]
+        return tuple(name for protocol in reporting for name in protocol.fault_devices)
 
     def described(self) -> Database:
-        """All messages that are known: on J1939 also the common ones."""
+        """Return all known messages, including the common J1939 parameters if the link uses J1939."""
         if J1939 not in self.protocols:
             return self.database
         from drivers.can.j1939.parameters import common_parameters
@@ -56,17 +58,17 @@ class LinkPlan(msgspec.Struct, frozen=True):
 
     @property
     def gather_s(self) -> float:
-        """How long frames of a busy bus may wait for others."""
+        """How long frames on a busy bus may be buffered before they are processed together."""
         if any(self.periods_ns[layout.scan] == CONTINUOUS for layout in self.layouts):
             return QUICK_S
         return ANSWERS_S if CANOPEN in self.protocols else GATHER_S
 
     def filters(self) -> list[tuple[int, int]] | None:
-        """What the protocols want, as `CompiledProtocol.filters`."""
-        wanted: list[tuple[int, int]] = []
+        """Return the combined receive filters of all protocols, or None to receive all frames."""
+        combined: list[tuple[int, int]] = []
         for protocol in self.protocols.values():
             filters = protocol.filters()
             if filters is None:
                 return None
-            wanted += filters
-        return wanted
+            combined += filters
+        return combined

@@ -18,21 +18,21 @@ from drivers.can.protocol import NEVER_NS, Readings
 from gateway.client.cycle_estimate import TICK_NS, CycleEstimate
 from gateway.core import quality as q
 
-LEARNED_STEP_NS: Final = 1_500_000_000  # shortest step of a cycle that is only learned or assumed
-STEPS_TO_STALE: Final = 2  # a step is 1.5 cycles, so this is after three of them
+LEARNED_STEP_NS: Final = 1_500_000_000  # minimum step for a cycle that is only learned or assumed
+STEPS_TO_STALE: Final = 2  # a step is 1.5 cycles, so values become stale after three cycles
 STEPS_TO_BAD: Final = 6
 UNKNOWN_CYCLE_NS: Final = 4_000_000_000
-"""Cycle to assume for a message that is certainly not sent on change, but at an unknown rate."""
+"""The cycle to assume for a message that is known to be periodic but whose rate is unknown."""
 
 
 class Timing(msgspec.Struct, frozen=True, kw_only=True):
-    """When a message is expected. By default its cycle is learned from the traffic, if it has one."""
+    """When a message is expected. By default, its cycle is learned from the traffic if it has one."""
 
-    cycle_ns: int = 0  # stated by a tag, a database or the standard
-    assumed_ns: int = 0  # without `cycle_ns`: applies until a cycle is learned
-    is_optional: bool = False  # with `cycle_ns`: the message is expected only once it has arrived
-    is_on_change: bool = False  # it may pause for any time, however regular it looks
-    is_page: bool = False  # of a multiplexed message: `cycle_ns` applies only until its interval is measured
+    cycle_ns: int = 0  # specified by a tag, a database or the standard
+    assumed_ns: int = 0  # without `cycle_ns`: used until a cycle is learned
+    is_optional: bool = False  # with `cycle_ns`: expected only after it has first arrived
+    is_on_change: bool = False  # may pause indefinitely, however regular it appears
+    is_page: bool = False  # a multiplexed page: `cycle_ns` applies only until its interval is measured
 
 
 def _estimate_for(timing: Timing) -> CycleEstimate | PageInterval | None:
@@ -46,7 +46,7 @@ class _Overwritten(bytes):
 
 
 class WatchedMessage:
-    """One message of one device."""
+    """The arrival state of one message from one device."""
 
     __slots__ = (
         "columns",
@@ -67,13 +67,13 @@ class WatchedMessage:
     def __init__(self, readings: Readings, columns: Collection[int], timing: Timing) -> None:
         self.readings: Final = readings
         self.columns: Final = columns
-        self.data: bytes | None = None  # set it with each frame
-        self.sent_columns: Final[set[int]] = set()  # show what the gateway sent since the last frame
+        self.data: bytes | None = None  # the caller sets this for each frame
+        self.sent_columns: Final[set[int]] = set()  # columns that hold a value sent since the last frame
         self.is_required: Final = bool(timing.cycle_ns) and not timing.is_optional
-        self.pages: Sequence[WatchedMessage] = ()  # they are missing too when this message is
+        self.pages: Sequence[WatchedMessage] = ()  # its pages are missing whenever this message is
         self.estimate: Final = _estimate_for(timing)
         self.step_ns = max(timing.cycle_ns * 3 // 2, TICK_NS) if timing.cycle_ns else NEVER_NS
-        self.is_expected = self.is_required  # False while the device need not send it
+        self.is_expected = self.is_required  # False while the device is not required to send it
         self.has_arrived = False  # since the bus was opened
         self.was_received = False  # since the last step
         self.silent_steps = 0
@@ -81,12 +81,12 @@ class WatchedMessage:
 
     @property
     def is_periodic(self) -> bool:
-        """Whether it has a cycle, stated or learned."""
+        """Whether the message has a specified or learned cycle."""
         return self.step_ns < NEVER_NS
 
     @property
     def is_overdue(self) -> bool:
-        """Whether its values are stale or bad because it has stopped."""
+        """Whether the message has stopped arriving, so that its values are stale or bad."""
         return self.silent_steps >= STEPS_TO_STALE and self.data is None
 
     def suspend(self) -> None:
@@ -96,11 +96,11 @@ class WatchedMessage:
             self.estimate.interrupt()
 
     def shows_sent(self, column: int) -> bool:
-        """Return whether a column still shows what the gateway sent."""
+        """Return whether a column still holds the value that the gateway sent."""
         return column in self.sent_columns and (self.data is None or isinstance(self.data, _Overwritten))
 
     def sent(self, columns: Collection[int]) -> None:
-        """Note that these columns show what the gateway sent, until the message arrives again."""
+        """Record that these columns hold values that the gateway sent, until the message arrives again."""
         if self.data is not None and not isinstance(self.data, _Overwritten):
             self.sent_columns.clear()
             self.data = _Overwritten(self.data)
@@ -113,7 +113,7 @@ class WatchedMessage:
             page.mark(quality)
 
     def record(self, data: bytes, tick: int, now_ns: int) -> None:
-        """Note that the message has arrived."""
+        """Record that the message has arrived."""
         self.data = None
         self.was_received = self.has_arrived = self.is_expected = True
         if not isinstance(data, _Overwritten):
@@ -127,7 +127,7 @@ class WatchedMessage:
         self.silent_steps = 0
 
     def step(self, now_ns: int) -> None:
-        """Count a step without the message, and mark its values when there were too many."""
+        """Advance one step, and mark the values stale or bad after too many steps without the message."""
         self.due_ns = now_ns + self.step_ns
         if self.was_received or self.data is not None or not self.is_expected:
             self.was_received, self.silent_steps = False, 0
@@ -150,10 +150,10 @@ class _Device:
         self.is_silent = False
 
     def restart_timeout(self, now_ns: int) -> None:
-        """Set when the device counts as gone if nothing more arrives.
+        """Set the time at which the device counts as offline if nothing more arrives.
 
-        That is when its most frequent required message is bad, or else all of its periodic ones. A message
-        that has stopped while others continue says nothing about the device.
+        That is when its most frequent required message becomes bad, or else all of its periodic ones. A
+        message that has stopped while others continue is ignored.
         """
         live = [
             message
@@ -166,7 +166,7 @@ class _Device:
 
 
 class MissingMessages:
-    """All messages of one protocol. `state` as in `ProtocolHost`."""
+    """Watches all messages of one protocol. See `ProtocolHost` for the `state` callback."""
 
     def __init__(self, state: Callable[[str, str], None]) -> None:
         self._state: Final = state
@@ -177,13 +177,15 @@ class MissingMessages:
     def watch(
         self, device: str, readings: Readings, columns: Collection[int], timing: Timing
     ) -> WatchedMessage:
-        """Add a message."""
+        """Start watching a message, and return its state."""
         watched = WatchedMessage(readings, columns, timing)
         self._devices.setdefault(device, _Device()).messages.append(watched)
         return watched
 
     def outdate_events(self, device: str) -> None:
-        """Mark the messages without a cycle stale: a device that is gone cannot report a change."""
+        """Mark a device's non-periodic messages as stale, because an offline device cannot
+        report a change.
+        """
         for message in self._devices[device].messages:
             if message.has_arrived and not message.is_periodic:
                 message.mark(q.UNCERTAIN | q.STALE)
@@ -194,7 +196,7 @@ class MissingMessages:
             message.suspend()
 
     def opened(self, now_ns: int) -> None:
-        """Start watching: the bus works."""
+        """Start watching after the bus has opened."""
         for device in self._devices.values():
             for message in device.messages:
                 was_expected = message.is_expected
@@ -207,11 +209,11 @@ class MissingMessages:
         self._tick_ns = self._next_ns = now_ns + TICK_NS if self._devices else NEVER_NS
 
     def lost(self) -> None:
-        """Stop watching: the bus is down."""
+        """Stop watching because the bus is down."""
         self._next_ns = NEVER_NS
 
     def deadline_ns(self) -> int | None:
-        """Return when `on_deadline` is due."""
+        """Return when `on_deadline` must next be called, or None."""
         return None if self._next_ns >= NEVER_NS else self._next_ns
 
     def on_deadline(self, now_ns: int) -> None:
@@ -236,6 +238,6 @@ class MissingMessages:
             is_silent = now_ns >= device.silent_at_ns
             if is_silent is not device.is_silent:
                 device.is_silent = is_silent
-                self._state(name, "none of its messages come any more" if is_silent else "")
+                self._state(name, "all of its messages have stopped arriving" if is_silent else "")
         self._tick += int(is_tick)
         self._next_ns = next_ns

@@ -1,4 +1,4 @@
-"""What users write for CAN: a bus, the devices on it, and their values."""
+"""The configuration models for CAN: a bus, its devices and their tags."""
 
 from __future__ import annotations
 
@@ -26,50 +26,50 @@ from gateway.core.point import ValueType
 
 
 class CanReconnect(Reconnect):
-    """Waits between attempts to open the bus. They grow, with some variation."""
+    """Delays between attempts to open the bus. They increase, with some jitter."""
 
     max_ns: Annotated[int, Duration("10ms", "1d")] = Field(
-        "5s", validate_default=True, alias="max", description="Longest wait before opening it again."
+        "5s", validate_default=True, alias="max", description="Longest delay before reopening the bus."
     )
 
 
 class CanLink(J1939LinkKeys, Link):
-    """A CAN bus. One link has it, however many devices are on it."""
+    """A CAN bus. Use one link per bus, regardless of the number of devices on it."""
 
     driver: Literal["can"] = Field(description="The protocol of the link.")
     channel: Channel = Field(
-        description="The bus: a network interface such as `can0`, or the name of an adapter: `/dev/ttyACM0`.",
+        description="The bus: a network interface such as `can0`, or an adapter such as `/dev/ttyACM0`.",
     )
     interface: Text = Field(
         SOCKETCAN,
         min_length=1,
-        description="socketcan: a network interface of Linux; or the name that python-can has for another "
-        "adapter: slcan, pcan, gs_usb, kvaser, udp_multicast …",
+        description="socketcan for a Linux network interface, or the python-can name of another adapter: "
+        "slcan, pcan, gs_usb, kvaser, udp_multicast …",
     )
     options: dict[str, bool | int | float | str] = Field(
         default_factory=dict,
-        description="Further settings of such an adapter, as python-can names them: `{rtscts: true}`.",
+        description="Additional adapter settings, with their python-can names: `{rtscts: true}`.",
     )
     bitrate: BitRate | None = Field(
         None,
-        description="Bit rate of the bus: `250000` or `250k`. A network interface has to be set to it "
-        "already; the gateway says so if it is not.",
+        description="Bit rate of the bus: `250000` or `250k`. A network interface must already be set to "
+        "this rate; the gateway reports a mismatch.",
     )
-    data_bitrate: BitRate | None = Field(None, description="CAN FD: bit rate of the data.")
-    fd: bool = Field(False, description="Whether frames of CAN FD are received and sent.")
-    listen_only: bool = Field(False, description="Whether the gateway sends nothing at all on this bus.")
+    data_bitrate: BitRate | None = Field(None, description="CAN FD: bit rate of the data phase.")
+    fd: bool = Field(False, description="Whether CAN FD frames are received and sent.")
+    listen_only: bool = Field(False, description="If true, the gateway never transmits on this bus.")
     database: Files = Field(
         default_factory=list,
         max_length=64,
-        description="File, or list of files, that describe the messages: DBC, KCD, SYM or ARXML.",
+        description="A file or list of files that describe the messages: DBC, KCD, SYM or ARXML.",
     )
     protocol: Literal["j1939"] | None = Field(
         None,
-        description="j1939: the devices speak J1939. Default: they do if a database says so, or if a device "
-        "has `source` or `name`.",
+        description="Set to j1939 if the devices use J1939. Default: J1939 is used if a database specifies "
+        "it, or if a device has `source` or `name`.",
     )
     reconnect: CanReconnect = Field(
-        default_factory=defaults(CanReconnect), description="Waits between attempts to open the bus."
+        default_factory=defaults(CanReconnect), description="Delays between attempts to open the bus."
     )
 
     def wire(self) -> str | None:
@@ -95,18 +95,22 @@ class CanLink(J1939LinkKeys, Link):
         if not is_interface(self.interface):
             yield Problem(("interface",), shown(self.interface), choice(self.interface, INTERFACES))
         if self.interface == SOCKETCAN and "/" in self.channel:
-            wanted = "a network interface such as can0, or interface: slcan for a serial adapter"
-            yield Problem(("channel",), shown(self.channel), wanted)
+            expected = "a network interface such as can0, or interface: slcan for a serial adapter"
+            yield Problem(("channel",), shown(self.channel), expected)
         if self.data_bitrate is not None and not self.fd:
-            yield Problem(("data_bitrate",), "data_bitrate without CAN FD", "fd: true beside it")
+            yield Problem(("data_bitrate",), "data_bitrate without CAN FD", "fd: true as well")
         if self.options and self.interface == SOCKETCAN:
-            yield Problem(("options",), "options of a network interface", "interface: with another adapter")
+            yield Problem(
+                ("options",),
+                "options for a network interface",
+                "options only with another adapter's `interface`",
+            )
         yield from self.j1939_problems()
         yield from self.reconnect.problems()
 
 
 def _is_dbc(file: str) -> bool:
-    """Only the other formats need cantools."""
+    """Return whether a file is a DBC file. Only the other formats need cantools."""
     return file.lower().endswith(".dbc")
 
 
@@ -117,7 +121,8 @@ class CanDevice(J1939DeviceKeys, CanopenKeys, SignalKeys, Device):
         4,
         ge=1,
         le=32,
-        description="How many commands may be in progress. Further ones wait; switches do not.",
+        description="Maximum number of commands in progress. Further commands wait, except those for "
+        "switches, which are rejected.",
     )
 
     def station(self) -> str:
@@ -133,31 +138,33 @@ class CanDevice(J1939DeviceKeys, CanopenKeys, SignalKeys, Device):
         yield from self.canopen_problems()
         yield from self.message_problems()
         if self.node is not None and self.is_j1939:
-            yield Problem(("node",), "node with source or name", "node on CANopen, the others on J1939")
+            yield Problem(
+                ("node",), "node with source or name", "either node for CANopen, or source and name for J1939"
+            )
         if "demote" in self.model_fields_set:
-            yield Problem(("demote",), "demote", "no demote: a device is there while its messages come")
+            yield Problem(("demote",), "demote", "no demote: a device is online while its messages arrive")
 
 
 class CanWrite(Write):
-    """Makes a value writable: the message with it is sent."""
+    """Makes a tag writable. A write sends the message that contains the value."""
 
     answer: Name | None = Field(
         None,
-        description="For `verify: readback`: the tag in which this device reports the value that it "
-        "accepted. Default: the tag itself.",
+        description="For `verify: readback`: the tag in which the device reports the value that it accepted. "
+        "Default: the tag itself.",
     )
     every_ns: Annotated[int, Duration("1ms", "1h")] | None = Field(
         None,
         alias="every",
-        description="Repeats the message at this interval, as many devices require. Default: once for each "
+        description="Repeat the message at this interval, as many devices require. Default: send once per "
         "command.",
     )
     for_ns: Annotated[int, Duration("10ms", "1d")] = Field(
         "10s",
         validate_default=True,
         alias="for",
-        description="With `every`: how long after the last command. Then sending stops, so that no old value "
-        "stays in force.",
+        description="With `every`: how long to repeat after the last command. Sending then stops, so that an "
+        "outdated value does not stay in effect.",
     )
 
     def problems(self) -> Iterable[Problem]:
@@ -165,35 +172,37 @@ class CanWrite(Write):
         if self.answer is not None and self.verify == "none":
             yield Problem(("answer",), "answer without verify", "verify: readback, or no answer")
         if self.every_ns is None and "for_ns" in self.model_fields_set:
-            yield Problem(("for",), "for without every", "every: beside it")
+            yield Problem(("for",), "for without every", "every as well")
         if self.every_ns is not None and self.every_ns > self.for_ns:
-            found = f"every {duration_text(self.every_ns)} for {duration_text(self.for_ns)}"
-            yield Problem(("every",), found, "every at or below for")
+            actual = f"every {duration_text(self.every_ns)} for {duration_text(self.for_ns)}"
+            yield Problem(("every",), actual, "`every` no longer than `for`")
 
 
 class CanTag(J1939TagKeys, SignalTagKeys, Tag):
     """A value in the messages of a device."""
 
     at: AddressField = Field(
-        description="Where the value is: `EEC1.EngineSpeed` in a database, or its bits, `0x123:24|16@1+`."
+        description="The address of the value: a database signal such as `EEC1.EngineSpeed`, or bits such as "
+        "`0x123:24|16@1+`."
     )
     type: Literal["float", "int", "bool", "string", "bytes", "structure"] = Field(
-        "float", description="float: any number; int: a whole one; bool; string; bytes; structure."
+        "float",
+        description="The value type: float (any number), int (integer), bool, string, bytes or structure.",
     )
     cycle_ns: Annotated[int, Duration("1ms", "1d")] | None = Field(
         None,
         alias="cycle",
-        description="How often the message is sent. If the message stops coming, the value becomes stale, "
-        "then bad. Default: as the database says, or as learned from the traffic.",
+        description="How often the message is sent. If it stops arriving, the value becomes stale, then bad. "
+        "Default: the cycle in the database, or else learned from the traffic.",
     )
     write: CanWrite | None = Field(
         None, description="Makes the tag writable. Without it the tag is read-only."
     )
 
     def value_type(self) -> ValueType:
-        """As users say; otherwise by the address, where that tells."""
-        own = None if isinstance(self.at.place, NamedSignal | BitField) else self.at.place.value_type()
-        return ValueType(self.type) if own is None or "type" in self.model_fields_set else own
+        """Return the configured type, or else the type that the address implies, if any."""
+        implied = None if isinstance(self.at.place, NamedSignal | BitField) else self.at.place.value_type()
+        return ValueType(self.type) if implied is None or "type" in self.model_fields_set else implied
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()

@@ -1,7 +1,7 @@
-"""Learn how often one page of a multiplexed message is sent.
+"""Learns how often one page of a multiplexed message is sent.
 
-A database states the cycle of the message, but not the order of its pages. It may list only some of them, and
-a sender may repeat one page more often than another. So the interval is the longest recent gap of the page.
+A database specifies the cycle of the message, but not the order of its pages. It may list only some of them,
+and a sender may repeat one page more often than another. So the interval is the page's longest recent gap.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from gateway.client.cycle_estimate import TICK_NS
 
 ASSUMED_PAGES: Final = 32  # until the first gaps are measured
 _GAPS_MIN: Final = 2
-_MEMORY: Final = 4  # a gap is forgotten if it does not recur within this multiple of its length
+_MEMORY: Final = 4  # a gap is discarded if it does not recur within this multiple of its length
 
 
 class PageInterval:
@@ -22,11 +22,11 @@ class PageInterval:
 
     def __init__(self, assumed_ns: int) -> None:
         self.cycle_ns = assumed_ns
-        self._tick: int | None = None  # of the last arrival
+        self._tick: int | None = None  # tick of the last arrival
         self._gaps = 0
         self._longest = 0
-        self._recent = self._since = 0  # the longest gap since a tick; it replaces `_longest` later
-        self._outage = self._outage_tick = 0  # the last gap in which the page went stale, and its end
+        self._recent = self._since = 0  # longest gap since tick `_since`; replaces `_longest` later
+        self._outage = self._outage_tick = 0  # last gap in which the page went stale, and its end
 
     def observe(self, tick: int, _data: object, *, is_late: bool = False) -> None:
         """Record an arrival. A late one raises the interval only if such gaps recur."""

@@ -1,4 +1,4 @@
-"""The parts of the CAN driver, each imported when it is needed."""
+"""The CAN driver's plug-in, which imports each part on demand."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class CanPlugin(DriverPlugin):
-    """See `gateway.core.plugin`."""
+    """The entry point of the CAN driver. See `gateway.core.plugin`."""
 
     contract = 1
 

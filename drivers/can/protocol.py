@@ -1,10 +1,10 @@
-"""The interface between a bus and the protocols on it: signals of databases, J1939, CANopen.
+"""The interface between a bus and the protocols on it: database signals, J1939 and CANopen.
 
-A link has one bus, and each protocol that its tags need. The driver opens the bus, gives each frame to the
-protocols that want it, hands over what they read, and has them carry out commands.
+A link has one bus, and the protocols that its tags need. The driver opens the bus, routes each frame to the
+interested protocols, delivers the values that they decode, and passes commands to them.
 
-`drivers/can/PROTOCOL/protocol.py` has `compile_protocol(link, devices, database)`. It returns a
-`CompiledProtocol`, and is imported only where a tag needs it.
+`drivers/can/PROTOCOL/protocol.py` defines `compile_protocol(link, devices, database)`. It returns a
+`CompiledProtocol`, and is imported only if a tag needs it.
 """
 
 from __future__ import annotations
@@ -28,26 +28,26 @@ from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 
 NEVER_NS: Final = 1 << 63
-"""A time that does not come."""
+"""A deadline that is never reached."""
 
 Receive: TypeAlias = Callable[[Frame], None]
-"""Takes one frame. An ordinary call in the event loop."""
+"""A callback that handles one frame. It is called synchronously in the event loop."""
 
 
-def one_receiver(wanting: Sequence[Receive]) -> Receive | None:
-    """What gives a frame to all of these; None if nobody wants it."""
-    if len(wanting) > 1:
-        return partial(_give_each, wanting)
-    return wanting[0] if wanting else None
+def one_receiver(receivers: Sequence[Receive]) -> Receive | None:
+    """Combine receivers into one that calls each of them. Return None if there are none."""
+    if len(receivers) > 1:
+        return partial(_give_each, receivers)
+    return receivers[0] if receivers else None
 
 
-def _give_each(wanting: Sequence[Receive], frame: Frame) -> None:
-    for receive in wanting:
+def _give_each(receivers: Sequence[Receive], frame: Frame) -> None:
+    for receive in receivers:
         receive(frame)
 
 
 class Readings(Protocol):
-    """Takes what was read of one device. The driver makes batches of it, at the pace of the tags' `scan`."""
+    """Receives the values of one device. The driver batches them at the rate of the tags' `scan` class."""
 
     def take(
         self,
@@ -56,9 +56,10 @@ class Readings(Protocol):
         quality: Sequence[Quality] | Quality,
         time_ns: int,
     ) -> None:
-        """Values of these columns of the device's layout, from a frame that was received at `time_ns`.
+        """Accept values for these columns of the device's layout, from a frame received at `time_ns`.
 
-        A quality of `q.BAD | q.NOT_YET_READ` leaves a column as it is: the frame does not have this value.
+        A quality of `q.BAD | q.NOT_YET_READ` leaves a column unchanged: the frame does not contain that
+        value.
         """
         ...
 
@@ -69,11 +70,14 @@ class Readings(Protocol):
         quality: Sequence[Quality] | Quality,
         time_ns: int,
     ) -> None:
-        """As `take`, for what happened once, such as a fault that came: each is handed over, in order."""
+        """Like `take`, but for one-off events such as a new fault. Every event is delivered, in order."""
         ...
 
     def mark(self, columns: Collection[int], quality: Quality) -> None:
-        """Nothing good is known of these any more: stale keeps the last value, bad has none."""
+        """Degrade the quality of these columns.
+
+        A stale column keeps its last value, and a bad one has none.
+        """
         ...
 
 
@@ -81,134 +85,152 @@ class Sender(Protocol):
     """Sends frames on the bus."""
 
     async def send(self, frame: Frame, *, deadline_ns: int) -> None:
-        """Send one frame, and return once it was on the bus. `deadline_ns`: monotonic.
+        """Send one frame, and return once it has been transmitted. `deadline_ns` is monotonic.
 
-        Raises `LinkError` if the bus is down, and TimeoutError if the deadline passed first: the frame is
-        never sent then. Raises `UnconfirmedFrameError` if it may have been sent, or may still be; the driver
-        turns that into the outcome `unknown`.
+        Raises `LinkError` if the bus is down, and TimeoutError if the deadline passes first, in which case
+        the frame is never sent. Raises `UnconfirmedFrameError` if it may have been sent, or may still be; the
+        driver turns that into the outcome `unknown`.
         """
         ...
 
     async def flush(self, *, since_ns: int) -> None:
-        """Return once all frames given to `send_soon` since `since_ns` (monotonic) were on the bus.
+        """Return once all frames passed to `send_soon` since `since_ns` (monotonic) have been transmitted.
 
         Raises `UnconfirmedFrameError` if one was dropped, or is not confirmed in time.
         """
         ...
 
     def send_soon(self, frames: Sequence[Frame]) -> bool:
-        """Send a protocol's answers in order, without waiting. False if there is no room for all of them."""
+        """Queue a protocol's responses in order, without waiting. Return False if they do not all fit."""
         ...
 
 
 class ProtocolDevice(msgspec.Struct, frozen=True):
-    """One device with the columns of its tags that belong to a protocol."""
+    """A device, with the columns of those tags that belong to one protocol."""
 
     spec: DeviceSpec
     layout: Layout
     columns: tuple[int, ...]
-    periods_ns: Mapping[str, int] = {}  # by scan class, for what has to be asked for; 0 is continuous
+    periods_ns: Mapping[str, int] = {}  # poll periods by scan class; 0 means continuous
 
 
 class BusProtocol(Protocol):
     """One protocol on an open bus. All calls come from the event loop, and none may block."""
 
     def receiver(self, identifier: int) -> Receive | None:
-        """What takes frames with this identifier, without flags of CAN FD; None if nobody wants them.
+        """Return the receiver for frames with this identifier (without CAN FD flags), or None to ignore them.
 
-        Asked at the first frame with an identifier. The answer holds until the bus is opened again, or until
-        the protocol calls `host.forget_receivers`.
+        This is called for the first frame with an identifier. The result is cached until the bus is reopened
+        or the protocol calls `host.forget_receivers`.
         """
         ...
 
     def needs_each(self, identifier: int) -> bool:
-        """Whether each frame with this identifier counts, as in a transport protocol or a stream of events.
+        """Return whether every frame with this identifier matters, as in a transport protocol or an event
+        stream.
 
-        Of others only the newest frame is given where the gateway falls behind.
+        For other identifiers, only the newest frame is delivered if the gateway falls behind.
         """
         ...
 
     def opened(self, now_ns: int) -> None:
-        """The bus works: send what has to be said first. `now_ns`: monotonic."""
+        """Handle the bus opening, and send any initial frames. `now_ns` is monotonic."""
         ...
 
     def lost(self) -> None:
-        """The bus is down. The driver marks all values bad itself."""
+        """Handle the bus going down. The driver itself marks all values as bad."""
         ...
 
     def deadline_ns(self) -> int | None:
-        """Monotonic time at which `on_deadline` must be called; None for never."""
+        """Return the monotonic time at which `on_deadline` must be called, or None."""
         ...
 
     def on_deadline(self, now_ns: int) -> None:
-        """Called at this time: for values that are missing past their cycle, and for timers."""
+        """Handle expired timers, and mark the values whose messages are overdue."""
         ...
 
     def objection(self, device: str, tag: str, value: Value) -> str:
-        """Why this value cannot be written, without asking the bus; empty if it can."""
+        """Return why this value cannot be written, or an empty string if it can. Does not use the bus."""
         ...
 
     async def write(self, command: Command) -> CommandResult | None:
-        """Carry out a command. None: it was sent, or the device confirmed it. Anything else is final."""
+        """Execute a command.
+
+        Return None if it was sent or the device confirmed it, otherwise its final result.
+        """
         ...
 
     def levels(self) -> tuple[Level, ...]:
-        """How full its queues and buffers are."""
+        """Return the depths and limits of the protocol's queues and buffers."""
         ...
 
     def counters(self) -> dict[str, int]:
-        """What it counts, for the status: wrong checksums, unknown multiplexer values … Names for people."""
+        """Return counters for the status by human-readable name, such as checksum errors or unknown
+        multiplexer values.
+        """
         ...
 
 
 @runtime_checkable
 class KeepsRawData(Protocol):
-    """A protocol that can say from which data a value was made."""
+    """A protocol that retains the raw data from which each value was decoded."""
 
     def last_message(self, device: str, tag: str) -> bytes | None:
-        """The data of the last message with this tag's value; None if none came."""
+        """Return the data of the last message that contained this tag's value, or None if
+        none has arrived.
+        """
         ...
 
 
 @runtime_checkable
 class PollableProtocol(Protocol):
-    """A protocol whose devices can be asked for their values."""
+    """A protocol whose devices can be polled."""
 
     def read_now(self, device: str, now_ns: int) -> None:
-        """Ask for all tags of a device at once; nothing if it has none of this protocol."""
+        """Poll all tags of a device immediately. Does nothing if the device has no tags of this protocol."""
         ...
 
 
 def _nobody_asked(_device: str, _faults: Collection[Fault], _part: str) -> None:
-    """The gateway has no alarms."""
+    """Ignore faults. This is the default if the gateway has no alarms."""
 
 
-def _nobody_meets(_device: str, _identity: Mapping[str, str], _doubt: str) -> None:
-    """Nobody looks after this device."""
+def _nobody_meets(_device: str, _identity: Mapping[str, str], _warning: str) -> None:
+    """Ignore a device's identity. This is the default for `ProtocolHost.identified`."""
 
 
 def _nobody_told(_device: str, _tag: str, _reason: str) -> None:
-    """Nobody looks after this device."""
+    """Ignore an unreadable tag. This is the default for `ProtocolHost.unreadable`."""
 
 
 class ProtocolHost(msgspec.Struct, frozen=True, kw_only=True):
-    """What the driver gives a protocol."""
+    """The services and callbacks that the driver provides to a protocol."""
 
     sender: Sender
     readings: dict[str, Readings]  # by device
     clock: Clock
-    forget_receivers: Callable[[], None]  # `receiver` is asked again for each identifier
-    deadline_changed: Callable[[], None]  # `deadline_ns` may be earlier now
+    forget_receivers: Callable[[], None]  # clears the cache, so `receiver` is called again per identifier
+    deadline_changed: Callable[[], None]  # call when `deadline_ns` may have become earlier
     state: Callable[[str, str], None]
-    """(device, reason): why a device is not there, in words; empty once it is."""
-    faults: Callable[[str, Collection[Fault], str], None] = _nobody_asked
-    """(device, faults, part): the whole set that a device reports now. As `ReportedAlarms.report`."""
-    identified: Callable[[str, Mapping[str, str], str], None] = _nobody_meets
-    """(device, identity, doubt): what a device says of itself, as in `DeviceReport.identity`.
+    """Callback (device, reason) that reports why a device is offline.
 
-    `doubt`: why its values may be wrong although it answers."""
+    An empty reason means that it is online.
+    """
+    faults: Callable[[str, Collection[Fault], str], None] = _nobody_asked
+    """Callback (device, faults, part) with the complete set of a device's active faults.
+
+    See `ReportedAlarms.report`.
+    """
+    identified: Callable[[str, Mapping[str, str], str], None] = _nobody_meets
+    """Callback (device, identity, doubt) with the identity that a device reports, as in
+    `DeviceReport.identity`.
+
+    `doubt` says why its values may be wrong even though it responds.
+    """
     unreadable: Callable[[str, str, str], None] = _nobody_told
-    """(device, tag, reason): why a tag has no value although its device is there; empty once it has one."""
+    """Callback (device, tag, reason) that reports why a tag of an online device has no value; empty once it
+    has one.
+    """
     log: logging.Logger = logging.getLogger("gateway.can")
 
 
@@ -217,17 +239,22 @@ class CompiledProtocol(Protocol):
 
     @property
     def problems(self) -> Sequence[Problem]:
-        """Errors of the configuration that the models cannot find."""
+        """Configuration errors that the models cannot detect."""
         ...
 
     def filters(self) -> Sequence[tuple[int, int]] | None:
-        """(identifier, mask) of the frames it wants, as Linux has them; None for all frames."""
+        """Return the SocketCAN (identifier, mask) filters for the protocol's frames, or None
+        for all frames.
+        """
         ...
 
     def make(self, host: ProtocolHost) -> BusProtocol:
-        """Make the protocol for the running driver."""
+        """Create the protocol instance for a running driver."""
         ...
 
 
 CompileProtocol: TypeAlias = Callable[[LinkSpec, Sequence[ProtocolDevice], Database], CompiledProtocol]
-"""`compile_protocol(link, devices, database)`: the database has the messages of all files of the link."""
+"""The type of `compile_protocol(link, devices, database)`.
+
+The database has the messages of all the link's files.
+"""

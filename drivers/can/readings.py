@@ -1,8 +1,8 @@
-"""What is known of one device: the latest value of each tag, handed over as scans at the pace of their class.
+"""The latest value of each tag of one device, delivered as scans at the rate of their scan class.
 
-A CAN bus says most values many times a second. So a scan class samples them, as it does in devices that are
-polled: each batch has all tags of one class, and report by exception finds what is new. Events are handed
-over one by one.
+A CAN bus repeats most values many times per second. So a scan class samples them, as it does for polled
+devices: each batch contains all tags of one class, and report by exception detects the changes. Events are
+delivered individually.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ from gateway.core.quality import Quality
 
 UNKNOWN: Final[Quality] = q.BAD | q.NOT_YET_READ
 COMM_LOST: Final[Quality] = q.BAD | q.COMM_LOST
-FIRST_NS: Final = 1_500_000_000  # how long the first scan waits for messages: many come each second
-SOON_NS: Final = 100_000_000  # how soon a class is handed over once one of its values is lost or is back
-BLOCKED_NS: Final = 200_000_000  # how soon to look again whether storage takes values
+FIRST_NS: Final = 1_500_000_000  # how long the first scan waits for messages; many are sent once per second
+SOON_NS: Final = 100_000_000  # delivery delay after a value becomes bad or recovers
+BLOCKED_NS: Final = 200_000_000  # interval for checking whether blocked storage accepts values again
 BLOCKS_MIN: Final = 16
 
 
@@ -37,22 +37,25 @@ class ScannedTags:
     def __init__(
         self, layout: Layout, columns: Sequence[int], *, every_ns: int, limits: Mapping[int, Limit]
     ) -> None:
-        """`columns`: those of the device, in the order of this layout. `limits` by column of this layout."""
+        """Create the scan.
+
+        `columns` are device columns in layout order, and `limits` is keyed by layout column.
+        """
         self.layout: Final = layout
         self.columns: Final = tuple(columns)
         self.every_ns: Final = every_ns
         self.limits: Final = dict(limits)
-        self.flags: Final = {  # types that a raw number does not have by itself
+        self.flags: Final = {  # boolean rows, whose raw numbers must be converted
             row: point.type for row, point in enumerate(layout.points) if point.type is ValueType.BOOL
         }
         self.times: Final = ScanTimes(len(self.columns))
-        self.pick: Final = _picker(self.columns)  # from the columns of the device
+        self.pick: Final = _picker(self.columns)  # selects this scan's values from the device's columns
         self.is_new = False
         self.due_ns = NEVER_NS  # monotonic
-        self.next_ns = 0  # of its grid
+        self.next_ns = 0  # next slot of the scan period
 
     def lost(self, *, received_ns: int, monotonic_ns: int) -> Batch:
-        """As `Losable.lost`."""
+        """Return a batch that marks all tags as lost. See `Losable.lost`."""
         values = (None,) * len(self.layout)
         return Batch(
             layout=self.layout, values=values, quality=COMM_LOST,
@@ -65,7 +68,7 @@ def _picker(columns: Sequence[int]) -> Callable[[list[Any]], Sequence[Any]]:
 
 
 class _Block:
-    """Columns that come together, as those of one message do: good values are taken over as a whole."""
+    """Columns that arrive together, such as those of one message. Good values are copied as one slice."""
 
     __slots__ = ("columns", "is_good", "is_row", "place", "scans")
 
@@ -74,8 +77,10 @@ class _Block:
         self.columns: Final = columns
         self.place: Final = slice(first, first + len(columns))
         self.is_row: Final = list(columns) == list(range(first, first + len(columns)))
-        self.scans: Final = tuple((scan, scan.times.received, Rows(own)) for scan, own in rows.items())
-        self.is_good = False  # all of them were, when they came last
+        self.scans: Final = tuple(
+            (scan, scan.times.received, Rows(scan_rows)) for scan, scan_rows in rows.items()
+        )
+        self.is_good = False  # all values were good the last time they arrived
 
 
 class DeviceReadings:
@@ -92,15 +97,16 @@ class DeviceReadings:
         due: Callable[[], None],
         heard: Callable[[DeviceReadings], None],
     ) -> None:
-        """`put_event` keeps the order while storage takes nothing. `due()`: `deadline_ns` may be earlier now.
+        """Create the readings.
 
-        `heard(self)`: it says something again.
+        `put_event` preserves the order of events while storage is blocked. `due()` is called when
+        `deadline_ns` may have become earlier, and `heard(self)` when an offline device sends again.
         """
         count = sum(len(scan.columns) for scan in scans)
         self.health: Final = health
         self.scans: Final = tuple(scans)
         self.values_taken = 0
-        self.paused = 0  # scans that were late because storage took nothing
+        self.paused = 0  # scans that were delayed because storage was blocked
         self._sink: Final = sink
         self._clock: Final = clock
         self._put_event: Final = put_event
@@ -113,11 +119,11 @@ class DeviceReadings:
         for scan in scans:
             for row, column in enumerate(scan.columns):
                 self._scan_of[column], self._row_of[column] = scan, row
-        self._blocks: dict[int, _Block] = {}  # by identity of their columns
+        self._blocks: dict[int, _Block] = {}  # keyed by the `id` of their column sequence
         self._opened_ns = 0
         self.watches: Final = Watches()
 
-    # Readings
+    # Readings protocol
 
     def take(
         self,
@@ -126,7 +132,7 @@ class DeviceReadings:
         quality: Sequence[Quality] | Quality,
         time_ns: int,
     ) -> None:
-        """As `Readings.take`."""
+        """Store the values from one frame and schedule their scans. See `Readings.take`."""
         self.values_taken += len(values)
         block = self._blocks.get(id(columns))
         if block is None or block.columns is not columns:
@@ -155,34 +161,39 @@ class DeviceReadings:
     def _take_each(
         self, columns: Sequence[int], values: Sequence[Value], quality: Sequence[Quality] | Quality
     ) -> bool:
-        """Whether something is due earlier than before."""
-        known, known_quality, scan_of = self._values, self._quality, self._scan_of
+        """Store values one by one, and return whether a scan is now due earlier."""
+        stored_values, stored_quality, scan_of = self._values, self._quality, self._scan_of
         is_due = False
-        each = (quality,) * len(columns) if isinstance(quality, int) else quality
-        for column, value, one in zip(columns, values, each, strict=False):
-            if one == UNKNOWN:
+        qualities = (quality,) * len(columns) if isinstance(quality, int) else quality
+        for column, value, column_quality in zip(columns, values, qualities, strict=False):
+            if column_quality == UNKNOWN:
                 continue
-            before = known_quality[column]
-            known[column], known_quality[column] = value, one
+            before = stored_quality[column]
+            stored_values[column], stored_quality[column] = value, column_quality
             scan = scan_of[column]
             if not scan.is_new:
                 scan.is_new = True
                 is_due |= self._plan(scan)
-            if before != one:
+            if before != column_quality:
                 self._distrust()
-                if (before ^ one) & q.BAD:
+                if (before ^ column_quality) & q.BAD:
                     is_due |= self._hasten(scan)
         return is_due
 
     def _record_time(self, block: _Block, quality: Sequence[Quality] | Quality, time_ns: int) -> None:
         if not isinstance(quality, int) and UNKNOWN in quality:
-            present = [column for column, each in zip(block.columns, quality, strict=True) if each != UNKNOWN]
+            present = [
+                column
+                for column, column_quality in zip(block.columns, quality, strict=True)
+                if column_quality != UNKNOWN
+            ]
             block = _Block(present, self._rows_of(present))
         for scan, received, rows in block.scans:
             received[rows] = time_ns
             if scan.times.failed:
                 scan.times.failed.difference_update(rows.numbers)
-            if len(received) > 2 * len(scan.columns) + BLOCKS_MIN:  # a protocol makes them anew each time
+            # a protocol creates new column lists each time
+            if len(received) > 2 * len(scan.columns) + BLOCKS_MIN:
                 scan.times.merge()
 
     def _rows_of(self, columns: Sequence[int]) -> dict[ScannedTags, list[int]]:
@@ -192,13 +203,14 @@ class DeviceReadings:
         return rows
 
     def _block_of(self, columns: Sequence[int]) -> _Block:
-        if len(self._blocks) > 2 * len(self._values) + BLOCKS_MIN:  # a protocol makes them anew each time
+        # a protocol creates new column lists each time
+        if len(self._blocks) > 2 * len(self._values) + BLOCKS_MIN:
             self._blocks.clear()
         block = self._blocks[id(columns)] = _Block(columns, self._rows_of(columns))
         return block
 
     def _distrust(self) -> None:
-        """Some quality changes: what comes next is looked at one by one."""
+        """Disable the fast path after a quality change, so that the next values are examined one by one."""
         for block in self._blocks.values():
             block.is_good = False
 
@@ -209,24 +221,24 @@ class DeviceReadings:
         quality: Sequence[Quality] | Quality,
         time_ns: int,
     ) -> None:
-        """As `Readings.event`."""
-        each = (quality,) * len(columns) if isinstance(quality, int) else tuple(quality)
+        """Store event values and deliver them immediately. See `Readings.event`."""
+        qualities = (quality,) * len(columns) if isinstance(quality, int) else tuple(quality)
         self.values_taken += len(columns)
         self._distrust()
         rows: dict[ScannedTags, list[int]] = {}
         for row, column in enumerate(columns):
             rows.setdefault(self._scan_of[column], []).append(row)
-            self._values[column], self._quality[column] = values[row], each[row]
-        self._record_time(_Block(columns, self._rows_of(columns)), each, time_ns)
+            self._values[column], self._quality[column] = values[row], qualities[row]
+        self._record_time(_Block(columns, self._rows_of(columns)), qualities, time_ns)
         if not self.health.is_there:
             self._heard(self)
         if self.watches:
-            self.watches.tell(columns, values, each)
+            self.watches.tell(columns, values, qualities)
         for scan, chosen in rows.items():
             batch = Batch(
                 layout=scan.layout,
                 values=tuple([values[row] for row in chosen]),
-                quality=tuple([each[row] for row in chosen]),
+                quality=tuple([qualities[row] for row in chosen]),
                 columns=tuple([self._row_of[columns[row]] for row in chosen]),
                 kind=Kind.EVENT,
                 cause=Cause.EVENT,
@@ -236,7 +248,7 @@ class DeviceReadings:
             self._put_event(batch)
 
     def mark(self, columns: Collection[int], quality: Quality) -> None:
-        """As `Readings.mark`."""
+        """Degrade the quality of columns and deliver them soon. See `Readings.mark`."""
         is_due = False
         for column in columns:
             before = self._quality[column]
@@ -260,19 +272,22 @@ class DeviceReadings:
     # Scans
 
     def opened(self, now_ns: int) -> None:
-        """The bus works: nothing is known yet."""
+        """Reset the scan schedule after the bus has opened."""
         self._opened_ns = now_ns
         for scan in self.scans:
             scan.next_ns = now_ns
             scan.due_ns = NEVER_NS
 
     def expect(self, now_ns: int) -> None:
-        """What comes next is handed over at once; what came before, when it is due."""
+        """Deliver the next values immediately.
+
+        Values that arrived earlier are delivered when they are due.
+        """
         for scan in self.scans:
             scan.is_new, scan.next_ns = False, now_ns
 
     def lost(self) -> None:
-        """The bus is down: no old value is shown any more."""
+        """Discard all values because the bus is down."""
         self._distrust()
         self._values[:] = [None] * len(self._values)
         self._quality[:] = [COMM_LOST] * len(self._quality)
@@ -283,24 +298,26 @@ class DeviceReadings:
             self.watches.tell(range(len(self._values)), self._values, self._quality)
 
     def resume(self) -> None:
-        """The device says something again: tell of each class what is still lost, in case nobody did yet."""
+        """Schedule the scans that still have lost values when the device sends again, in case they were not
+        reported yet.
+        """
         for scan in self.scans:
             if any(self._quality[column] == COMM_LOST for column in scan.columns):
                 scan.is_new = True
                 self._hasten(scan)
 
     def deadline_ns(self) -> int:
-        """When the next class is due; monotonic."""
+        """Return the monotonic time at which the next scan is due."""
         return min([scan.due_ns for scan in self.scans])
 
     def on_deadline(self, now_ns: int) -> None:
-        """Hand over what is due."""
+        """Deliver the scans that are due."""
         for scan in self.scans:
             if scan.due_ns <= now_ns:
                 self._hand_over(scan, now_ns)
 
     def _plan(self, scan: ScannedTags) -> bool:
-        """There is something new: when it is handed over. Whether that is earlier than before."""
+        """Schedule a scan that has new values, and return whether it is now due earlier."""
         at_ns = scan.next_ns
         if at_ns >= scan.due_ns:
             return False

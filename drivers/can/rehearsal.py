@@ -1,6 +1,7 @@
-"""The protocols of a link without a bus: frames in by hand, frames out in a list, and a time of their own.
+"""A dry run of a link's protocols without a bus: frames are injected, sent frames are collected, time is
+virtual.
 
-For test cases of device maps and for `gateway explain`, with the code that runs the site.
+Device map test cases and `gateway explain` use it to run the same code as a live site.
 """
 
 from __future__ import annotations
@@ -26,22 +27,22 @@ from gateway.core.limit import Limit, judged
 from gateway.core.point import Value
 from gateway.core.quality import BAD, NOT_YET_READ, Quality
 
-OPENED_NS: Final = 2_000_000_000  # after so long an address is claimed, and a node was asked for its PDOs
-ANSWERED_NS: Final = 3_000_000_000  # after so long everything was polled that has to be
+OPENED_NS: Final = 2_000_000_000  # enough time to claim an address and to query a node's PDOs
+ANSWERED_NS: Final = 3_000_000_000  # enough time to poll everything that needs polling
 TURNS_MAX: Final = 10_000
 UNKNOWN: Final[Quality] = BAD | NOT_YET_READ
 NO_LOG: Final = logging.getLogger("gateway.can.rehearsal")
-"""What happens here does not happen on the bus: a running gateway must not say so."""
+"""A disabled logger. A dry run does not happen on the bus, so a running gateway must not log it."""
 NO_LOG.setLevel(logging.CRITICAL + 1)
 _FRAME: Final = 8  # bytes
 _PACKET: Final = 7
 
 
 class _Shown:
-    """What the driver's readings are: the last value of each tag. As `Readings`."""
+    """A `Readings` implementation that only stores the last value of each tag."""
 
     def __init__(self, tags: Sequence[str], limits: Mapping[str, Limit]) -> None:
-        """`limits` by tag."""
+        """Create the store. `limits` is keyed by tag."""
         self.tags: Final = tags
         self.limits: Final = limits
         self.values: Final[dict[str, tuple[Value, Quality]]] = {}
@@ -51,22 +52,22 @@ class _Shown:
         columns: Sequence[int],
         values: Sequence[Value],
         quality: Sequence[Quality] | Quality,
-        time_ns: int,  # noqa: ARG002 - as the interface has it
+        time_ns: int,  # noqa: ARG002 - required by Readings
     ) -> None:
-        each = (quality,) * len(columns) if isinstance(quality, int) else quality
-        for column, value, one in zip(columns, values, each, strict=True):
-            if one != UNKNOWN:
+        qualities = (quality,) * len(columns) if isinstance(quality, int) else quality
+        for column, value, column_quality in zip(columns, values, qualities, strict=True):
+            if column_quality != UNKNOWN:
                 tag = self.tags[column]
-                self.values[tag] = judged(value, one, self.limits.get(tag))
+                self.values[tag] = judged(value, column_quality, self.limits.get(tag))
 
     event = take
 
     def mark(self, columns: Collection[int], quality: Quality) -> None:
-        """Time passes only so that something is asked for: nothing is missing."""
+        """Do nothing. Virtual time passes only to trigger requests, so no value is really missing."""
 
 
 class Rehearsal:
-    """Of one link. It is the clock and the sender of its protocols."""
+    """A dry run of one link. It acts as the clock and the sender for its protocols."""
 
     def __init__(self, parts: LinkParts) -> None:
         self.sent: Final[list[Frame]] = []
@@ -88,25 +89,28 @@ class Rehearsal:
             log=NO_LOG,
         )
         self._protocols: Final[dict[str, BusProtocol]] = {
-            name: one.make(host) for name, one in parts.protocols.items()
+            name: protocol.make(host) for name, protocol in parts.protocols.items()
         }
 
     def open(self, objects: Mapping[tuple[int, int], bytes]) -> None:
-        """The bus works. `objects`: what a CANopen node answers, by index and subindex."""
+        """Open the simulated bus. `objects` holds a CANopen node's values by index and subindex."""
         self._objects.update(objects)
         for protocol in self._protocols.values():
             protocol.opened(self._now_ns)
         self.wait(ANSWERED_NS if objects else OPENED_NS)
 
     def receive(self, identifier: int, data: bytes) -> None:
-        """A frame comes."""
+        """Inject a received frame."""
         for protocol in self._protocols.values():
             receive = protocol.receiver(identifier & MESSAGE_MASK)
             if receive is not None:
                 receive((identifier, data, self._now_ns))
 
     def receive_message(self, pgn: int, source: int, data: bytes, destination: int = GLOBAL) -> None:
-        """A J1939 message comes, a long one as a broadcast in packets (J1939-21 §5.10)."""
+        """Inject a J1939 message.
+
+        A long one is split into the packets of a broadcast transfer (J1939-21 §5.10).
+        """
         if len(data) <= _FRAME:
             self.receive(join(pgn, source=source, destination=destination), data)
             return
@@ -120,15 +124,15 @@ class Rehearsal:
             )
 
     def shown(self, device: str) -> dict[str, tuple[Value, Quality]]:
-        """Tag → value and quality, of those about which anything came."""
+        """Return tag → (value, quality) for the tags that have received data."""
         return self._shown[device].values
 
     def wait(self, duration_ns: int) -> None:
-        """Let the time go on, with everything that is due on the way."""
+        """Advance virtual time, running every timer that expires."""
         end_ns = self._now_ns + duration_ns
         for _ in range(TURNS_MAX):
             self._answer()
-            times = [one.deadline_ns() for one in self._protocols.values()]
+            times = [protocol.deadline_ns() for protocol in self._protocols.values()]
             due_ns = min([time for time in times if time is not None], default=end_ns)
             if due_ns >= end_ns:
                 break
@@ -138,17 +142,20 @@ class Rehearsal:
         self._now_ns = end_ns
 
     def write(self, device: str, tag: str, value: Value) -> CommandResult | None:
-        """Carry out a command, as the driver does. Raises ValueError, for people, for a wrong value."""
+        """Execute a command as the driver does.
+
+        Raises ValueError with a user-facing message for an invalid value.
+        """
         protocol = self._protocols[self._parts.protocol_of[device, tag]]
-        objection = protocol.objection(device, tag, value)
-        if objection:
-            raise ValueError(objection)
+        rejection = protocol.objection(device, tag, value)
+        if rejection:
+            raise ValueError(rejection)
         command = Command(
             id="", device=device, tag=tag, value=value, issuer="", received_ns=self._now_ns,
             deadline_monotonic_ns=self._now_ns + ANSWERED_NS,
         )  # fmt: skip
         results: list[CommandResult | None] = []
-        # In a thread of its own, as whoever asks may have a loop running. Nothing in it waits for real time.
+        # Use a separate thread, because the caller may have a running event loop. Nothing waits in real time.
         thread = threading.Thread(
             target=lambda: results.append(asyncio.run(self._execute(protocol, command)))
         )
@@ -159,31 +166,31 @@ class Rehearsal:
     # Clock and Sender
 
     def wall_ns(self) -> int:
-        """As `Clock.wall_ns`."""
+        """Return the virtual time."""
         return self._now_ns
 
     def monotonic_ns(self) -> int:
-        """As `Clock.monotonic_ns`."""
+        """Return the virtual time."""
         return self._now_ns
 
     def is_synchronised(self) -> bool:
-        """As `Clock.is_synchronised`."""
+        """Return True: the virtual clock always counts as synchronised."""
         return True
 
-    async def send(self, frame: Frame, *, deadline_ns: int) -> None:  # noqa: ARG002 - there is always room
-        """As `Sender.send`."""
+    async def send(self, frame: Frame, *, deadline_ns: int) -> None:  # noqa: ARG002 - never full
+        """Record a sent frame."""
         self.send_soon([frame])
 
     async def flush(self, *, since_ns: int) -> None:
-        """As `Sender.flush`."""
+        """Return immediately, because frames are never queued."""
 
     def send_soon(self, frames: Sequence[Frame]) -> bool:
-        """As `Sender.send_soon`."""
+        """Record sent frames and queue them for the simulated nodes."""
         self.sent.extend(frames)
         self._answers.extend(frames)
         return True
 
-    # Parts
+    # Helpers
 
     async def _execute(self, protocol: BusProtocol, command: Command) -> CommandResult | None:
         writing = asyncio.ensure_future(protocol.write(command))
@@ -195,16 +202,16 @@ class Rehearsal:
         return writing.result()
 
     def _answer(self) -> None:
-        """As CANopen nodes do that have the given objects."""
+        """Respond to the sent SDO requests like CANopen nodes that have the given objects."""
         while self._answers:
             identifier, data, _ = self._answers.pop(0)
             number = identifier - SDO_REQUEST
             if identifier & EXTENDED or not 0 < number < 128:
                 continue
             server = self._nodes.setdefault(number, SdoServer(self._read, self._write))
-            answer = server.receive(data)
-            if answer is not None:
-                self.receive(SDO_ANSWER + number, answer)
+            response = server.receive(data)
+            if response is not None:
+                self.receive(SDO_ANSWER + number, response)
 
     def _read(self, index: int, subindex: int) -> bytes:
         if (index, subindex) not in self._objects:
@@ -216,7 +223,7 @@ class Rehearsal:
 
 
 def _limits(parts: LinkParts, device: DeviceSpec) -> dict[str, Limit]:
-    layouts = [one for one in parts.layouts if one.device == device.name]
+    layouts = [candidate for candidate in parts.layouts if candidate.device == device.name]
     return {
         layout.points[column].tag: limit
         for layout in layouts
@@ -225,12 +232,12 @@ def _limits(parts: LinkParts, device: DeviceSpec) -> dict[str, Limit]:
 
 
 def _nothing() -> None:
-    """There is no driver that has to know."""
+    """Do nothing, because there is no driver to notify."""
 
 
 def source_of(parts: LinkParts, device: str) -> int:
-    """The address from which a device's J1939 messages come."""
-    model = next(one.model for one in parts.devices if one.name == device)
+    """Return the source address of a device's J1939 messages."""
+    model = next(spec.model for spec in parts.devices if spec.name == device)
     assert isinstance(model, CanDevice)
     if model.source is not None:
         return model.source

@@ -1,4 +1,4 @@
-"""From a bus to the protocols that want its frames."""
+"""Routes frames from a bus to the protocols that handle them."""
 
 from __future__ import annotations
 
@@ -10,22 +10,22 @@ from drivers.can.protocol import BusProtocol, Receive, one_receiver
 from drivers.can.wire.frame import EXTENDED, MESSAGE_MASK, Frame
 from gateway.core.frames import FrameLog
 
-BEHIND: Final = 1000  # frames at once: a quarter of a second of a full bus at 500 kbit/s
-RECEIVERS_MAX: Final = 8192  # identifiers: a bus of J1939 has some hundreds
-STANDARD_BITS, EXTENDED_BITS = 47, 67  # of a frame besides its data, with the pause behind it
-STUFFING: Final = 1.1  # bits that are put between others, about
+BEHIND: Final = 1000  # a larger batch means falling behind: 0.25 s of a full bus at 500 kbit/s
+RECEIVERS_MAX: Final = 8192  # cached identifiers; a J1939 bus has a few hundred
+STANDARD_BITS, EXTENDED_BITS = 47, 67  # frame overhead, including the interframe space
+STUFFING: Final = 1.1  # approximate overhead of bit stuffing
 
 _log = logging.getLogger("gateway.link")
 
 
 class FrameRouter:
-    """Of one link. It asks protocols once for each identifier."""
+    """The frame router of one link. It queries the protocols once per identifier and caches the result."""
 
     def __init__(self, link: str, protocols: Collection[BusProtocol], log: FrameLog) -> None:
-        """`log`: for people who look at the bus."""
-        self.frames = 0  # received
+        """Create the router. `log` records frames while a user is watching the bus."""
+        self.frames = 0  # frames received
         self.bytes = 0
-        self.skipped = 0  # frames that were too many
+        self.skipped = 0  # frames skipped while falling behind
         self._link: Final = link
         self._log: Final = log
         self._protocols: Final = protocols
@@ -33,11 +33,11 @@ class FrameRouter:
         self._frame_bits = STANDARD_BITS
 
     def forget(self) -> None:
-        """Protocols want other frames now."""
+        """Clear the cached receivers, because the protocols now want different frames."""
         self._receivers.clear()
 
     def take(self, frames: Sequence[Frame], now_ns: int) -> None:
-        """Give each frame to those who want it. `now_ns`: monotonic."""
+        """Pass each frame to its receivers. `now_ns` is monotonic."""
         if now_ns < self._log.until_ns:
             for identifier, data, _ in frames:
                 self._log.add(now_ns, "received", identifier, data)
@@ -57,36 +57,41 @@ class FrameRouter:
                 receive(frame)
 
     def busy_ns(self, traffic: tuple[int, int] | None, bitrate: int) -> int:
-        """How long the bus was busy, about. `traffic`: frames and bytes on it; None: those that came here."""
+        """Estimate how long the bus was busy.
+
+        `traffic` is its (frames, bytes), or None to use the received counts.
+        """
         frames, octets = traffic or (self.frames, self.bytes)
         bits = STUFFING * (frames * self._frame_bits + 8 * octets)
         return int(bits * 1e9 / bitrate) if bitrate else 0
 
     def _receiver_of(self, identifier: int) -> Receive | None:
-        found = [protocol.receiver(identifier & MESSAGE_MASK) for protocol in self._protocols]
-        receive = one_receiver([receive for receive in found if receive is not None])
-        if len(self._receivers) >= RECEIVERS_MAX:  # somebody sends anything at all
+        candidates = [protocol.receiver(identifier & MESSAGE_MASK) for protocol in self._protocols]
+        receive = one_receiver([receive for receive in candidates if receive is not None])
+        if len(self._receivers) >= RECEIVERS_MAX:  # a node is sending arbitrary identifiers
             self._receivers.clear()
         self._receivers[identifier] = receive
         return receive
 
     def _newest(self, frames: Sequence[Frame]) -> Sequence[Frame]:
-        """We fell behind: of each message the last frame, and all of those where each one counts."""
+        """Reduce a backlog to the last frame of each message, plus all frames of messages that need every
+        frame.
+        """
         counts: dict[int, bool] = {}
-        kept: list[Frame] = []
+        retained: list[Frame] = []
         for frame in reversed(frames):
             identifier = frame[0] & MESSAGE_MASK
             if identifier not in counts:
-                counts[identifier] = any(one.needs_each(identifier) for one in self._protocols)
-                kept.append(frame)
+                counts[identifier] = any(protocol.needs_each(identifier) for protocol in self._protocols)
+                retained.append(frame)
             elif counts[identifier]:
-                kept.append(frame)
-        skipped = len(frames) - len(kept)
+                retained.append(frame)
+        skipped = len(frames) - len(retained)
         if skipped and not self.skipped:
-            facts = {"link": self._link, "skipped": skipped}
+            details = {"link": self._link, "skipped": skipped}
             _log.warning(
-                "falling behind the bus: only the newest frame of each message is taken", extra=facts
+                "falling behind the bus: only the newest frame of each message is processed", extra=details
             )
         self.skipped += skipped
-        kept.reverse()
-        return kept
+        retained.reverse()
+        return retained

@@ -1,4 +1,4 @@
-"""Timestamps of a scan that samples several messages: a value that did not arrive again keeps its time."""
+"""Timestamps for a scan that samples several messages. A value that has not arrived again keeps its time."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from operator import itemgetter
 from typing import Final
 
 TOGETHER_NS: Final = 1_000_000_000
-"""New values that arrived within this time of the newest one share its timestamp, and so one batch."""
+"""New values that arrive within this time of the newest one share its timestamp, and therefore one batch."""
 
 
 class Rows:
@@ -17,11 +17,11 @@ class Rows:
 
     def __init__(self, numbers: Sequence[int]) -> None:
         self.numbers: Final = numbers
-        self.reported_ns = -1  # time of the frame that was last part of a scan
+        self.reported_ns = -1  # time of the last frame that was included in a scan
 
 
 class ScanTimes:
-    """When each row of one scan class was last received. Times are those of the wall clock."""
+    """When each row of one scan class was last received, in wall-clock time."""
 
     def __init__(self, count: int) -> None:
         self.received: Final[dict[Rows, int]] = {}  # since the last scan; the caller adds to it
@@ -30,7 +30,7 @@ class ScanTimes:
         self._times: list[int] = []
 
     def merge(self) -> None:
-        """Bound `received`: keep only the newest entry for each set of rows."""
+        """Limit the size of `received` by keeping only the newest entry for each set of rows."""
         newest = {
             tuple(rows.numbers): (rows, time_ns)
             for rows, time_ns in sorted(self.received.items(), key=itemgetter(1))
@@ -39,9 +39,9 @@ class ScanTimes:
         self.received.update(newest.values())
 
     def close_scan(self, wall_ns: int) -> tuple[int, tuple[int, ...] | None]:
-        """Return `received_ns` and `read_ns` of the next batch. `wall_ns`: now.
+        """Return `received_ns` and `read_ns` for the next batch. `wall_ns` is the current time.
 
-        A frame that was part of an earlier scan only confirms that its values still hold.
+        A frame that was part of an earlier scan only confirms that its values are still valid.
         """
         new = [(rows, time_ns) for rows, time_ns in self.received.items() if time_ns != rows.reported_ns]
         new.sort(key=itemgetter(1))  # messages may share rows
@@ -52,9 +52,9 @@ class ScanTimes:
         times = self._times = self._times or [newest_ns] * self._count
         for rows, time_ns in new:
             rows.reported_ns = time_ns
-            shown_ns = time_ns if newest_ns - time_ns > TOGETHER_NS else newest_ns
+            timestamp_ns = time_ns if newest_ns - time_ns > TOGETHER_NS else newest_ns
             for row in rows.numbers:
-                times[row] = shown_ns
+                times[row] = timestamp_ns
         for row in self.failed:
             times[row] = wall_ns
         self.received.clear()

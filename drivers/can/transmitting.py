@@ -1,7 +1,7 @@
-"""The transmit queue of a link: frames go out in order, until their deadline.
+"""The transmit queue of a link, which sends frames in order until their deadline.
 
-An adapter cannot give a frame back, and transmits it whenever the bus recovers. So it gets one frame at a
-time, and all others wait here, where they can expire.
+A frame cannot be withdrawn from an adapter, which transmits it whenever the bus recovers. So the adapter gets
+one frame at a time, and all others wait here, where they can expire.
 """
 
 from __future__ import annotations
@@ -17,17 +17,18 @@ from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
-# Limit (CAN): Frames that wait for the bus.
-# Beyond: Commands are refused, and protocol responses are dropped.
+# Limit (CAN): Frames queued for transmission.
+# Beyond: Commands are rejected, and protocol responses are dropped.
 WAITING_MAX: Final = 1000  # frames: a quarter of a second of a full bus at 500 kbit/s
-ANSWER_NS: Final = 1_000_000_000  # how long a protocol's frame may wait; also the least for a confirmation
+# how long a protocol's frame may wait; also the minimum confirmation timeout
+ANSWER_NS: Final = 1_000_000_000
 RETRY_S: Final = 0.002  # how soon a full queue is retried; Linux does not signal free space
 
 UNSENT: Final = Bound(
     noun="can_unsent",
     unit="frames",
-    what="frames that wait until the CAN bus takes them",
-    beyond="commands are refused, and answers of a protocol are dropped",
+    what="frames queued for transmission on the CAN bus",
+    beyond="commands are rejected, and protocol responses are dropped",
     lost="refused",
     labels=("link",),
     holds=("Transmitter._waiting",),
@@ -43,18 +44,18 @@ class _Waiting:
     __slots__ = ("deadline_ns", "frame", "taken")
 
     def __init__(
-        self, frame: Frame, deadline_ns: int, taken: asyncio.Future[asyncio.Future[str]] | None
+        self, frame: Frame, deadline_ns: int, accepted: asyncio.Future[asyncio.Future[str]] | None
     ) -> None:
         self.frame: Final = frame
         self.deadline_ns: Final = deadline_ns
-        self.taken: Final = taken
+        self.taken: Final = accepted
 
 
 class Transmitter:
     """The `Sender` of one link. While the bus is down it rejects frames."""
 
     def __init__(self, clock: Clock, *, is_silent: bool) -> None:
-        """`is_silent`: the link only listens."""
+        """Create the transmitter. `is_silent` means that the link is listen-only."""
         self.frames_sent = 0
         self._clock: Final = clock
         self._is_silent: Final = is_silent
@@ -64,10 +65,13 @@ class Transmitter:
         self._confirmations: Confirmations | None = None
         self._retry: asyncio.TimerHandle | None = None
         self._reason = "the bus is not open yet"
-        self._dropped_ns = -1  # monotonic: when a protocol's frame was last dropped
+        self._dropped_ns = -1  # monotonic time when a protocol's frame was last dropped
 
     def open(self, give: Callable[[Frame], bool], confirmations: Confirmations | None = None) -> None:
-        """Start to send with `give`, a `Bus.send`. Without `confirmations` an accepted frame is sent."""
+        """Start sending through `give`, a `Bus.send`.
+
+        Without `confirmations`, an accepted frame counts as sent.
+        """
         self._give, self._confirmations = give, confirmations
 
     def close(self, reason: str) -> None:
@@ -83,27 +87,27 @@ class Transmitter:
                 entry.taken.set_exception(LinkError(reason))
 
     async def send(self, frame: Frame, *, deadline_ns: int) -> None:
-        """As `Sender.send`."""
+        """Queue a frame and wait until its transmission is confirmed. See `Sender.send`."""
         if self._is_silent:
-            raise LinkError("the link only listens: listen_only")
+            raise LinkError("the link cannot send: listen_only is set")
         if self._give is None:
             raise LinkError(self._reason)
         if not self._has_space(1):
-            raise TimeoutError(f"{WAITING_MAX} frames wait for the bus already")
-        taken: asyncio.Future[asyncio.Future[str]] = asyncio.get_running_loop().create_future()
-        self._add(_Waiting(frame, deadline_ns, taken))
+            raise TimeoutError(f"the transmit queue is full: {WAITING_MAX} frames are already waiting")
+        accepted: asyncio.Future[asyncio.Future[str]] = asyncio.get_running_loop().create_future()
+        self._add(_Waiting(frame, deadline_ns, accepted))
         try:
-            await asyncio.wait([taken], timeout=max(0, deadline_ns - self._clock.monotonic_ns()) / 1e9)
+            await asyncio.wait([accepted], timeout=max(0, deadline_ns - self._clock.monotonic_ns()) / 1e9)
         finally:
-            taken.cancel()  # a frame that is still queued is never sent
-        if taken.cancelled():
+            accepted.cancel()  # a frame that is still queued is never sent
+        if accepted.cancelled():
             if self._confirmations is not None and self._confirmations.is_busy():
                 raise TimeoutError("the adapter has not transmitted an earlier frame yet")
-            raise TimeoutError("the bus had no room for it in time")
-        await self._confirm(taken.result(), deadline_ns)
+            raise TimeoutError("timed out waiting for the bus to accept the frame")
+        await self._confirm(accepted.result(), deadline_ns)
 
     def send_soon(self, frames: Sequence[Frame]) -> bool:
-        """As `Sender.send_soon`."""
+        """Queue frames without waiting, and return False if they are dropped. See `Sender.send_soon`."""
         now_ns = self._clock.monotonic_ns()
         if self._is_silent or self._give is None or not self._has_space(len(frames)):
             self._dropped_ns = now_ns
@@ -113,10 +117,10 @@ class Transmitter:
         return True
 
     async def flush(self, *, since_ns: int) -> None:
-        """As `Sender.flush`."""
+        """Wait until the frames queued since `since_ns` are transmitted. See `Sender.flush`."""
         deadline_ns = self._clock.monotonic_ns() + ANSWER_NS
         last = self._waiting[-1] if self._waiting else None
-        while last in self._waiting:  # polled: this is rare, and frames of protocols have no future
+        while last in self._waiting:  # polling: this is rare, and protocol frames have no future
             if self._clock.monotonic_ns() > deadline_ns:
                 raise UnconfirmedFrameError(_NOT_CONFIRMED)
             await asyncio.sleep(RETRY_S)
@@ -132,8 +136,8 @@ class Transmitter:
         if not confirmation.done():
             left_ns = max(ANSWER_NS, deadline_ns - self._clock.monotonic_ns())
             await asyncio.wait([confirmation], timeout=left_ns / 1e9)
-        if doubt := confirmation.result() if confirmation.done() else _NOT_CONFIRMED:
-            raise UnconfirmedFrameError(doubt)
+        if error := confirmation.result() if confirmation.done() else _NOT_CONFIRMED:
+            raise UnconfirmedFrameError(error)
 
     def _confirmation(self) -> asyncio.Future[str]:
         if self._confirmations is not None:
@@ -159,8 +163,8 @@ class Transmitter:
 
     def _send(self) -> None:
         self._retry = None
-        waiting, give, confirmations = self._waiting, self._give, self._confirmations
-        while waiting and give is not None:
+        waiting, send, confirmations = self._waiting, self._give, self._confirmations
+        while waiting and send is not None:
             entry, now_ns = waiting[0], self._clock.monotonic_ns()
             if now_ns > entry.deadline_ns or (entry.taken is not None and entry.taken.done()):
                 waiting.popleft()
@@ -171,15 +175,15 @@ class Transmitter:
                 confirmations.when_idle(self._resume)
                 return
             try:
-                is_taken = give(entry.frame)
-            except LinkError as error:  # of this frame; the receiver detects a bus that is down
+                is_accepted = send(entry.frame)
+            except LinkError as error:  # affects only this frame; the receiver detects a bus that is down
                 waiting.popleft()
                 if entry.taken is None:
                     self._dropped_ns = now_ns
                 else:
                     entry.taken.set_exception(error)
                 continue
-            if not is_taken:
+            if not is_accepted:
                 self._retry = asyncio.get_running_loop().call_later(RETRY_S, self._send)
                 return
             waiting.popleft()

@@ -1,4 +1,4 @@
-"""Which tags of a bus can be written, and what carries that out."""
+"""The writable tags of a bus, and the protocols that write them."""
 
 from __future__ import annotations
 
@@ -19,25 +19,26 @@ from gateway.core.point import Value
 
 
 class Writable(msgspec.Struct, frozen=True, eq=False):
-    """One tag that can be written."""
+    """A writable tag, with its protocol and read-back settings."""
 
     protocol: BusProtocol
     readings: DeviceReadings
     device: str
     tag: str
     is_switch: bool
-    shown_in: int  # the column that shows what was written
-    read_back_ns: int  # 0: the device is not asked whether it took it
-    steps: tuple[float, float]  # scale and offset with which the value is sent
-    least: float  # a difference that comes from the steps of the message that shows it
+    shown_in: int  # the column that reads back the written value
+    read_back_ns: int  # read-back timeout; 0 for no read-back
+    steps: tuple[float, float]  # scale and offset with which the value is encoded
+    least: float  # read-back tolerance: half the resolution of the signal that reports it
 
     def as_sent(self, value: Value) -> Value:
-        """The value that its message can have."""
+        """Return `value` rounded to the nearest value that its signal can encode."""
         scale, offset = self.steps
         if not scale or not isinstance(value, int | float):
             return value
         if isinstance(value, int) and isinstance(scale, int) and isinstance(offset, int):
-            return round(Fraction(value - offset, scale)) * scale + offset  # a float would round 64 bits
+            # a float would lose precision for 64-bit values
+            return round(Fraction(value - offset, scale)) * scale + offset
         return round((value - offset) / scale) * scale + offset
 
     def rounded(self, value: Value) -> Value:
@@ -50,28 +51,28 @@ class Writable(msgspec.Struct, frozen=True, eq=False):
 
 
 def _steps_of(database: Database, tag: TagSpec) -> tuple[float, float]:
-    """Scale and offset of the signal that has a value; a scale of 0 where nobody says it."""
+    """Return the scale and offset of a tag's signal. The scale is 0 for a float or unknown signal."""
     assert isinstance(tag.model, CanTag)
-    place, signal = tag.model.at.place, None
-    if isinstance(place, BitField):
-        signal = place.signal
-    elif isinstance(place, NamedSignal):
-        signal = named_signal(database, place)
+    address, signal = tag.model.at.place, None
+    if isinstance(address, BitField):
+        signal = address.signal
+    elif isinstance(address, NamedSignal):
+        signal = named_signal(database, address)
     return (0.0, 0.0) if signal is None or signal.is_float else (abs(signal.scale), signal.offset)
 
 
 def writable_tags(
     parts: LinkPlan, protocols: Mapping[str, BusProtocol], readings: Mapping[str, DeviceReadings]
 ) -> Mapping[tuple[str, str], Writable]:
-    """By device and tag."""
-    found: dict[tuple[str, str], Writable] = {}
+    """Return the writable tags by (device, tag)."""
+    writable: dict[tuple[str, str], Writable] = {}
     for device in parts.devices:
         columns = {tag: column for column, tag in enumerate(device.tags)}
         for tag in device.tags.values():
             assert isinstance(tag.model, CanTag)
             write = tag.model.write
             if write is not None:
-                found[device.name, tag.name] = Writable(
+                writable[device.name, tag.name] = Writable(
                     protocols[parts.protocol_of[device.name, tag.name]],
                     readings[device.name],
                     device.name,
@@ -82,4 +83,4 @@ def writable_tags(
                     _steps_of(parts.database, tag),
                     _steps_of(parts.database, device.tags[write.answer or tag.name])[0] / 2,
                 )
-    return found
+    return writable

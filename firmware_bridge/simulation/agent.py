@@ -1,4 +1,4 @@
-"""The gateway's agent in a simulated board: it answers as `agent/agent.c` does."""
+"""The gateway's agent in a simulated board. It responds like `agent/agent.c`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ OK, NO_MEMORY, INVALID, MISSING, TOO_LONG, BUSY, REFUSED = 0, 2, 3, 5, 7, 10, 25
 _STATES: Final = ("ready", "waiting", "sleeping", "suspended", "ended")
 _EVENTS: Final = {"deadline missed": 1, "priority inversion": 2, "lease ended": 3}
 _CONTROLS: Final[dict[Value, asked.Control]] = {1: "suspend", 2: "priority", 4: "mask"}
-_AROUND_ENTRIES: Final = 64  # bytes of an answer beside its list
+_AROUND_ENTRIES: Final = 64  # response overhead around the list of entries
 
 
 class _Session(msgspec.Struct):
@@ -51,7 +51,7 @@ class _Buffer(msgspec.Struct):
 
 
 class SimulatedAgent:
-    """Since one start of the board."""
+    """The state of the simulated agent since the board last started."""
 
     def __init__(
         self,
@@ -65,7 +65,7 @@ class SimulatedAgent:
         boot: int,
         trial_ms: int,
     ) -> None:
-        """`nonce`: 8 random bytes of this start. `reset`: why it started."""
+        """Create the agent. `nonce` is 8 random bytes for this boot, and `reset` is the reset reason."""
         self.service_until_us = 0
         self.events: Final[list[tuple[int, int, int, int]]] = []  # kind, which, value, ms
         self.log: Final[list[tuple[str, int, int]]] = [("started", boot, 0)]
@@ -84,11 +84,11 @@ class SimulatedAgent:
         self._points: Final[list[_Point]] = []
 
     def add_event(self, kind: str, which: int, value: int, at_us: int) -> None:
-        """For clients that ask for events."""
+        """Record an event for clients to read."""
         self.events.append((_EVENTS[kind], which, value, at_us // 1000))
 
     def tick(self) -> None:
-        """Ends leases, and sees what the application has changed."""
+        """Expire leases and buffers, and pick up the application's changed values."""
         now_us = self._kernel.now_us
         for key, lease in [*self._leases.items()]:
             if now_us >= lease.until_us:
@@ -113,7 +113,10 @@ class SimulatedAgent:
     def answer(
         self, command: int, body: Mapping[str, Value], message: bytes, *, is_write: bool, room: int
     ) -> tuple[int, Mapping[str, Value]]:
-        """Error and content. `message`: all bytes of the request; `room`: for the answer."""
+        """Handle a request and return the result code and body.
+
+        `message` is the raw request, and `room` is the maximum size of the response.
+        """
         if is_write:
             return self._answer_write(command, body, message)
         since = body.get("from", 0)
@@ -131,10 +134,10 @@ class SimulatedAgent:
             return OK, self._latest(self.log, since, room)
         if command == asked.BUFFER:
             return self._read_buffer(body, room)
-        found = self._lists(command)
-        return (NOT_SUPPORTED, {}) if found is None else (OK, _page(*found, since, room))
+        listing = self._lists(command)
+        return (NOT_SUPPORTED, {}) if listing is None else (OK, _page(*listing, since, room))
 
-    # What is read
+    # Read requests
 
     def _tell_about(self) -> Mapping[str, Value]:
         firmware, kernel = self._firmware, self._kernel
@@ -158,8 +161,8 @@ class SimulatedAgent:
             )  # fmt: skip
         if command == asked.INTERRUPTS:
             return "interrupts", (
-                (one.plan.number, one.plan.name, one.count, one.plan.takes_us, one.is_masked)
-                for one in kernel.interrupts
+                (source.plan.number, source.plan.name, source.count, source.plan.takes_us, source.is_masked)
+                for source in kernel.interrupts
             )
         if command == asked.JOBS:
             return "jobs", (
@@ -184,63 +187,64 @@ class SimulatedAgent:
                 if task.next_due_us is not None
             )
         if command == asked.POINTS:
-            return "points", ((one.name, one.unit, 0, one.is_writable) for one in firmware.points)
+            return "points", ((point.name, point.unit, 0, point.is_writable) for point in firmware.points)
         return None
 
-    def _memory(self, since: int, room: int) -> Mapping[str, Value]:
+    def _memory(self, since: int, bytes_max: int) -> Mapping[str, Value]:
         heaps = [
-            (one.name, one.size_bytes, one.free_bytes, one.lowest_free_bytes, one.largest_free_bytes)
-            for one in self._firmware.heaps
+            (heap.name, heap.size_bytes, heap.free_bytes, heap.lowest_free_bytes, heap.largest_free_bytes)
+            for heap in self._firmware.heaps
         ]
         pools = [
-            (one.name, one.block_bytes, one.blocks, one.free, one.lowest_free) for one in self._firmware.pools
+            (pool.name, pool.block_bytes, pool.blocks, pool.free, pool.lowest_free)
+            for pool in self._firmware.pools
         ]
-        page = dict(_page("all", iter([*heaps, *pools]), since, room))
-        found = page.pop("all")
-        assert isinstance(found, list)
+        page = dict(_page("all", iter([*heaps, *pools]), since, bytes_max))
+        entries = page.pop("all")
+        assert isinstance(entries, list)
         heaps_left = max(0, len(heaps) - since)
-        return {**page, "heaps": found[:heaps_left], "pools": found[heaps_left:]}
+        return {**page, "heaps": entries[:heaps_left], "pools": entries[heaps_left:]}
 
-    def _changed(self, since: int, room: int) -> Mapping[str, Value]:
+    def _changed(self, since: int, bytes_max: int) -> Mapping[str, Value]:
         self.tick()
-        found: list[Value] = []
-        told = since
+        entries: list[Value] = []
+        cursor = since
         changed = sorted(
             (point.changed, number) for number, point in enumerate(self._points) if point.changed > since
         )
         for at, number in changed:
             point = self._points[number]
             entry = [number, point.value, point.at_ms % (1 << 32)]
-            if len(encode([*found, entry])) > room - _AROUND_ENTRIES:
-                return {"values": found, "more": 1, "cursor": told, **self._now()}
-            found.append(entry)
-            told = at
-        return {"values": found, "cursor": told, **self._now()}
+            if len(encode([*entries, entry])) > bytes_max - _AROUND_ENTRIES:
+                return {"values": entries, "more": 1, "cursor": cursor, **self._now()}
+            entries.append(entry)
+            cursor = at
+        return {"values": entries, "cursor": cursor, **self._now()}
 
-    def _latest(self, events: Sequence[Sequence[Value]], since: int, room: int) -> Mapping[str, Value]:
+    def _latest(self, events: Sequence[Sequence[Value]], since: int, bytes_max: int) -> Mapping[str, Value]:
         first = max(0, len(events) - EVENTS_MAX)
         start = max(since, first)
-        page = _page("events", iter(events), start, room)
-        found = page["events"]
-        assert isinstance(found, list)
+        page = _page("events", iter(events), start, bytes_max)
+        entries = page["events"]
+        assert isinstance(entries, list)
         return {
-            "lost": max(0, first - since), "events": found, "cursor": start + len(found), **self._now()
+            "lost": max(0, first - since), "events": entries, "cursor": start + len(entries), **self._now()
         }  # fmt: skip
 
     def _now(self) -> Mapping[str, Value]:
         return {"now": self._kernel.now_us // 1000 % (1 << 32), "start": int.from_bytes(self._nonce[:4])}
 
-    def _read_buffer(self, body: Mapping[str, Value], room: int) -> tuple[int, Mapping[str, Value]]:
+    def _read_buffer(self, body: Mapping[str, Value], bytes_max: int) -> tuple[int, Mapping[str, Value]]:
         handle, offset = body.get("handle"), body.get("off", 0)
         buffer = self._buffers.get(handle) if isinstance(handle, int) else None
         if buffer is None:
             return MISSING, {}
         if not isinstance(offset, int) or not 0 <= offset <= len(buffer.data):
             return INVALID, {}
-        part = buffer.data[offset : offset + room - _AROUND_ENTRIES]
+        part = buffer.data[offset : offset + bytes_max - _AROUND_ENTRIES]
         return OK, {"len": len(buffer.data), "data": part}
 
-    # What is changed
+    # Write requests
 
     def _answer_write(
         self, command: int, body: Mapping[str, Value], message: bytes
@@ -342,10 +346,10 @@ class SimulatedAgent:
             return INVALID
         kernel, key = self._kernel, (body["do"], target)
         if kind == "mask":
-            pulse = next((one for one in kernel.interrupts if one.plan.number == target), None)
+            pulse = next((source for source in kernel.interrupts if source.plan.number == target), None)
             name = None if pulse is None else pulse.plan.name
         else:
-            task = next((one for one in kernel.tasks if one.number == target), None)
+            task = next((candidate for candidate in kernel.tasks if candidate.number == target), None)
             name = None if task is None else task.plan.name
         if name is None:
             return MISSING
@@ -381,11 +385,11 @@ def _whole(body: Mapping[str, Value], key: str, missing: int = -1) -> int:
     return value if isinstance(value, int) else -1
 
 
-def _page(key: str, entries: Iterator[Sequence[Value]], since: int, room: int) -> Mapping[str, Value]:
-    """As many entries from `since` on as the answer holds, and where the next ones begin."""
-    found: list[Value] = []
+def _page(key: str, entries: Iterator[Sequence[Value]], since: int, bytes_max: int) -> Mapping[str, Value]:
+    """Return as many entries from index `since` as fit into a response, with the index of the next one."""
+    page: list[Value] = []
     for number, entry in enumerate(islice(entries, since, None), since):
-        if len(encode([*found, entry])) > room - _AROUND_ENTRIES:
-            return {key: found, "next": number}
-        found.append(entry)
-    return {key: found}
+        if len(encode([*page, entry])) > bytes_max - _AROUND_ENTRIES:
+            return {key: page, "next": number}
+        page.append(entry)
+    return {key: page}

@@ -1,4 +1,4 @@
-"""A simulated board behind its messages: bytes and time in, answers out."""
+"""A simulated board at the message level: it takes request bytes and the time, and returns responses."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ TRIAL_MS: Final = 600_000
 FILES_BYTES_MAX: Final = 16 << 20
 Fault: TypeAlias = Literal["overrun", "inversion", "hang", "silent"]
 FAULTS: Final[Mapping[Fault, str]] = {
-    "overrun": "the most urgent job takes ten times as long, and misses its deadline",
-    "inversion": "locks do not lend priority: urgent tasks wait for others",
-    "hang": "the most urgent job never ends, until the watchdog starts the board anew",
-    "silent": "the board does not answer",
+    "overrun": "the highest-priority job takes ten times as long and misses its deadline",
+    "inversion": "locks have no priority inheritance, so high-priority tasks wait for others",
+    "hang": "the highest-priority job hangs until the watchdog restarts the board",
+    "silent": "the board does not respond",
 }
 _NO_FILE: Final = 3
 _NO_SETTING: Final = 3
@@ -35,7 +35,7 @@ _STATE_BITS: Final = {"ready": 0, "waiting": 2, "sleeping": 4, "suspended": 16, 
 
 
 class SimulatedBoard:
-    """Goes on through its restarts. Its time begins at 0."""
+    """A simulated board, whose state persists across its restarts. Its clock starts at 0."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class SimulatedBoard:
         random_bytes: Callable[[int], bytes],
         key: bytes | None = None,
     ) -> None:
-        """`key`: what changes are signed with."""
+        """Create the board. `key` is the key with which write requests must be signed."""
         self.faults: Final[set[Fault]] = set()
         self.answered = 0
         self.boot = 0
@@ -61,12 +61,12 @@ class SimulatedBoard:
         self._start("power", 0)
 
     def set_fault(self, fault: Fault, *, is_there: bool) -> None:
-        """From now on."""
+        """Inject a fault, or remove it if `is_there` is False."""
         (self.faults.add if is_there else self.faults.discard)(fault)
         self._apply_faults()
 
     def advance(self, now_us: int) -> None:
-        """Time goes on."""
+        """Run the simulation until `now_us`, restarting the board if its watchdog or probation expires."""
         while True:
             self.kernel.advance(now_us - self._began_us)
             self.agent.tick()
@@ -75,36 +75,38 @@ class SimulatedBoard:
                 self.faults.discard("hang")
                 self._start("watchdog", self._began_us + self.kernel.now_us)
             elif self._bootloader.is_trial and uptime_ms > TRIAL_MS:
-                self._start("nobody confirmed the image", now_us)
+                self._start("image not confirmed", now_us)
             else:
                 return
 
     def answer(self, request: bytes, now_us: int) -> bytes | None:
-        """None where it is silent, or where the bytes are no message."""
-        if now_us < self._began_us or "silent" in self.faults:  # it still starts
+        """Return the response to a request, or None if the board is silent or the request is malformed."""
+        if now_us < self._began_us or "silent" in self.faults:  # it is still booting
             return None
         self.advance(now_us)
         try:
-            asked = read_message(request)
+            message = read_message(request)
         except RemoteProtocolError:
             return None
-        if asked.operation & ANSWER or now_us < self._began_us:
+        if message.operation & ANSWER or now_us < self._began_us:
             return None
         version = request[0] >> _VERSION_SHIFT & 3
         try:
-            code, body = self._answer(asked, request)
+            code, body = self._answer(message, request)
         except GroupError as error:
-            found: Value = {"group": asked.group, "rc": error.code}
-            body = {"err": found} if version else {"rc": 1}
+            group_error: Value = {"group": message.group, "rc": error.code}
+            body = {"err": group_error} if version else {"rc": 1}
         else:
             body = {"rc": code} if code else body
         self.answered += 1
-        reply = write_message(asked._replace(operation=asked.operation + ANSWER, body=body), version=version)
+        reply = write_message(
+            message._replace(operation=message.operation + ANSWER, body=body), version=version
+        )
         if self._wants_restart:
             self._start(self._wants_restart, now_us)
         return reply
 
-    # Parts
+    # Helpers
 
     def _start(self, reason: str, now_us: int) -> None:
         if self.boot:
@@ -135,30 +137,33 @@ class SimulatedBoard:
         for job in self.kernel.jobs[:1]:
             job.slower = 1_000_000 if "hang" in self.faults else 10 if "overrun" in self.faults else 1
 
-    def _answer(self, asked: Message, request: bytes) -> tuple[int, Mapping[str, Value]]:
-        is_write = asked.operation == WRITE
-        command, body = asked.command, asked.body
-        if asked.group == agent_client.GROUP:
-            room = MESSAGE_BYTES - HEADER.size
-            return self.agent.answer(command, body, request, is_write=is_write, room=room)
-        if asked.group == standard.SYSTEM:
+    def _answer(self, message: Message, request: bytes) -> tuple[int, Mapping[str, Value]]:
+        is_write = message.operation == WRITE
+        command, body = message.command, message.body
+        if message.group == agent_client.GROUP:
+            bytes_max = MESSAGE_BYTES - HEADER.size
+            return self.agent.answer(command, body, request, is_write=is_write, room=bytes_max)
+        if message.group == standard.SYSTEM:
             return self._answer_system(command, body, is_write=is_write)
-        if asked.group == standard.STATISTICS and not is_write:
+        if message.group == standard.STATISTICS and not is_write:
             return self._answer_statistics(command, body)
-        if asked.group == agent_client.ENUMERATION and not is_write:
+        if message.group == agent_client.ENUMERATION and not is_write:
             return self._answer_groups(command)
-        if asked.group not in {images.IMAGES, files.FILES, files.SETTINGS}:
+        if message.group not in {images.IMAGES, files.FILES, files.SETTINGS}:
             return NOT_SUPPORTED, {}
         if self._is_shut():
             return ACCESS_DENIED, {}
-        if asked.group == images.IMAGES:
+        if message.group == images.IMAGES:
             return self._answer_images(command, body, is_write=is_write)
-        if asked.group == files.FILES:
+        if message.group == files.FILES:
             return self._answer_files(command, body, is_write=is_write)
         return self._answer_settings(command, body, is_write=is_write)
 
     def _is_shut(self) -> bool:
-        """Where changes are signed, SMP's own ones need somebody with the key."""
+        """Return whether the standard SMP write commands are locked.
+
+        With a key, a client must unlock them first.
+        """
         return self._key is not None and self.kernel.now_us >= self.agent.service_until_us
 
     def _answer_system(
@@ -187,8 +192,10 @@ class SimulatedBoard:
             return OK, {"buf_size": MESSAGE_BYTES, "buf_count": 1}
         if command == 7:
             texts = {"s": self._firmware.system, "v": "1", "i": self._firmware.name}
-            wanted = body.get("format", "s")
-            return OK, {"output": texts.get(wanted, "unknown") if isinstance(wanted, str) else ""}
+            requested_format = body.get("format", "s")
+            return OK, {
+                "output": texts.get(requested_format, "unknown") if isinstance(requested_format, str) else ""
+            }
         if command == 8:
             return OK, {"mode": 1} if body.get("query") == "mode" else {"bootloader": "MCUboot"}
         return NOT_SUPPORTED, {}
@@ -200,11 +207,11 @@ class SimulatedBoard:
             return OK, {"stat_list": groups}
         counted = {"answered": self.answered, "starts": self.boot}
         seconds = self.kernel.now_us // 1_000_000
-        wanted = body.get("name")
-        fields = {name: counted.get(name, seconds) for group, _, name in names if group == wanted}
+        requested_group = body.get("name")
+        fields = {name: counted.get(name, seconds) for group, _, name in names if group == requested_group}
         if not fields:
             raise GroupError(_NO_STATISTICS)
-        return OK, {"name": wanted, "fields": fields}
+        return OK, {"name": requested_group, "fields": fields}
 
     def _answer_groups(self, command: int) -> tuple[int, Mapping[str, Value]]:
         names: dict[int, Value] = {
@@ -254,16 +261,16 @@ class SimulatedBoard:
                 raise GroupError(10)
             self._files[name] = before[:offset] + data
             return OK, {"off": offset + len(data)}
-        found = self._files.get(name)
-        if found is None:
+        content = self._files.get(name)
+        if content is None:
             raise GroupError(_NO_FILE)
         if command == 0:
-            part = found[offset : offset + MESSAGE_BYTES - 64]
-            return OK, {"off": offset, "data": part, **({} if offset else {"len": len(found)})}
+            part = content[offset : offset + MESSAGE_BYTES - 64]
+            return OK, {"off": offset, "data": part, **({} if offset else {"len": len(content)})}
         if command == 1:
-            return OK, {"len": len(found)}
+            return OK, {"len": len(content)}
         if command == 2:
-            return OK, {"type": "sha256", "len": len(found), "output": hashlib.sha256(found).digest()}
+            return OK, {"type": "sha256", "len": len(content), "output": hashlib.sha256(content).digest()}
         return NOT_SUPPORTED, {}
 
     def _answer_settings(
@@ -286,7 +293,7 @@ class SimulatedBoard:
 
 
 def _statistics_of(task: SimulatedTask) -> Mapping[str, Value]:
-    """As Zephyr tells them, stacks in words."""
+    """Return a task's statistics in Zephyr's format, with stack sizes in words."""
     return {
         "prio": task.priority,
         "tid": task.number,

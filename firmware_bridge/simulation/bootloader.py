@@ -1,6 +1,6 @@
-"""The images of a simulated board, as MCUboot keeps them.
+"""The image slots of a simulated board, which behave like MCUboot's.
 
-A new one runs once; without a confirmation the one before returns with the next start.
+A new image runs once. Unless it is confirmed, the previous image returns at the next restart.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from firmware_bridge.wire.cbor import Value
 
 SLOT_BYTES: Final = 1 << 20
 _NO_IMAGE, _NO_FREE_SLOT, _NO_OFFSET, _NO_LENGTH, _TOO_LARGE, _IT_RUNS = 3, 9, 20, 21, 30, 33
-"""Errors of SMP's group for images."""
+"""Error codes of the SMP image group."""
 
 
 class GroupError(Exception):
-    """The command is refused with an error of its own group."""
+    """The command is rejected with a group-specific error code."""
 
     def __init__(self, code: int) -> None:
         super().__init__(code)
@@ -33,7 +33,7 @@ class _Slot(msgspec.Struct):
 
 
 class Bootloader:
-    """Two slots. `restart` with each start of the board."""
+    """A bootloader with two image slots. Call `restart` each time the board restarts."""
 
     def __init__(self, version: str = "1.4.0") -> None:
         self.active = _Slot(version, version.encode().ljust(32, b"\0"), is_confirmed=True)
@@ -46,31 +46,32 @@ class Bootloader:
 
     @property
     def is_trial(self) -> bool:
-        """Nobody has confirmed what runs."""
+        """Whether the running image is unconfirmed."""
         return not self.active.is_confirmed
 
     def restart(self) -> None:
-        """The other image, where that was asked for or the one on trial was not confirmed."""
+        """Swap the images if the other one is pending or the running one was not confirmed."""
         if self.other is None or not (self._is_pending or self.is_trial):
             return
         self.active, self.other = self.other, self.active
-        self.active.is_confirmed = self._stays or not self._is_pending  # the one before had been confirmed
+        # a reverted image was already confirmed
+        self.active.is_confirmed = self._stays or not self._is_pending
         self._is_pending = self._stays = False
 
     def slots(self) -> Mapping[str, Value]:
-        """What is in them."""
-        found: list[Value] = [self._told(0, self.active)]
+        """Return the response body that lists the images in the slots."""
+        images: list[Value] = [self._told(0, self.active)]
         if self.other is not None:
-            found.append(self._told(1, self.other))
-        return {"images": found, "splitStatus": 0}
+            images.append(self._told(1, self.other))
+        return {"images": images, "splitStatus": 0}
 
     def sizes(self) -> Mapping[str, Value]:
-        """How large they are."""
+        """Return the response body that lists the slot sizes."""
         slots: list[Value] = [{"slot": number, "size": SLOT_BYTES} for number in (0, 1)]
         return {"images": [{"image": 0, "slots": slots}]}
 
     def take(self, body: Mapping[str, Value]) -> Mapping[str, Value]:
-        """A part of an image. Raises `GroupError`."""
+        """Accept one chunk of an image upload and return the next offset. Raises `GroupError`."""
         offset, data = body.get("off"), body.get("data")
         if not isinstance(offset, int) or not isinstance(data, bytes):
             raise GroupError(_NO_OFFSET)
@@ -90,20 +91,20 @@ class Bootloader:
         return {"off": len(self._parts)}
 
     def set(self, body: Mapping[str, Value]) -> Mapping[str, Value]:
-        """Which one starts next, or that the running one stays. Raises `GroupError`."""
-        wanted, stays = body.get("hash"), body.get("confirm") is True
-        if wanted in {None, b"", self.active.hash}:
-            if not stays:
+        """Select the image that boots next, or confirm the running one. Raises `GroupError`."""
+        image_hash, is_permanent = body.get("hash"), body.get("confirm") is True
+        if image_hash in {None, b"", self.active.hash}:
+            if not is_permanent:
                 raise GroupError(_IT_RUNS)
             self.active.is_confirmed = True
-        elif self.other is None or wanted != self.other.hash:
+        elif self.other is None or image_hash != self.other.hash:
             raise GroupError(_NO_IMAGE)
         else:
-            self._is_pending, self._stays = True, stays
+            self._is_pending, self._stays = True, is_permanent
         return self.slots()
 
     def erase(self) -> None:
-        """The free slot. Raises `GroupError`."""
+        """Erase the free slot. Raises `GroupError`."""
         if self.is_trial:
             raise GroupError(_NO_FREE_SLOT)
         self.other, self._is_pending, self._name = None, False, None
@@ -113,7 +114,7 @@ class Bootloader:
         try:
             image: Image = read_image(bytes(self._parts))
         except ImageFault:
-            return  # as on a real board: what is not valid is not listed
+            return  # as on a real board, an invalid image is not listed
         self.other = _Slot(image.version, image.hash)
 
     def _told(self, number: int, slot: _Slot) -> Mapping[str, Value]:

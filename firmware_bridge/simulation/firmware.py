@@ -1,4 +1,4 @@
-"""What a simulated board runs: a boiler, or what somebody else describes."""
+"""The firmware that a simulated board runs: a built-in boiler, or one that the caller describes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from firmware_bridge.simulation.kernel import Give, InterruptPlan, Run, Take, Ta
 
 
 class PointPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """A value of the application."""
+    """The declaration of one application point."""
 
     name: str
     unit: str = ""
@@ -23,25 +23,28 @@ class PointPlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Application(Protocol):
-    """What the points of a board show."""
+    """The application logic behind a board's points."""
 
     def values(self, now_us: int) -> Sequence[Number | None]:
-        """One for each point; None where there is none now."""
+        """Return one value for each point, or None for a point that currently has no value."""
         ...
 
     def write(self, point: int, value: Number) -> bool:
-        """False: the firmware refuses it."""
+        """Write a point, and return False if the firmware rejects the value."""
         ...
 
     def load(self, recipe: bytes) -> bool:
-        """A client filled a buffer, and wrote its handle to the point `recipe`."""
+        """Load the content of the buffer whose handle a client wrote to the point `recipe`.
+
+        Return False to reject it.
+        """
         ...
 
 
 class Firmware(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything that a board declares.
+    """Everything that a simulated board declares.
 
-    Of its statistics `answered` and `starts` are counted, others grow with time.
+    Among its statistics, `answered` and `starts` are real counters; the others grow with time.
     """
 
     name: str
@@ -53,13 +56,13 @@ class Firmware(msgspec.Struct, frozen=True, kw_only=True):
     pools: tuple[Pool, ...] = ()
     points: tuple[PointPlan, ...] = ()
     controls: Mapping[str, frozenset[Control]] = MappingProxyType({})
-    started_by_others: frozenset[str] = frozenset()  # jobs
+    started_by_others: frozenset[str] = frozenset()  # jobs that clients may start
     watchdog_ms: int = 0
     statistics: tuple[str, ...] = ("smp.answered", "smp.starts")  # GROUP.NAME
 
 
 class Boiler:
-    """Water that a burner heats to its setpoint."""
+    """A sample application: a burner heats water to its setpoint."""
 
     def __init__(self) -> None:
         self._temperature = 20.0
@@ -69,7 +72,7 @@ class Boiler:
         self._now_us = 0
 
     def values(self, now_us: int) -> Sequence[Number | None]:
-        """As `Application.values`: temperature, setpoint, burner, door, recipe."""
+        """Return temperature, setpoint, burner, door and recipe."""
         seconds, self._now_us = min((now_us - self._now_us) / 1e6, 600.0), now_us
         while seconds > 0:
             step_s = min(seconds, 1.0)
@@ -84,22 +87,22 @@ class Boiler:
         return round(self._temperature, 1), self._setpoint, self._burner, None, self._recipe
 
     def write(self, point: int, value: Number) -> bool:
-        """As `Application.write`."""
+        """Accept a setpoint from 20 to 90, and reject any other write."""
         if point != 1 or isinstance(value, bool) or not 20 <= value <= 90:
             return False
         self._setpoint = float(value)
         return True
 
     def load(self, recipe: bytes) -> bool:
-        """`setpoint 72.5`."""
-        word, _, number = recipe.decode(errors="replace").partition(" ")
+        """Apply a recipe such as `setpoint 72.5`."""
+        keyword, _, number = recipe.decode(errors="replace").partition(" ")
         try:
-            is_taken = word == "setpoint" and self.write(1, float(number))
+            is_accepted = keyword == "setpoint" and self.write(1, float(number))
         except ValueError:
             return False
-        if is_taken:
+        if is_accepted:
             self._recipe = len(recipe)
-        return is_taken
+        return is_accepted
 
 
 BOILER: Final = Firmware(

@@ -1,6 +1,6 @@
-"""A small real-time system in virtual time: preemptive tasks, locks with inheritance, interrupts.
+"""A small real-time kernel in virtual time: preemptive tasks, locks with priority inheritance, interrupts.
 
-Nothing here looks at a clock: `advance` runs what happens until a moment.
+It never reads a clock. `advance` runs the simulation up to a given time.
 """
 
 from __future__ import annotations
@@ -12,23 +12,23 @@ import msgspec
 
 from firmware_bridge.interface import TaskState
 
-_PAST_MAX_US: Final = 10_000_000  # what is caught up with after a pause; the time before is left out
+_PAST_MAX_US: Final = 10_000_000  # the most that is simulated after a pause; earlier time is skipped
 
 
 class Run(NamedTuple):
-    """Keeps the processor busy."""
+    """A step that keeps the processor busy."""
 
     us: int
 
 
 class Take(NamedTuple):
-    """Waits until the lock is free."""
+    """A step that acquires a lock, waiting until it is free."""
 
     lock: int
 
 
 class Give(NamedTuple):
-    """The lock is free again."""
+    """A step that releases a lock."""
 
     lock: int
 
@@ -37,21 +37,21 @@ Step: TypeAlias = Run | Take | Give
 
 
 class TaskPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """What a task does each time it is due. The higher priority is the more urgent one."""
+    """The steps that a task runs each time it is due. A larger number means a higher priority."""
 
     name: str
     priority: int
     steps: tuple[Step, ...] = ()
-    period_us: int = 0  # 0: only when it is asked for
-    deadline_us: int = 0  # 0: none
+    period_us: int = 0  # 0 if it runs only on request
+    deadline_us: int = 0  # 0 for no deadline
     stack_bytes: int = 2048
     stack_free_bytes: int = 900
-    is_job: bool = False  # the firmware declares it as work with a deadline
+    is_job: bool = False  # the firmware declares it as a job with a deadline
     feeds_watchdog: bool = False  # at the end of each run
 
 
 class InterruptPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """Takes the processor from every task."""
+    """A periodic interrupt, which preempts every task."""
 
     number: int
     name: str
@@ -60,32 +60,32 @@ class InterruptPlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SimulatedTask:
-    """A task, and what was measured of it."""
+    """A task's run-time state and measurements."""
 
     def __init__(self, number: int, plan: TaskPlan) -> None:
         self.number: Final = number
         self.plan: Final = plan
         self.priority = plan.priority
-        self.inherited = 0  # from those that wait for its locks
+        self.inherited = 0  # priority inherited from the tasks that wait for its locks
         self.is_suspended = False
         self.ran_us = 0
         self.runs = 0
         self.missed = 0
         self.longest_us = 0
-        self.latest_start_us = 0  # behind the moment at which it was due
+        self.latest_start_us = 0  # longest delay between being due and starting
         self.latest_end_us = 0
         self.next_due_us: int | None = plan.period_us or None
-        self.waits_for: int | None = None  # a lock
-        self.slower = 1  # times
-        self.due_us: int | None = None  # of the run under way
+        self.waits_for: int | None = None  # index of a lock
+        self.slower = 1  # slowdown factor
+        self.due_us: int | None = None  # when the current run was due
         self.begun_us: int | None = None
-        self.steps: list[Step] = []  # that are left, the last one first
-        self.left_us = 0  # of the step under way
-        self.is_missed = False  # the run under way: counted already
+        self.steps: list[Step] = []  # the remaining steps, in reverse order
+        self.left_us = 0  # time left in the current step
+        self.is_missed = False  # the current run is already counted as missed
 
     @property
     def state(self) -> TaskState:
-        """As the board tells it."""
+        """The task state that the board reports."""
         if self.is_suspended:
             return "suspended"
         if self.waits_for is not None:
@@ -94,11 +94,11 @@ class SimulatedTask:
 
     @property
     def urgency(self) -> int:
-        """With what it has inherited from those that wait for its locks."""
+        """The effective priority, including priority inherited from the tasks that wait for its locks."""
         return max(self.priority, self.inherited)
 
     def ask(self, now_us: int) -> None:
-        """It is due."""
+        """Release a new run of the task, due at `now_us`."""
         self.due_us = now_us
         self.begun_us = None
         self.is_missed = False
@@ -106,18 +106,18 @@ class SimulatedTask:
 
 
 class SimulatedLock:
-    """What tasks take in turns."""
+    """A lock with its owner, waiting tasks and statistics."""
 
     def __init__(self, name: str) -> None:
         self.name: Final = name
         self.owner: SimulatedTask | None = None
-        self.waiting: list[tuple[SimulatedTask, int]] = []  # and since when
+        self.waiting: list[tuple[SimulatedTask, int]] = []  # each task with the time when it started waiting
         self.inversions = 0
         self.longest_wait_us = 0
 
 
 class SimulatedInterrupt:
-    """A source of interrupts."""
+    """An interrupt source and its counter."""
 
     def __init__(self, plan: InterruptPlan) -> None:
         self.plan: Final = plan
@@ -127,33 +127,37 @@ class SimulatedInterrupt:
 
 
 Tell: TypeAlias = Callable[[str, int, int, int], None]
-"""Kind of an event, which job or lock, a value, and when (µs)."""
+"""An event callback. Arguments: the kind of event, the job or lock number, a value, and the time in µs."""
 
 
 class Kernel:
-    """All of a board's tasks. The first one is idle."""
+    """The scheduler for all tasks, locks and interrupts of a board."""
 
     def __init__(
-        self, tasks: Sequence[TaskPlan], locks: Sequence[str], interrupts: Sequence[InterruptPlan], tell: Tell
+        self,
+        tasks: Sequence[TaskPlan],
+        locks: Sequence[str],
+        interrupts: Sequence[InterruptPlan],
+        on_event: Tell,
     ) -> None:
         self.now_us = 0
         self.has_inheritance = True
-        self.watchdog_us = 0  # in which it wants to be fed; 0: there is none
+        self.watchdog_us = 0  # watchdog timeout; 0 if there is no watchdog
         self.fed_us = 0
         self.longest_unfed_us = 0
         self.tasks: Final = [SimulatedTask(number, plan) for number, plan in enumerate(tasks, 1)]
         self.jobs: Final = [task for task in self.tasks if task.plan.is_job]
         self.locks: Final = [SimulatedLock(name) for name in locks]
         self.interrupts: Final = [SimulatedInterrupt(plan) for plan in interrupts]
-        self._tell: Final = tell
+        self._tell: Final = on_event
 
     @property
     def is_bitten(self) -> bool:
-        """The watchdog has waited for too long: the board starts anew."""
+        """Whether the watchdog has expired, so that the board must restart."""
         return bool(self.watchdog_us) and self.now_us - self.fed_us > self.watchdog_us
 
     def advance(self, until_us: int) -> None:
-        """Run until this moment, or until the watchdog bites."""
+        """Run until `until_us`, or until the watchdog expires."""
         if until_us - self.now_us > _PAST_MAX_US:
             self._leave_out(until_us - self.now_us - _PAST_MAX_US)
         while self.now_us < until_us and not self.is_bitten:
@@ -167,7 +171,7 @@ class Kernel:
             else:
                 self._run(running, next_us)
 
-    # Parts
+    # Helpers
 
     def _leave_out(self, span_us: int) -> None:
         self.now_us += span_us
@@ -188,24 +192,24 @@ class Kernel:
             for task in self.jobs
             if task.due_us is not None and task.plan.deadline_us and not task.is_missed
         ]
-        pulses = [one.next_us for one in self.interrupts]
-        bite = [self.fed_us + self.watchdog_us + 1] if self.watchdog_us else []
-        return min([*dues, *deadlines, *pulses, *bite], default=1 << 62)
+        pulses = [interrupt.next_us for interrupt in self.interrupts]
+        watchdog_expiry = [self.fed_us + self.watchdog_us + 1] if self.watchdog_us else []
+        return min([*dues, *deadlines, *pulses, *watchdog_expiry], default=1 << 62)
 
     def _interrupt(self) -> None:
-        for one in self.interrupts:
-            if one.next_us <= self.now_us:
-                one.next_us += one.plan.period_us
-                if not one.is_masked:
-                    one.count += 1
-                    self.now_us += one.plan.takes_us
+        for interrupt in self.interrupts:
+            if interrupt.next_us <= self.now_us:
+                interrupt.next_us += interrupt.plan.period_us
+                if not interrupt.is_masked:
+                    interrupt.count += 1
+                    self.now_us += interrupt.plan.takes_us
 
     def _release(self) -> None:
         for task in self.tasks:
             if task.next_due_us is not None and task.next_due_us <= self.now_us:
                 due_us = task.next_due_us
                 task.next_due_us += task.plan.period_us
-                if task.due_us is None:  # else the run before goes on, and this one is left out
+                if task.due_us is None:  # otherwise the previous run continues, and this one is skipped
                     task.ask(due_us)
 
     def _judge(self) -> None:
@@ -223,8 +227,8 @@ class Kernel:
         return max(ready, key=lambda task: task.urgency, default=None)
 
     def _run(self, task: SimulatedTask, next_us: int) -> None:
-        """One step, or the part of it that fits."""
-        assert task.due_us is not None  # it is ready
+        """Run one step of a task, or the part of it that fits before `next_us`."""
+        assert task.due_us is not None  # the task is ready
         if task.begun_us is None:
             task.begun_us = self.now_us
             task.latest_start_us = max(task.latest_start_us, self.now_us - task.due_us)
@@ -272,16 +276,16 @@ class Kernel:
     def _give(self, lock: SimulatedLock) -> None:
         before, lock.owner = lock.owner, None
         if lock.waiting:
-            place = max(range(len(lock.waiting)), key=lambda at: lock.waiting[at][0].urgency)
-            lock.owner, since_us = lock.waiting.pop(place)
+            index = max(range(len(lock.waiting)), key=lambda at: lock.waiting[at][0].urgency)
+            lock.owner, since_us = lock.waiting.pop(index)
             lock.owner.waits_for = None
-            lock.owner.steps.pop()  # the one that takes it
+            lock.owner.steps.pop()  # its `Take` step is now complete
             lock.longest_wait_us = max(lock.longest_wait_us, self.now_us - since_us)
             self._inherit(lock.owner)
         if before is not None:
             self._inherit(before)
 
     def _inherit(self, task: SimulatedTask) -> None:
-        """It is as urgent as the most urgent one that waits for it."""
-        waiting = [one.urgency for lock in self.locks if lock.owner is task for one, _ in lock.waiting]
+        """Make a task inherit the highest priority of the tasks that wait for its locks."""
+        waiting = [waiter.urgency for lock in self.locks if lock.owner is task for waiter, _ in lock.waiting]
         task.inherited = max(waiting, default=0) if self.has_inheritance else 0

@@ -1,4 +1,4 @@
-"""A link to a simulated board in the same process: what is written is answered."""
+"""An in-process link to a simulated board, which responds to each message that is written."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from gateway.core.clock import Clock
 
 
 class SimulatedOpener:
-    """An `Opener`. The board's time begins with the first opening."""
+    """An `Opener` for a simulated board. The board's clock starts with the first request."""
 
     address: Final = "a simulated board"
     awaited: Final = "simulated board"
@@ -24,13 +24,13 @@ class SimulatedOpener:
         self._began_ns: int | None = None
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
-        """As `Opener.open`."""
+        """Connect a new pump to the simulated board and return it."""
         pump = new_pump()
         pump.connection_made(_Transport(pump, self._answer))
         return pump
 
     def release(self) -> None:
-        """Nothing is kept open."""
+        """Do nothing, because no resources are held."""
 
     def _answer(self, request: bytes) -> bytes | None:
         now_ns = self._clock.monotonic_ns()
@@ -40,29 +40,29 @@ class SimulatedOpener:
 
 
 class _Transport(DatagramTransport):
-    """As `UdpTransport`, without a socket."""
+    """A datagram transport like `UdpTransport`, but without a socket."""
 
-    def __init__(self, protocol: asyncio.Protocol, answer: Callable[[bytes], bytes | None]) -> None:
+    def __init__(self, protocol: asyncio.Protocol, respond: Callable[[bytes], bytes | None]) -> None:
         super().__init__()
         self._protocol: Final = protocol
-        self._answer: Final = answer
+        self._answer: Final = respond
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """The answer comes in the next turn of the loop."""
-        answer = None if self._is_closing else self._answer(bytes(data))
-        if answer is not None:
-            asyncio.get_running_loop().call_soon(self._hand_over, answer)
+        """Pass a request to the board, and deliver its response in the next event loop iteration."""
+        response = None if self._is_closing else self._answer(bytes(data))
+        if response is not None:
+            asyncio.get_running_loop().call_soon(self._hand_over, response)
 
     def close(self) -> None:
-        """As asyncio."""
+        """Close the transport and schedule `connection_lost`."""
         if not self._is_closing:
             self._is_closing = True
             asyncio.get_running_loop().call_soon(self._protocol.connection_lost, None)
 
     def abort(self) -> None:
-        """As `close`."""
+        """Close the transport; the same as `close`."""
         self.close()
 
-    def _hand_over(self, answer: bytes) -> None:
+    def _hand_over(self, response: bytes) -> None:
         if not self._is_closing:
-            self._protocol.data_received(answer)
+            self._protocol.data_received(response)

@@ -15,9 +15,9 @@ import cbor2
 
 Value: TypeAlias = "bool | int | float | str | bytes | Sequence[Value] | Mapping[str, Value] | None"
 
-# Limit (RTOS): Levels of nesting in a message of a board.
+# Limit (RTOS): Nesting depth of a message from a board.
 # Beyond: The message is ignored and counted.
-DEPTH_MAX: Final = 16  # of nested maps, lists and tags
+DEPTH_MAX: Final = 16  # nested maps, lists and tags
 _LIST: Final = 4  # major types, RFC 8949 §3.1
 _MAP: Final = 5
 _TAG: Final = 6
@@ -55,12 +55,12 @@ def decode(data: bytes) -> Value:
     try:
         value = _read(stream, data)
     except cbor2.CBORDecodeEOF:
-        raise CborError("it ends early") from None
+        raise CborError("unexpected end of data") from None
     except cbor2.CBORDecodeError as error:
         is_too_deep = "nesting depth" in str(error)  # cbor2 has no exception class for it
-        raise CborError(f"more than {DEPTH_MAX} levels" if is_too_deep else str(error)) from None
+        raise CborError(f"more than {DEPTH_MAX} levels of nesting" if is_too_deep else str(error)) from None
     if stream.tell() != len(data):
-        raise CborError(f"{len(data) - stream.tell()} bytes behind its end")
+        raise CborError(f"{len(data) - stream.tell()} trailing bytes")
     return value
 
 
@@ -72,7 +72,7 @@ def encode(value: Value) -> bytes:
 def _encode_int(encoder: cbor2.CBOREncoder, value: int) -> None:
     size = value if value >= 0 else -1 - value
     if size >= 1 << 64:  # cbor2 would write a bignum
-        raise CborError(f"{size} is more than 64 bits hold")
+        raise CborError(f"{size} does not fit into 64 bits")
     encoder.encode_int(value)
 
 
@@ -103,7 +103,7 @@ def _read(stream: BytesIO, data: bytes) -> Value:
 
 
 def _read_with_duplicates(decoder: cbor2.CBORDecoder, data: bytes) -> Value:
-    """Read a value that is known to be well-formed item by item, because cbor2 cannot keep duplicate keys."""
+    """Read a well-formed value item by item, because cbor2 cannot keep duplicate keys."""
     stream = decoder.fp
     major_type, count = divmod(data[stream.tell()], 32)
     if major_type not in {_LIST, _MAP, _TAG}:
@@ -134,7 +134,7 @@ def _plain(item: object) -> Value:
     if isinstance(item, dict):
         return _map_of([(_key(key), _plain(value)) for key, value in item.items()])
     if isinstance(item, cbor2.CBORSimpleValue):
-        raise CborError(f"a simple value {item.value}")
+        raise CborError(f"unsupported simple value {item.value}")
     return None  # null or undefined
 
 
@@ -146,4 +146,4 @@ def _map_of(pairs: list[tuple[str, Value]]) -> Mapping[str, Value]:
 def _key(key: object) -> str:
     if isinstance(key, (str, int)):  # some firmware numbers its keys
         return str(key)
-    raise CborError("a key that is neither text nor number")
+    raise CborError("a key that is neither a string nor an integer")

@@ -1,4 +1,4 @@
-"""What the numbers mean with which a board refuses a request: those of Zephyr's MCUmgr and its groups."""
+"""Descriptions of the error codes that a board returns: those of Zephyr's MCUmgr and its groups."""
 
 from __future__ import annotations
 
@@ -8,39 +8,42 @@ GENERAL: Final = (
     "no error",
     "an unknown error",
     "not enough memory",
-    "a wrong parameter",
-    "it took the board too long",
+    "an invalid parameter",
+    "the operation timed out on the board",
     "no such entry",
-    "not possible in its present state",
-    "the answer does not fit the board's buffer",
-    "the firmware does not have this command",
-    "damaged data",
+    "not possible in the current state",
+    "the response does not fit into the board's buffer",
+    "the firmware does not support this command",
+    "corrupt data",
     "the board is busy with another command",
     "access denied by the firmware",
-    "the firmware wants a newer version of the protocol",
-    "the firmware knows only the older version of the protocol",
+    "the firmware requires a newer protocol version",
+    "the firmware supports only the older protocol version",
 )
 UNKNOWN_ERROR: Final = 1
 NO_MEMORY: Final = 2
 TIMED_OUT: Final = 4
-TOO_LONG: Final = 7  # the response
+TOO_LONG: Final = 7  # the response is too long
 NOT_SUPPORTED: Final = 8
 BUSY: Final = 10
 ACCESS_DENIED: Final = 11
-TOO_NEW: Final = 13  # our version of the protocol
-SESSION_OVER: Final = 256  # of our agent: the board started anew, or serves others now
-_OF_AGENT: Final = {SESSION_OVER: "it started anew meanwhile", 257: "the firmware refuses this value now"}
+TOO_NEW: Final = 13  # the request's protocol version is too new
+SESSION_OVER: Final = 256  # from the gateway's agent: the board restarted, or dropped the session for others
+_OF_AGENT: Final = {
+    SESSION_OVER: "the board has restarted in the meantime",
+    257: "the firmware currently rejects this value",
+}
 
 _OF_GROUP: Final = {
     0: (
         "no error",
         "an unknown error",
-        "a wrong format",
-        "the bootloader does not know this question",
+        "an invalid format",
+        "the bootloader does not support this query",
         "its clock is not set",
-        "its clock does not answer",
-        "no valid answer to this question",
-        "no figures of the heap",
+        "its clock does not respond",
+        "no valid response to this query",
+        "no heap statistics",
     ),
     1: (
         "no error",
@@ -48,9 +51,9 @@ _OF_GROUP: Final = {
         "no flash area is configured for it",
         "no image in the slot",
         "the image has no trailer",
-        "the image's trailer is damaged",
+        "the image's trailer is corrupt",
         "the image has several hashes",
-        "the image's trailer has a wrong size",
+        "the image's trailer has an invalid size",
         "the image has no hash",
         "no free slot",
         "the flash memory cannot be opened",
@@ -59,24 +62,24 @@ _OF_GROUP: Final = {
         "the flash memory cannot be erased",
         "no such slot",
         "not enough memory",
-        "another upload is under way",
-        "no upload is under way",
+        "another upload is in progress",
+        "no upload is in progress",
         "the flash memory has no driver",
-        "a wrong page of the flash memory",
+        "an invalid flash page",
         "an upload without an offset",
         "an upload without a length",
-        "shorter than the header of an image",
-        "no image for MCUboot: its first four bytes are others",
-        "a wrong hash",
-        "the image is for another address in the flash memory",
-        "its own version cannot be read",
+        "data shorter than an image header",
+        "not an MCUboot image: wrong magic number",
+        "an invalid hash",
+        "the image is built for a different flash address",
+        "the running version cannot be read",
         "a newer version is running",
-        "another image waits for the next start",
-        "a damaged vector table",
+        "another image is already pending",
+        "an invalid vector table",
         "the image is too large for the slot",
-        "more data than the image has",
+        "more data than the image's length",
         "this image cannot be confirmed",
-        "the running image cannot be set for a test",
+        "the running image cannot be marked for a test",
     ),
     2: ("no error", "an unknown error", "no such group", "no such statistic", "a statistic of unknown size"),
     3: (
@@ -85,44 +88,48 @@ _OF_GROUP: Final = {
         "the name is too long",
         "no such setting",
         "the setting cannot be read",
-        "no such tree of settings",
+        "no such settings tree",
         "the setting cannot be written",
         "the setting cannot be deleted",
     ),
     8: (
         "no error",
         "an unknown error",
-        "no valid name of a file",
+        "an invalid file name",
         "no such file",
         "it is a folder",
         "the file cannot be opened",
-        "no such place in the file",
+        "no such offset in the file",
         "the file cannot be read",
-        "the file cannot be shortened",
+        "the file cannot be truncated",
         "the file cannot be deleted",
         "the file cannot be written",
-        "the file changed meanwhile",
-        "the file is shorter",
-        "no such checksum",
+        "the file has changed in the meantime",
+        "the offset is beyond the end of the file",
+        "no such checksum type",
         "no such folder",
-        "the file system is read only",
+        "the file system is read-only",
         "the file is empty",
         "the file cannot be closed",
     ),
-    9: ("no error", "an unknown error", "the command is too long", "no command"),
+    9: ("no error", "an unknown error", "the command is too long", "an empty command"),
     10: (
         "no error",
         "an unknown error",
-        "too many groups for the answer",
+        "too many groups for the response",
         "not enough memory",
     ),
 }
 
 
 def in_words(code: int, group: int | None = None) -> str:
-    """What a board means. `group`: of an error of SMP 2 that belongs to one."""
-    known = GENERAL if group is None else _OF_GROUP.get(group, ())
-    where = "" if group is None else f" of group {group}"
+    """Return the description of an error code. `group` is set for a group-specific SMP 2 error."""
+    descriptions = GENERAL if group is None else _OF_GROUP.get(group, ())
+    group_suffix = "" if group is None else f" of group {group}"
     if group is None and code in _OF_AGENT:
         return _OF_AGENT[code]
-    return f"{known[code]} (error {code}{where})" if 0 <= code < len(known) else f"error {code}{where}"
+    return (
+        f"{descriptions[code]} (error {code}{group_suffix})"
+        if 0 <= code < len(descriptions)
+        else f"error {code}{group_suffix}"
+    )

@@ -1,4 +1,4 @@
-"""A message of the Simple Management Protocol (SMP, "mcumgr"): a header of 8 bytes, then a map in CBOR."""
+"""Messages of the Simple Management Protocol (SMP, "mcumgr"): an 8-byte header followed by a CBOR map."""
 
 from __future__ import annotations
 
@@ -12,44 +12,44 @@ from gateway.core.errors import RemoteProtocolError
 HEADER: Final = struct.Struct(">BBHHBB")  # version and operation, flags, length, group, number, command
 READ: Final = 0
 WRITE: Final = 2
-ANSWER: Final = 1  # is added to the operation of the request
+ANSWER: Final = 1  # added to the request's operation to mark a response
 _OPERATION: Final = 0x07
 _VERSION_SHIFT: Final = 3
 _VERSIONS: Final = 0x18
-NEWEST_VERSION: Final = 1  # on the wire: SMP 2, whose errors say more; 0 is the original protocol
+NEWEST_VERSION: Final = 1  # wire value for SMP 2, which has more detailed errors; 0 is the original protocol
 
 
 class Message(NamedTuple):
-    """One request or answer."""
+    """One SMP request or response."""
 
     operation: int
     group: int
     command: int
-    number: int  # of the request, 0 to 255; its answer has the same
+    number: int  # sequence number, 0 to 255; a response has that of its request
     body: Mapping[str, Value]
 
 
 def write_message(message: Message, *, version: int) -> bytes:
-    """As it is sent over UDP."""
+    """Encode a message as it is sent over UDP."""
     body = encode(message.body)
     first = version << _VERSION_SHIFT | message.operation
     return HEADER.pack(first, 0, len(body), message.group, message.number, message.command) + body
 
 
 def read_message(data: bytes) -> Message:
-    """Raises `RemoteProtocolError`."""
+    """Parse an SMP message. Raises `RemoteProtocolError`."""
     if len(data) < HEADER.size:
-        raise RemoteProtocolError(f"a message of {len(data)} bytes, expected {HEADER.size} and more")
+        raise RemoteProtocolError(f"a message of {len(data)} bytes, expected at least {HEADER.size}")
     first, _flags, size, group, number, command = HEADER.unpack_from(data)
     if first & ~(_OPERATION | _VERSIONS) or first & _OPERATION > WRITE + ANSWER:
-        raise RemoteProtocolError(f"a message that begins with {first:02X}, expected one of SMP")
+        raise RemoteProtocolError(f"a message that starts with {first:02X}, expected an SMP header")
     if len(data) - HEADER.size != size:
-        found = f"{len(data) - HEADER.size} bytes behind the header"
-        raise RemoteProtocolError(f"{found}, expected {size} as it says")
+        actual = f"{len(data) - HEADER.size} bytes after the header"
+        raise RemoteProtocolError(f"{actual}, expected {size} as declared")
     try:
         body = decode(data[HEADER.size :]) if size else {}
     except CborError as error:
-        raise RemoteProtocolError(f"an answer that cannot be read: {error}") from error
+        raise RemoteProtocolError(f"a response that cannot be decoded: {error}") from error
     if not isinstance(body, Mapping):
-        raise RemoteProtocolError("an answer that is no map")
+        raise RemoteProtocolError("a response that is not a map")
     return Message(first & _OPERATION, group, command, number, body)

@@ -1,4 +1,4 @@
-"""SMP on a serial port: messages as lines of base64, which share the line with the board's console.
+"""SMP over a serial port: messages are sent as lines of base64, mixed with the board's console output.
 
 See "UART/serial and console" in Zephyr's "SMP Transport Specification".
 """
@@ -11,16 +11,16 @@ from typing import Final
 
 FIRST: Final = b"\x06\x09"
 FURTHER: Final = b"\x04\x14"
-LINE_BYTES: Final = 127  # with its mark and its end: what every board takes
-# Limit (RTOS): One line on the serial console of a board.
+LINE_BYTES: Final = 127  # including the marker and newline; every board accepts this length
+# Limit (RTOS): Length of one line on a board's serial console.
 # Beyond: The line is discarded.
-LINE_BYTES_MAX: Final = 4096  # that is read: more is no line
+LINE_BYTES_MAX: Final = 4096  # longer received lines are discarded
 MESSAGE_BYTES_MAX: Final = 16_384
 _PART_BYTES: Final = (LINE_BYTES - 3) // 4 * 3
 
 
 def write_lines(message: bytes) -> list[bytes]:
-    """The lines of a message."""
+    """Encode a message as serial lines."""
     checked = message + binascii.crc_hqx(message, 0).to_bytes(2)
     packet = len(checked).to_bytes(2) + checked
     parts = [packet[at : at + _PART_BYTES] for at in range(0, len(packet), _PART_BYTES)]
@@ -28,36 +28,39 @@ def write_lines(message: bytes) -> list[bytes]:
 
 
 class LineReader:
-    """Finds messages among what else a board prints."""
+    """Extracts SMP messages from a board's console output."""
 
     def __init__(self) -> None:
-        self.spoiled = 0  # messages that were begun and did not arrive whole
+        self.spoiled = 0  # messages that arrived incomplete or corrupt
         self._line = bytearray()
         self._packet = bytearray()
 
     def receive(self, data: bytes) -> list[bytes]:
-        """The messages that are whole now."""
+        """Process received bytes and return the messages that are now complete."""
         self._line += data
         *lines, rest = self._line.split(b"\n")
         messages = [self._take(bytes(line)) for line in lines]
-        # Of a line without an end that is no message, the last byte may begin a mark
+        # Discard an overlong line, but keep its last byte, which may start a marker.
         self._line = rest if len(rest) <= LINE_BYTES_MAX else rest[-1:]
         return [message for message in messages if message is not None]
 
     def clear(self) -> None:
-        """The port was opened anew."""
+        """Discard partial input, for example after the port was reopened."""
         self._line.clear()
         self._packet.clear()
 
     def _take(self, line: bytes) -> bytes | None:
-        """A message that ends with this line. The console may have printed in front of the line's mark."""
+        """Process a line and return the message that it completes, if any.
+
+        Console output may precede the marker.
+        """
         first, further = line.rfind(FIRST), line.rfind(FURTHER)
         if first < 0 and further < 0:
             return None
         if first > further:
             self._drop()
         elif not self._packet:
-            return None  # what it goes on with was lost, and counted
+            return None  # the start of this message was lost, and is already counted
         try:
             part = line[max(first, further) + 2 :].rstrip(b"\r")
             self._packet += binascii.a2b_base64(part, strict_mode=True)

@@ -1,4 +1,7 @@
-"""Asks one board, one request at a time: boards carry them out one after the other, whatever they buffer."""
+"""The SMP session with one board.
+
+It sends one request at a time, as boards execute them sequentially anyway.
+"""
 
 from __future__ import annotations
 
@@ -26,37 +29,38 @@ from gateway.core.session import Address
 MAC: Final = "mac"
 MAC_BYTES: Final = 32
 BUSY_WAIT_NS: Final = 200_000_000
-SILENT_TIMEOUTS: Final = 4  # without any response, after which queued requests fail too
+SILENT_TIMEOUTS: Final = 4  # consecutive timeouts after which queued requests fail too
 
 
 class Request(msgspec.Struct, eq=False, kw_only=True):
-    """What is asked. Its outcome is in one of `answer`, `error` and `reason` once it is an event."""
+    """An SMP request. Once it has finished, its outcome is in one of `answer`, `error` and `reason`."""
 
     group: int
     command: int
     body: Mapping[str, Value] = {}
     is_write: bool = False
-    may_repeat: bool = True  # whether the board may get it twice without harm
+    may_repeat: bool = True  # whether the board can safely receive it twice
     timeout_ns: int = 2_000_000_000
-    attempts: int = 4  # with `may_repeat`
-    waits_for_busy: bool = True  # asks again, with the same number, where the board is busy
-    rest_ns: int = 0  # once it is answered, the board is left alone for so long
-    sign: Callable[[bytes], bytes] | None = None  # gives 32 bytes over all in front of them, which go last
+    attempts: int = 4  # applies only with `may_repeat`
+    waits_for_busy: bool = True  # retry with the same sequence number if the board is busy
+    rest_ns: int = 0  # pause after the response before the next request is sent
+    # returns a 32-byte MAC of the preceding bytes, which ends the message
+    sign: Callable[[bytes], bytes] | None = None
 
     answer: Mapping[str, Value] | None = None
-    error: tuple[int, int | None] | None = None  # (number, group it belongs to): the board refused
-    reason: str = ""  # why there is no answer; the board may have carried it out where `times_sent`
+    error: tuple[int, int | None] | None = None  # (code, group) if the board returned an error
+    reason: str = ""  # why there is no response; if `times_sent`, the board may have executed it
     times_sent: int = 0
-    is_lost: bool = False  # the connection ended first
-    silent_ns: int = 0  # timeouts since it was queued or the board last responded, also of other requests
+    is_lost: bool = False  # the connection closed before a response arrived
+    silent_ns: int = 0  # time lost to any request's timeouts since it was queued or the last response
 
     @property
     def has_waited_enough(self) -> bool:
-        """Whether the board has been silent for as long as all attempts of this request would take."""
+        """Whether the board has been unresponsive for as long as all attempts of this request would take."""
         return self.silent_ns >= max(self.attempts, SILENT_TIMEOUTS) * self.timeout_ns
 
     def refusal(self) -> str:
-        """What the board said against it, in words."""
+        """Return the description of the board's error, or an empty string if there is none."""
         return "" if self.error is None else in_words(*self.error)
 
 
@@ -66,13 +70,15 @@ class SmpSession:
     ignores_sent: Final = True
 
     def __init__(self, *, line_byte_ns: int | None = None, first_number: int = 0) -> None:
-        """`line_byte_ns`: what a byte takes on a serial line; None for datagrams.
+        """Create the session.
 
-        `first_number`: a random one, so that late answers to whoever asked before are told from ours.
+        `line_byte_ns` is the transmission time of one byte on a serial line, or None for datagrams.
+        `first_number` should be random, so that late responses to an earlier client are not mistaken for
+        ours.
         """
         self.requests = 0
         self.timeouts = 0
-        self.late = 0  # answers to requests that were given up
+        self.late = 0  # responses to abandoned requests
         self.not_understood = 0
         self._reader: Final = None if line_byte_ns is None else LineReader()
         self._line_byte_ns: Final = line_byte_ns or 0
@@ -83,19 +89,19 @@ class SmpSession:
         self._sent_as = b""
         self._attempts = 0
         self._deadline_ns: int | None = None
-        self._again_ns: int | None = None  # when a board that was busy is asked again
+        self._again_ns: int | None = None  # when to retry after a busy response
         self._lines: deque[bytes] = deque()
         self._next_line_ns = 0
         self._rest_until_ns = 0
 
     @property
     def spoiled(self) -> int:
-        """Messages that a serial line, or what the board's console printed among them, damaged."""
+        """The number of messages corrupted by the serial line or by interleaved console output."""
         return 0 if self._reader is None else self._reader.spoiled
 
     @property
     def held(self) -> int:
-        """Requests that are not finished."""
+        """The number of unfinished requests."""
         return len(self._waiting) + (self._current is not None)
 
     def ask(self, request: Request) -> None:
@@ -103,33 +109,37 @@ class SmpSession:
         self._waiting.append(request)
 
     def give_up(self, request: Request) -> None:
-        """Nobody waits for it any more. What was sent may still be carried out."""
+        """Abandon a request. If it was already sent, the board may still execute it."""
         if request is self._current:
             self._end_current()
         elif request in self._waiting:
             self._waiting.remove(request)
 
-    # Session
+    # Session protocol
 
-    def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Request]:  # noqa: ARG002 - connected
-        """The request that is answered now."""
+    # connected
+    def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Request]:  # noqa: ARG002
+        """Process received bytes and return the requests that are now finished."""
         finished: list[Request] = []
         for message in [data] if self._reader is None else self._reader.receive(data):
             try:
-                answer = read_message(message)
+                response = read_message(message)
             except RemoteProtocolError:
                 self.not_understood += 1
                 continue
             for pending in self._pending():
                 pending.silent_ns = 0
-            if (request := self._match(answer)) is not None and self._is_over(request, answer, now_ns):
+            if (request := self._match(response)) is not None and self._is_over(request, response, now_ns):
                 self._end_current()
                 self._rest_until_ns = now_ns + request.rest_ns
                 finished.append(request)
         return finished
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """As `Session.to_send`. On a serial line one line at a time, as fast as the wire carries them."""
+        """Return the data to send now.
+
+        On a serial port, this is one line at a time at the speed of the wire.
+        """
         if self._current is None and self._waiting and now_ns >= self._rest_until_ns:
             self._begin(now_ns)
         if self._reader is None:
@@ -141,12 +151,12 @@ class SmpSession:
         self._next_line_ns = now_ns + len(line) * self._line_byte_ns
         return [line]
 
-    def sent(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - as the interface has it
+    def sent(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - required by Session
         """Never called: see `ignores_sent`."""
         return []
 
     def lost(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - as above
-        """Nothing is answered any more."""
+        """Mark all unfinished requests as lost when the connection closes, and return them."""
         finished = self._pending()
         for request in finished:
             request.is_lost = True
@@ -157,7 +167,7 @@ class SmpSession:
         return finished
 
     def deadline_ns(self) -> int | None:
-        """As `Session.deadline_ns`."""
+        """Return when `on_deadline` must next be called, or None."""
         times = (
             self._deadline_ns,
             self._again_ns,
@@ -167,7 +177,7 @@ class SmpSession:
         return min([at_ns for at_ns in times if at_ns is not None], default=None)
 
     def on_deadline(self, now_ns: int) -> list[Request]:
-        """The next line can go out, the board is asked again, or it does not answer."""
+        """Handle an expired timer: retry after a busy response, or time out the current request."""
         request = self._current
         if request is None:
             return []
@@ -177,7 +187,7 @@ class SmpSession:
             return self._time_out(request, now_ns)
         return []
 
-    # Parts
+    # Helpers
 
     def _pending(self) -> list[Request]:
         return [*([] if self._current is None else [self._current]), *self._waiting]
@@ -189,13 +199,13 @@ class SmpSession:
             pending.silent_ns += request.timeout_ns
         failed = [queued for queued in self._waiting if queued.has_waited_enough]
         for queued in failed:
-            queued.reason = f"no answer within {queued.silent_ns / 1e9:g} s to the requests before this one"
+            queued.reason = f"no response within {queued.silent_ns / 1e9:g} s to the preceding requests"
             self._waiting.remove(queued)
         if request.may_repeat and self._attempts < request.attempts and not request.has_waited_enough:
             self._send(request, now_ns)
             return failed
-        times = f", asked {self._attempts} times" if self._attempts > 1 else ""
-        request.reason = f"no answer within {request.timeout_ns / 1e9:g} s{times}"
+        times = f", sent {self._attempts} times" if self._attempts > 1 else ""
+        request.reason = f"no response within {request.timeout_ns / 1e9:g} s{times}"
         self._end_current()
         return [request, *failed]
 
@@ -223,7 +233,10 @@ class SmpSession:
         self._sent_as = written
 
     def _send(self, request: Request, now_ns: int) -> None:
-        """The same bytes each time: a board, or what stands between, can tell a repetition."""
+        """Send or resend a request.
+
+        The bytes are identical each time, so a board or proxy can detect a retransmission.
+        """
         self._attempts += 1
         self._again_ns = None
         self._lines = deque([self._sent_as] if self._reader is None else write_lines(self._sent_as))
@@ -235,20 +248,24 @@ class SmpSession:
         self._current = self._deadline_ns = self._again_ns = None
         self._lines.clear()
 
-    def _match(self, answer: Message) -> Request | None:
-        """The request that it answers: what belongs to an older one is late."""
+    def _match(self, response: Message) -> Request | None:
+        """Return the request that a response belongs to. Any other response is counted as late."""
         request = self._current
-        if request is None or answer.number != self._number:
+        if request is None or response.number != self._number:
             self.late += 1
             return None
         operation = (WRITE if request.is_write else READ) + ANSWER
-        if (answer.operation, answer.group, answer.command) != (operation, request.group, request.command):
+        if (response.operation, response.group, response.command) != (
+            operation,
+            request.group,
+            request.command,
+        ):
             self.late += 1
             return None
         return request
 
-    def _is_over(self, request: Request, answer: Message, now_ns: int) -> bool:
-        error = _error_of(answer.body)
+    def _is_over(self, request: Request, response: Message, now_ns: int) -> bool:
+        error = _error_of(response.body)
         if error == (TOO_NEW, None) and self._version:
             self._version = 0
             self._encode(request)
@@ -258,17 +275,20 @@ class SmpSession:
             self._again_ns, self._deadline_ns = now_ns + BUSY_WAIT_NS, None
             return False
         if error is None:
-            request.answer = answer.body
+            request.answer = response.body
         else:
             request.error = error
         return True
 
 
 def _error_of(body: Mapping[str, Value]) -> tuple[int, int | None] | None:
-    """(number, group) of an error. The original protocol and errors of SMP itself name no group."""
-    found = body.get("err")
-    if isinstance(found, Mapping):
-        code, group = found.get("rc"), found.get("group")
+    """Return the (code, group) of an error response.
+
+    The original protocol and general errors have no group.
+    """
+    group_error = body.get("err")
+    if isinstance(group_error, Mapping):
+        code, group = group_error.get("rc"), group_error.get("group")
         return (code, group) if isinstance(code, int) and isinstance(group, int) and code else None
     code = body.get("rc")
     return (code, None) if isinstance(code, int) and code else None

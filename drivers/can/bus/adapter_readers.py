@@ -1,7 +1,7 @@
-"""How frames are read from an adapter that python-can opened: all that are there with one call.
+"""Reads all available frames in one call from an adapter that python-can has opened.
 
-Any adapter gives them as messages of python-can. For two kinds that takes most of the time, so their frames
-are understood here: python-can reads serial adapters byte by byte, and checks each datagram of a group.
+Any adapter can be read as python-can messages. For two kinds this dominates the CPU time, so their frames are
+parsed here: python-can reads serial adapters byte by byte, and validates each multicast datagram.
 """
 
 from __future__ import annotations
@@ -30,18 +30,18 @@ from drivers.can.wire.frame import (
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import LinkError
 
-if TYPE_CHECKING:  # it is imported only where a link needs it
+if TYPE_CHECKING:  # python-can is imported only if a link needs it
     import can
 
 SERIAL: Final = "slcan"
 MULTICAST: Final = "udp_multicast"
 BLOCK_MAX: Final = 4096
-_CLOCKS_APART_NS: Final = 60_000_000_000  # some adapters count from when they were plugged in
+_CLOCKS_APART_NS: Final = 60_000_000_000  # some adapters count time from when they were plugged in
 _READ_BYTES: Final = 65_536
-_LINE_MAX: Final = 200  # the longest frame of CAN FD has 138 characters
+_LINE_MAX: Final = 200  # the longest CAN FD frame has 138 characters
 _CLASSIC_BYTES: Final = 8
-_STAMPS: Final = (0, 2, 4)  # bytes of the time that some adapters add
-_KINDS: Final = {  # first letter of a line: digits of the identifier, flags
+_STAMPS: Final = (0, 2, 4)  # possible sizes of the timestamp that some adapters append
+_KINDS: Final = {  # a line's first letter → (identifier digits, flags)
     b"t": (3, 0),
     b"T": (8, EXTENDED),
     b"x": (8, EXTENDED),
@@ -52,40 +52,40 @@ _KINDS: Final = {  # first letter of a line: digits of the identifier, flags
     b"b": (3, FD | BIT_RATE_SWITCH),
     b"B": (8, FD | BIT_RATE_SWITCH | EXTENDED),
 }
-_ANSWER: Final = re.compile(rb"\a*(?:[zZ]|[vVN][0-9A-Za-z]*|F[0-9A-Fa-f]{2})?")  # to commands
-_DATAGRAM_BYTES: Final = 1024  # a frame of CAN FD has 300, with the name of its channel
+_ANSWER: Final = re.compile(rb"\a*(?:[zZ]|[vVN][0-9A-Za-z]*|F[0-9A-Fa-f]{2})?")  # replies to commands
+_DATAGRAM_BYTES: Final = 1024  # a CAN FD frame takes 300 bytes, including its channel name
 
 
 class FrameReader(Protocol):
-    """Reads an adapter, on a thread."""
+    """Reads frames from an adapter in a worker thread."""
 
-    unreadable: int  # frames that came damaged, and cost only themselves
+    unreadable: int  # corrupt frames, which are skipped
 
     def read(self, wait_s: float) -> list[Frame]:
-        """All frames that are there. Waits so long for the first one at most."""
+        """Return all available frames, waiting at most `wait_s` for the first one."""
         ...
 
 
 def reader_of(interface: str, bus: can.BusABC) -> FrameReader:
-    """The quickest for this kind of adapter."""
+    """Return the fastest reader for this kind of adapter."""
     port = getattr(bus, "serialPortOrig", None)
     return SerialReader(port) if interface == SERIAL and port is not None else MessageReader(bus)
 
 
 class MessageReader:
-    """Any adapter."""
+    """A `FrameReader` for any adapter, based on python-can's `recv`."""
 
     def __init__(self, bus: can.BusABC) -> None:
         self.unreadable = 0
         self._receive: Final = bus.recv
 
     def read(self, wait_s: float) -> list[Frame]:
-        """As `FrameReader.read`."""
+        """Return all available frames, waiting at most `wait_s` for the first one."""
         messages: list[can.Message] = []
         for _ in range(BLOCK_MAX):
             try:
                 message = self._receive(0 if messages else wait_s)
-            except ValueError:  # adapters with a serial line: some bytes were damaged
+            except ValueError:  # serial adapters: some bytes were corrupt
                 self.unreadable += 1
                 continue
             if message is None:
@@ -96,14 +96,15 @@ class MessageReader:
                 raise _left_the_bus()
         else:
             if not messages:
-                raise LinkError("the adapter gives nothing but damaged frames")
+                raise LinkError("the adapter delivers only corrupt frames")
         if not messages:
             return []
         offset_ns = time.time_ns() - int(messages[-1].timestamp * 1e9)
         if abs(offset_ns) < _CLOCKS_APART_NS:
             offset_ns = 0
         frames = [
-            (_identifier(one), bytes(one.data), int(one.timestamp * 1e9) + offset_ns) for one in messages
+            (_identifier(received), bytes(received.data), int(received.timestamp * 1e9) + offset_ns)
+            for received in messages
         ]
         readable = [frame for frame in frames if frame[0] >= 0]
         self.unreadable += len(frames) - len(readable)
@@ -111,19 +112,21 @@ class MessageReader:
 
 
 class SerialReader:
-    """slcan: a line for each frame, `t1232AABB` for two bytes with the identifier 0x123."""
+    """A `FrameReader` for slcan, which sends one line per frame: `t1232AABB` is identifier 0x123 with two
+    bytes.
+    """
 
     def __init__(self, port: Any) -> None:
-        """`port`: of pyserial."""
+        """Create the reader for a pyserial port."""
         self.unreadable = 0
         self.accepted = 0  # frames that the adapter acknowledged with z or Z; not all adapters do
-        self.rejected = 0  # frames and commands that it answered with BEL
+        self.rejected = 0  # frames and commands that it rejected with BEL
         self._port: Final = port
-        port.timeout = 0  # a read gives what is there; `in_waiting` is only 0 or 1 for socket://
+        port.timeout = 0  # reads return what is available; `in_waiting` is only 0 or 1 for socket://
         self._rest = b""
 
     def read(self, wait_s: float) -> list[Frame]:
-        """As `FrameReader.read`."""
+        """Return all available frames, waiting at most `wait_s` for the first one."""
         if not select.select([self._port], [], [], wait_s)[0]:
             return []
         data = self._port.read(_READ_BYTES)
@@ -143,10 +146,10 @@ class SerialReader:
 
 
 def parse_line(line: bytes, time_ns: int) -> Frame | None:
-    """None for what is no whole frame: answers of the adapter, and damaged lines."""
+    """Parse an slcan line into a frame. Return None for an adapter reply or a corrupt line."""
     line = line.lstrip(b"\a")
     digits, flags = _KINDS.get(line[:1], (0, 0))
-    if not digits or not line.isalnum():  # `int` takes signs and blanks
+    if not digits or not line.isalnum():  # `int` would accept signs and spaces
         return None
     try:
         identifier, code = int(line[1 : 1 + digits], 16), int(line[1 + digits : 2 + digits], 16)
@@ -160,7 +163,7 @@ def parse_line(line: bytes, time_ns: int) -> Frame | None:
 
 
 class _Datagram(msgspec.Struct, gc=False):
-    """As python-can packs a message; what is not needed here is left out."""
+    """A message in python-can's multicast format, without the fields that are not needed here."""
 
     arbitration_id: int
     is_extended_id: bool
@@ -173,43 +176,43 @@ class _Datagram(msgspec.Struct, gc=False):
 
 
 class DatagramReader:
-    """udp_multicast: a datagram of MessagePack for each frame. Its socket never holds anybody up."""
+    """A non-blocking reader for udp_multicast, which sends one MessagePack datagram per frame."""
 
     def __init__(self, descriptor: int) -> None:
-        """`descriptor`: of python-can's socket."""
+        """Create the reader for the file descriptor of python-can's socket."""
         self.unreadable = 0
         self.socket: Final = socket.fromfd(descriptor, socket.AF_INET, socket.SOCK_DGRAM)
         self.receiver: Final = DatagramReceiver(self.socket, _DATAGRAM_BYTES)
         self._unpack: Final = msgspec.msgpack.Decoder(_Datagram, strict=False).decode
 
     def read(self) -> list[Frame]:
-        """All frames that are there."""
+        """Return all available frames."""
         frames: list[Frame] = []
         receiver, count = self.receiver, BLOCK
         while count == BLOCK and len(frames) < BLOCK_MAX:
             count = receiver.receive()
             rows = zip(receiver.lengths(count), receiver.times(count), strict=True)
-            for place, ((length,), (seconds, fraction_ns)) in enumerate(rows):
-                at = place * _DATAGRAM_BYTES
+            for index, ((length,), (seconds, fraction_ns)) in enumerate(rows):
+                at = index * _DATAGRAM_BYTES
                 try:
-                    found = self._unpack(receiver.data[at : at + length])
-                except DECODE_ERRORS:  # somebody else uses the group
+                    datagram = self._unpack(receiver.data[at : at + length])
+                except DECODE_ERRORS:  # another application uses the multicast group
                     self.unreadable += 1
                     continue
-                if found.is_error_frame:
-                    if found.arbitration_id & BUS_OFF:
+                if datagram.is_error_frame:
+                    if datagram.arbitration_id & BUS_OFF:
                         raise _left_the_bus()
                     continue
-                identifier = _identifier(found)
+                identifier = _identifier(datagram)
                 if identifier < 0:
                     self.unreadable += 1
                 else:
-                    frames.append((identifier, found.data or b"", seconds * 1_000_000_000 + fraction_ns))
+                    frames.append((identifier, datagram.data or b"", seconds * 1_000_000_000 + fraction_ns))
         return frames
 
 
 def _identifier(message: can.Message | _Datagram) -> int:
-    """With its flags; -1 if no frame can have it."""
+    """Return a message's identifier with its flags, or -1 if it is out of range."""
     number = message.arbitration_id
     if not 0 <= number <= (EXTENDED_MASK if message.is_extended_id else STANDARD_MASK):
         return -1

@@ -1,6 +1,6 @@
-"""Frames in blocks: the first one after a pause at once, those of a busy bus every few milliseconds.
+"""Delivers frames in blocks: immediately after a pause, and every few milliseconds on a busy bus.
 
-A full bus has 4,000 frames a second. Waking the event loop for each costs more than reading it.
+A full bus carries 4,000 frames per second. Waking the event loop for each costs more than reading it.
 """
 
 from __future__ import annotations
@@ -15,14 +15,15 @@ from drivers.can.wire.frame import Frame
 
 
 class FrameBlocks:
-    """Of one open bus."""
+    """Reads the frames of one open bus and delivers them in blocks."""
 
     def __init__(
         self, read: Callable[[], Sequence[Frame]], wait: Callable[[], None], *, gather_s: float = GATHER_S
     ) -> None:
-        """`read()`: what is there now. `wait()`: have `look` called once there is something again.
+        """Create the reader.
 
-        `gather_s`: 0 where frames are gathered before they come here.
+        `read()` returns the available frames. `wait()` arranges for `look` to be called when more arrive.
+        `gather_s` is 0 if the frames are already batched before they get here.
         """
         self._gather_s: Final = gather_s
         self._read: Final = read
@@ -33,9 +34,12 @@ class FrameBlocks:
         self._is_urgent = False
         self._gathering: asyncio.TimerHandle | None = None
 
-    async def run(self, take: TakeFrames) -> None:
-        """Hand over what comes, until cancelled. Raises what `fail` is told, and what `read` or `take` do."""
-        self._take = take
+    async def run(self, on_frames: TakeFrames) -> None:
+        """Deliver frames until cancelled.
+
+        Raises the error passed to `fail`, and any raised by `read` or `on_frames`.
+        """
+        self._take = on_frames
         try:
             self._wait()
             await self._ended
@@ -43,7 +47,7 @@ class FrameBlocks:
             self._ended.cancel()
 
     def look(self) -> None:
-        """There is something to read."""
+        """Read and deliver the available frames, then schedule the next read."""
         self._gathering = None
         if self._ended.done():
             return
@@ -55,11 +59,11 @@ class FrameBlocks:
                 self._gathering = self._loop.call_later(self._gather_s, self.look)
             else:
                 self._wait()
-        except Exception as error:  # noqa: BLE001 - raised where the bus is kept open
+        except Exception as error:  # noqa: BLE001 - re-raised by `run`
             self.fail(error)
 
     def hurry(self, *, is_urgent: bool) -> None:
-        """Read each frame as soon as it arrives, or gather frames again."""
+        """Switch between reading each frame as soon as it arrives and batching frames."""
         self._is_urgent = is_urgent
         if is_urgent and self._gathering is not None and not self._ended.done():
             self._gathering.cancel()
@@ -67,7 +71,7 @@ class FrameBlocks:
             self._wait()
 
     def fail(self, error: Exception) -> None:
-        """The bus does not work any more."""
+        """End `run` with `error`, because the bus has failed."""
         if not self._ended.done():
             self._ended.set_exception(error)
 
@@ -75,7 +79,10 @@ class FrameBlocks:
 def socket_blocks(
     opened: socket.socket, read: Callable[[], Sequence[Frame]], *, gather_s: float
 ) -> FrameBlocks:
-    """Of a socket that `read` reads. The loop watches it only in pauses; who closes it ends that, too."""
+    """Return a `FrameBlocks` for a socket that `read` reads.
+
+    The event loop watches the socket only during pauses. The code that closes it must also remove the reader.
+    """
     loop = asyncio.get_running_loop()
 
     def wake() -> None:
@@ -87,4 +94,4 @@ def socket_blocks(
 
 
 def _nobody(_frames: Sequence[Frame]) -> None:
-    raise AssertionError("`run` comes first")
+    raise AssertionError("`run` must be called first")

@@ -1,7 +1,7 @@
 """Tracks whether an adapter has sent a frame. See `Confirmations` in `interface.py`.
 
 A network interface echoes a frame once another node has acknowledged it. Other adapters report less: that
-their driver took the frame, and on a serial line perhaps that the adapter accepted or rejected it.
+their driver accepted the frame and, on a serial line, perhaps that the adapter accepted or rejected it.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from drivers.can.bus.network_interface import TransmitState
 
 CHECK_S: Final = 0.5  # how often the interface is inspected while an echo is missing
 STUCK_S: Final = 1.0  # after this time the status reports a frame that was not transmitted
-REPLY_S: Final = 1.0  # timeout of a serial adapter that acknowledges frames
+REPLY_S: Final = 1.0  # reply timeout for a serial adapter that acknowledges frames
 REJECTION_S: Final = 0.05  # how long any other serial adapter has to reject a frame
 POLL_S: Final = 0.005
 CLOSED: Final = "the bus went down before the frame was confirmed"
@@ -27,16 +27,16 @@ class _PendingFrame:
     def __init__(self) -> None:
         self._loop: Final = asyncio.get_running_loop()
         self._is_busy = False
-        self._doubt = ""  # about the last frame, once the adapter is idle
+        self._doubt = ""  # why the last frame is unconfirmed, once the adapter is idle
         self._result: asyncio.Future[str] | None = None
         self._on_idle: Callable[[], None] | None = None
 
     def is_busy(self) -> bool:
-        """As `Confirmations.is_busy`."""
+        """Return whether the adapter still holds the frame."""
         return self._is_busy
 
     def when_idle(self, callback: Callable[[], None]) -> None:
-        """As `Confirmations.when_idle`."""
+        """Call `callback` once the adapter is no longer busy."""
         if self._is_busy:
             self._on_idle = callback
             self._watch()
@@ -44,7 +44,7 @@ class _PendingFrame:
             self._loop.call_soon(callback)
 
     def confirmation(self) -> asyncio.Future[str]:
-        """As `Confirmations.confirmation`."""
+        """Return a future of the frame's result. See `Confirmations.confirmation`."""
         result = self._result or self._loop.create_future()
         if self._is_busy:
             self._result = result
@@ -54,29 +54,29 @@ class _PendingFrame:
         return result
 
     def close(self) -> None:
-        """Resolve a pending confirmation as doubtful."""
+        """Resolve a pending confirmation as unconfirmed."""
         self._on_idle = None
         if self._is_busy:
             self._finish(CLOSED)
 
     def _watch(self) -> None:
-        """Start whatever is only needed while a caller waits."""
+        """Start any monitoring that is needed only while a caller waits. Subclasses override this."""
 
-    def _finish(self, doubt: str) -> None:
-        self._is_busy, self._doubt = False, doubt
+    def _finish(self, error: str) -> None:
+        self._is_busy, self._doubt = False, error
         result, on_idle = self._result, self._on_idle
         self._result = self._on_idle = None
         if result is not None:
-            result.set_result(doubt)
+            result.set_result(error)
         if on_idle is not None:
             self._loop.call_soon(on_idle)
 
 
 class EchoConfirmations(_PendingFrame):
-    """Confirmations of a network interface, by the echo of each frame.
+    """Confirmations for a network interface, based on the echo of each frame.
 
-    An echo may never come: Linux or the controller can drop a frame, and a full receive buffer its echo. The
-    frame is given up only on evidence that it is no longer queued, never after a mere timeout.
+    An echo may never arrive: Linux or the controller can drop a frame, and a full receive buffer can drop its
+    echo. A frame counts as lost only on evidence that it is no longer queued, never after a mere timeout.
     """
 
     def __init__(
@@ -86,7 +86,10 @@ class EchoConfirmations(_PendingFrame):
         dropped: Callable[[], int],
         hurry: Callable[[bool], None],
     ) -> None:
-        """`dropped` returns the count of receive drops. `hurry` turns immediate reading on or off."""
+        """Create the tracker.
+
+        `dropped` returns the receive drop count. `hurry` turns immediate reading on or off.
+        """
         super().__init__()
         self._inspect: Final = inspect
         self._dropped: Final = dropped
@@ -94,7 +97,7 @@ class EchoConfirmations(_PendingFrame):
         self._frame = (0, b"")
         self._sent_s = 0.0
         self._dropped_before = 0
-        self._state: TransmitState | None = None  # at the last check for this frame
+        self._state: TransmitState | None = None  # the state at the last check for this frame
         self._timer: asyncio.TimerHandle | None = None
 
     def sent(self, identifier: int, data: bytes) -> None:
@@ -127,15 +130,15 @@ class EchoConfirmations(_PendingFrame):
     def _is_lost(self, before: TransmitState, state: TransmitState) -> bool:
         if state.queued:
             return False
-        # A controller that still held the frame would have sent it on a bus that carries others.
+        # If the bus carries other traffic, a controller that still held the frame would have sent it.
         return state != before or state.is_one_shot or self._dropped() != self._dropped_before
 
-    def _finish(self, doubt: str) -> None:
+    def _finish(self, error: str) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
             self._hurry(False)
-        super()._finish(doubt)
+        super()._finish(error)
 
 
 class Replies(Protocol):
@@ -146,14 +149,19 @@ class Replies(Protocol):
 
 
 class WriteConfirmations(_PendingFrame):
-    """Confirmations with python-can: the driver took the frame, and the adapter did not reject it."""
+    """Confirmations for python-can adapters: the driver accepted the frame, and the adapter did not reject
+    it.
+    """
 
     def __init__(self, replies: Replies | None) -> None:
-        """`replies`: of a serial adapter; None for other kinds."""
+        """Create the tracker.
+
+        `replies` holds a serial adapter's reply counts, or is None for other adapters.
+        """
         super().__init__()
         self._replies: Final = replies
         self._unwritten = 0
-        self._replies_due = 0  # the count of replies once all frames so far are answered
+        self._replies_due = 0  # the reply count once all frames so far are acknowledged
         self._rejected_before = 0
         self._is_closed = False
 
@@ -166,13 +174,13 @@ class WriteConfirmations(_PendingFrame):
             self._rejected_before = replies.rejected
 
     def written(self) -> None:
-        """Record that the adapter's driver took a frame."""
+        """Record that the adapter's driver accepted a frame."""
         self._unwritten -= 1
         if self._is_busy and not self._unwritten:
             self._finish("")
 
     def confirmation(self) -> asyncio.Future[str]:
-        """As `Confirmations.confirmation`. Further frames do not wait for a serial adapter's reply."""
+        """Return a future of the frame's result. Later frames do not wait for a serial adapter's reply."""
         written, replies = super().confirmation(), self._replies
         if replies is None:
             return written
@@ -183,8 +191,10 @@ class WriteConfirmations(_PendingFrame):
             count = replies.accepted + replies.rejected
             if written.result() or self._is_closed:
                 result.set_result(CLOSED)
-            elif replies.rejected != rejected:  # a reply does not name its frame, so this is not certain
-                result.set_result("the adapter rejected a frame: is its buffer full, or does it only listen?")
+            elif replies.rejected != rejected:  # a reply does not identify its frame, so this is not certain
+                result.set_result(
+                    "the adapter rejected a frame: is its buffer full, or is it in listen-only mode?"
+                )
             elif count >= due:
                 result.set_result("")
             elif polls * POLL_S < (REPLY_S if replies.accepted else REJECTION_S):
@@ -197,6 +207,6 @@ class WriteConfirmations(_PendingFrame):
         return result
 
     def close(self) -> None:
-        """Resolve pending confirmations as doubtful."""
+        """Resolve pending confirmations as unconfirmed."""
         self._is_closed = True
         super().close()

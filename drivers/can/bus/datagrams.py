@@ -1,6 +1,6 @@
-"""All datagrams that a socket has, with one call for dozens: recvmmsg(2).
+"""Reads dozens of datagrams from a socket with one recvmmsg(2) call.
 
-Reading them one by one from Python takes more time than all that a frame costs after it.
+Reading them one by one from Python takes more time than all further processing of a frame.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from collections.abc import Iterator
 from typing import Final
 
 BLOCK: Final = 64
-BUFFER_BYTES: Final = 8_000_000  # some seconds of a full bus; Linux gives net.core.rmem_max at most
+BUFFER_BYTES: Final = 8_000_000  # a few seconds of a full bus; Linux caps it at net.core.rmem_max
 _TIMESTAMPS, _DROPS, _BUFFER_FORCED = 35, 40, 33  # SO_TIMESTAMPNS, SO_RXQ_OVFL, SO_RCVBUFFORCE: socket(7)
 
-# struct mmsghdr of 64-bit Linux: struct msghdr, whose last fields are written by the kernel, and a length.
-# Name, its length, buffers, how many, ancillary data, its length, flags.
+# struct mmsghdr on 64-bit Linux: a struct msghdr, whose last fields the kernel writes, and a length. The
+# msghdr fields are name, name length, buffers, buffer count, ancillary data, its length, and flags.
 _HEADER: Final = struct.Struct("=QI4xQQQQi4xI4x")
-_BUFFER: Final = struct.Struct("=QQ")  # struct iovec: where, how long
+_BUFFER: Final = struct.Struct("=QQ")  # struct iovec: address and length
 _LENGTH: Final = struct.Struct("=56xI4x")
-_FLAGS_AT, _HEADER_WORDS = 12, _HEADER.size // 4  # in words of four bytes
-# Ancillary data, in this order: a time in seconds and ns, and the count of drops, if there were any.
+_FLAGS_AT, _HEADER_WORDS = 12, _HEADER.size // 4  # in four-byte words
+# Ancillary data, in this order: a timestamp in seconds and ns, then the drop count if there were any drops.
 _ANCILLARY: Final = struct.Struct("=16xqq32x")
 _DROPPED: Final = struct.Struct("=48xI12x")
 _AT_ONCE: Final = int(socket.MSG_DONTWAIT)
@@ -34,29 +34,29 @@ _receive.argtypes = (ctypes.c_int, ctypes.c_void_p, ctypes.c_uint, ctypes.c_int,
 
 
 class DatagramReceiver:
-    """Reads a socket with time stamps. `data` has the datagrams, each at a multiple of `size`."""
+    """Reads datagrams with timestamps from a socket. Each datagram is in `data` at a multiple of `size`."""
 
     def __init__(self, opened: socket.socket, size: int) -> None:
-        """`size`: of the longest datagram; more of one is cut off."""
-        self.dropped = 0  # by the kernel, as its buffer was full
+        """Create the receiver. `size` is the maximum datagram length; longer datagrams are truncated."""
+        self.dropped = 0  # datagrams that the kernel dropped because its buffer was full
         try:
             opened.setsockopt(socket.SOL_SOCKET, _BUFFER_FORCED, BUFFER_BYTES)
-        except PermissionError:  # as a service we get net.core.rmem_max at most
+        except PermissionError:  # an unprivileged service is limited to net.core.rmem_max
             opened.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
         opened.setsockopt(socket.SOL_SOCKET, _TIMESTAMPS, 1)
         opened.setsockopt(socket.SOL_SOCKET, _DROPS, 1)
         self._socket: Final = opened
         self._memory: Final = tuple(
-            ctypes.create_string_buffer(BLOCK * one)
-            for one in (size, _ANCILLARY.size, _BUFFER.size, _HEADER.size)
+            ctypes.create_string_buffer(BLOCK * item_bytes)
+            for item_bytes in (size, _ANCILLARY.size, _BUFFER.size, _HEADER.size)
         )
         data, ancillary, buffers, headers = map(ctypes.addressof, self._memory)
         fresh = b""
-        for place in range(BLOCK):
-            at = place * _BUFFER.size
-            _BUFFER.pack_into(self._memory[2], at, data + place * size, size)
+        for index in range(BLOCK):
+            at = index * _BUFFER.size
+            _BUFFER.pack_into(self._memory[2], at, data + index * size, size)
             fresh += _HEADER.pack(
-                0, 0, buffers + at, 1, ancillary + place * _ANCILLARY.size, _ANCILLARY.size, 0, 0
+                0, 0, buffers + at, 1, ancillary + index * _ANCILLARY.size, _ANCILLARY.size, 0, 0
             )
         self._fresh: Final = fresh
         self._headers_at: Final = headers
@@ -65,21 +65,24 @@ class DatagramReceiver:
         self._headers: Final = memoryview(self._memory[3]).cast("B")
 
     def receive(self) -> int:
-        """Read what is there, up to `BLOCK` datagrams. Never waits. Raises OSError."""
+        """Read up to `BLOCK` available datagrams without blocking, and return their number.
+
+        Raises OSError.
+        """
         ctypes.memmove(self._headers_at, self._fresh, len(self._fresh))
         count: int = _receive(self._socket.fileno(), self._headers_at, BLOCK, _AT_ONCE, None)
         if count > 0:
             last = _DROPPED.unpack_from(self._ancillary, (count - 1) * _DROPPED.size)[0]
-            self.dropped = max(self.dropped, last)  # it is there only where something was dropped
+            self.dropped = max(self.dropped, last)  # the count is present only after a drop
         if count >= 0:
             return count
-        fault = ctypes.get_errno()
-        if fault in _AGAIN:
+        error_number = ctypes.get_errno()
+        if error_number in _AGAIN:
             return 0
-        raise OSError(fault, os.strerror(fault))
+        raise OSError(error_number, os.strerror(error_number))
 
     def times(self, count: int) -> Iterator[tuple[int, int]]:
-        """Of each datagram: when it was received, by the wall clock, in seconds and ns."""
+        """Return the wall-clock receive time of each datagram, as seconds and ns."""
         return _ANCILLARY.iter_unpack(self._ancillary[: count * _ANCILLARY.size])
 
     def flags(self, count: int) -> list[int]:
@@ -87,5 +90,5 @@ class DatagramReceiver:
         return self._headers.cast("i")[_FLAGS_AT : count * _HEADER_WORDS : _HEADER_WORDS].tolist()
 
     def lengths(self, count: int) -> Iterator[tuple[int]]:
-        """Of each datagram."""
+        """Return the length of each datagram."""
         return _LENGTH.iter_unpack(self._headers[: count * _LENGTH.size])

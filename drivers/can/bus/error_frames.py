@@ -1,4 +1,4 @@
-"""What a controller reports of itself in error frames: linux/can/error.h."""
+"""Decodes the error frames in which a CAN controller reports its state. See linux/can/error.h."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ CONTROLLER: Final = 0x004
 BUS_OFF: Final = 0x040
 RESTARTED: Final = 0x100
 WANTED: Final = TX_TIMEOUT | CONTROLLER | BUS_OFF | RESTARTED
-"""Classes of errors that we ask for. Single errors on the wire could be more than all messages."""
+"""The error classes to subscribe to.
+
+Individual bus errors are excluded, as they could outnumber all messages.
+"""
 
 _CONTROLLER: Final = (
     (0x01, "receive overflows"),
@@ -21,8 +24,8 @@ _CLASSES: Final = ((TX_TIMEOUT, "transmit timeouts"), (RESTARTED, "restarts afte
 
 
 def events_in(identifier: int, data: bytes) -> list[str]:
-    """Names of what happened, for counters. `identifier`: with the classes."""
-    found = [name for bit, name in _CLASSES if identifier & bit]
+    """Return the counter names of the events in an error frame. `identifier` contains the error classes."""
+    events = [name for bit, name in _CLASSES if identifier & bit]
     if identifier & CONTROLLER and len(data) > 1:
-        found += [name for bits, name in _CONTROLLER if data[1] & bits]
-    return found
+        events += [name for bits, name in _CONTROLLER if data[1] & bits]
+    return events

@@ -1,4 +1,4 @@
-"""What the driver needs of a bus, whatever the adapter is."""
+"""The interface that the driver needs from a bus, independent of the adapter."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from drivers.can.wire.frame import Frame
 from gateway.core.bounded import Level
 from gateway.core.errors import GatewayError
 
-# How long frames of a busy bus wait for others: it has 4,000 a second, and waking for each costs too much.
-GATHER_S: Final = 0.01  # where values are sampled anyway
-ANSWERS_S: Final = 0.005  # where each question waits for the answer to the last one
-QUICK_S: Final = 0.001  # where some values are wanted at once
+# How long frames are batched on a busy bus. It carries 4,000 per second, and waking for each costs too much.
+GATHER_S: Final = 0.01  # if values are sampled anyway
+ANSWERS_S: Final = 0.005  # if each request waits for the previous response
+QUICK_S: Final = 0.001  # if some values are needed immediately
 
 TakeFrames: TypeAlias = Callable[[Sequence[Frame]], None]
-"""Takes all frames that came since the last call, in order."""
+"""A callback that receives all frames since the last call, in order."""
 
 
 class UnconfirmedFrameError(GatewayError):
@@ -26,31 +26,35 @@ class UnconfirmedFrameError(GatewayError):
 
 
 class BusReport(msgspec.Struct, frozen=True, kw_only=True):
-    """What is known of a bus besides its frames."""
+    """The status and counters of a bus."""
 
-    warning: str = ""  # what is wrong with it, for people
-    counters: Mapping[str, int] = {}  # frames that were lost on their way to us, errors … Names for people
-    traffic: tuple[int, int] | None = None  # (frames, bytes) of the whole bus; None: those that we received
-    bitrate: int = 0  # 0: unknown
+    warning: str = ""  # human-readable description of a problem
+    counters: Mapping[str, int] = {}  # lost frames, errors and so on, by human-readable name
+    # (frames, bytes) on the whole bus; None to use the received counts
+    traffic: tuple[int, int] | None = None
+    bitrate: int = 0  # 0 if unknown
 
 
 class Bus(Protocol):
     """An open bus. All calls come from the event loop, and none blocks."""
 
-    async def receive(self, take: TakeFrames) -> None:
-        """Hand over what comes, until cancelled. Raises `LinkError` once the bus does not work any more."""
+    async def receive(self, on_frames: TakeFrames) -> None:
+        """Deliver received frames until cancelled. Raises `LinkError` if the bus fails."""
         ...
 
     def send(self, frame: Frame) -> bool:
-        """Have it sent. False: the queue is full. Raises `LinkError` for a frame that cannot be sent."""
+        """Queue a frame, or return False if the queue is full.
+
+        Raises `LinkError` for a frame that cannot be sent.
+        """
         ...
 
     def levels(self) -> tuple[Level, ...]:
-        """How full its queues are."""
+        """Return the depths and limits of the bus's queues."""
         ...
 
     def report(self) -> BusReport:
-        """For the status."""
+        """Return the bus's status and counters."""
         ...
 
 
@@ -66,7 +70,7 @@ class Confirmations(Protocol):
         ...
 
     def confirmation(self) -> asyncio.Future[str]:
-        """Return a future of the frame's result: empty if it was sent, else the reason for doubt.
+        """Return a future of the frame's result: empty if it was sent, otherwise why it is unconfirmed.
 
         It is resolved at the latest when the bus is closed, and must not be cancelled.
         """
@@ -79,5 +83,5 @@ class ConfirmingBus(Protocol):
 
     @property
     def confirmations(self) -> Confirmations | None:
-        """The tracker of its frames; None if this adapter has none."""
+        """The tracker for the bus's frames, or None if this adapter has none."""
         ...

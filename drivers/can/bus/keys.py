@@ -1,4 +1,4 @@
-"""How users write a bus: its channel, its bit rate, its databases."""
+"""The configuration field types of a bus: its channel, bit rate and databases."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ INTERFACES: Final = (
     "vector",
     "virtual",
 )
-"""Those that python-can has itself. Packages bring others."""
+"""The interfaces built into python-can. Other packages can add more."""
 
 _RATE: Final = re.compile(r"([0-9]{1,7}(?:\.[0-9]{1,3})?)\s*([kM]?)(?:bit/s|bps|bit)?", re.ASCII)
 _FACTORS: Final = {"": 1, "k": 1000, "M": 1_000_000}
 
 
 def _bit_rate(value: object) -> int:
-    """`250000`, `250k`, `250 kbit/s`, `1M`."""
+    """Parse a bit rate such as `250000`, `250k`, `250 kbit/s` or `1M`."""
     rate = value if isinstance(value, int) and not isinstance(value, bool) else 0
     if isinstance(value, str) and (match := _RATE.fullmatch(value.strip())):
         rate = round(float(match[1]) * _FACTORS[match[2]])
@@ -56,7 +56,7 @@ def _bit_rate(value: object) -> int:
 
 
 def _channel(value: object) -> str:
-    """Some adapters have numbers."""
+    """Parse a channel name. Some adapters use numbers as channels."""
     text = str(value) if isinstance(value, int) and not isinstance(value, bool) else value
     if isinstance(text, str) and 0 < len(text.strip()) <= 200:
         return text.strip()
@@ -68,10 +68,14 @@ def _as_list(value: object) -> object:
 
 
 def is_interface(name: str) -> bool:
-    """Whether python-can knows it, or a package that brings one. True where nobody can tell."""
+    """Return whether python-can or a plug-in package supports this interface.
+
+    True if python-can is not installed.
+    """
     if name in INTERFACES or find_spec("can") is None:
         return True
-    from can.interfaces import VALID_INTERFACES  # it takes a second, so only for what is not known here
+    # this import takes a second, so it is done only for unknown names
+    from can.interfaces import VALID_INTERFACES
 
     return name in VALID_INTERFACES
 

@@ -1,7 +1,7 @@
-"""Buses that python-can opens: any adapter that is no network interface of Linux.
+"""Buses that python-can opens: any adapter that is not a Linux network interface.
 
-One thread waits for frames, which the event loop takes in blocks. Multicast needs none. A second one sends,
-once there is something to send: some adapters hold up whoever does.
+One thread waits for frames, which the event loop takes in blocks; multicast does not need it. A second
+thread, started on demand, sends frames, because some adapters block the sender.
 """
 
 from __future__ import annotations
@@ -32,21 +32,21 @@ from drivers.can.wire.frame import (
 from gateway.core.bounded import Bound, Level
 from gateway.core.errors import LinkError
 
-if TYPE_CHECKING:  # it is imported only where a link needs it
+if TYPE_CHECKING:  # python-can is imported only if a link needs it
     import can
 
-WAIT_S: Final = 0.5  # how long a read may take before the thread looks whether it is to end
-SILENCE_S: Final = 10.0  # without a frame for so long an adapter is opened again: it may be dead
-UNSENT_MAX: Final = 64  # frames that wait for the adapter
-UNTAKEN_MAX: Final = 50_000  # frames that wait for the event loop: over ten seconds of a full bus
+WAIT_S: Final = 0.5  # read timeout, after which the thread checks whether it should exit
+SILENCE_S: Final = 10.0  # an adapter is reopened after this long without a frame, as it may have hung
+UNSENT_MAX: Final = 64  # frames queued for the adapter
+UNTAKEN_MAX: Final = 50_000  # frames queued for the event loop: over ten seconds of a full bus
 SEND_TIMEOUT_S: Final = 1.0
-ECHO_S: Final = 1.0  # how long a frame of ours may be on its way back to us
+ECHO_S: Final = 1.0  # how long the echo of a sent frame may take to arrive
 SOFTWARE: Final = frozenset({"socketcand", MULTICAST, "virtual"})
 
 RECEIVED: Final = Bound(
     noun="can_received",
     unit="frames",
-    what="frames of a CAN adapter that wait for the event loop",
+    what="frames received from a CAN adapter that are queued for the event loop",
     beyond="the oldest are dropped",
     labels=("link",),
     holds=("LibraryBus._arrived",),
@@ -55,7 +55,7 @@ GIVEN: Final = Bound(
     noun="can_given",
     unit="frames",
     what="frames that a CAN adapter has not sent yet",
-    beyond="further ones wait before it",
+    beyond="further frames wait in the transmit queue",
     lost="",
     labels=("link",),
     holds=("LibraryBus._unsent",),
@@ -68,7 +68,7 @@ _log = logging.getLogger("gateway.link")
 async def open_library_bus(
     interface: str, channel: str, settings: Mapping[str, object], *, gather_s: float = GATHER_S
 ) -> AsyncIterator[LibraryBus]:
-    """Raises `LinkError`. `settings`: arguments of `can.Bus`."""
+    """Open a bus with python-can. `settings` are arguments for `can.Bus`. Raises `LinkError`."""
     opening = asyncio.ensure_future(asyncio.to_thread(_open, interface, channel, settings))
     try:
         bus = await asyncio.shield(opening)
@@ -87,18 +87,20 @@ async def open_library_bus(
 def _open(interface: str, channel: str, settings: Mapping[str, object]) -> can.BusABC:
     import can
 
-    given: dict[str, Any] = dict(settings)
-    return can.Bus(interface=interface, channel=int(channel) if channel.isdecimal() else channel, **given)
+    arguments: dict[str, Any] = dict(settings)
+    return can.Bus(interface=interface, channel=int(channel) if channel.isdecimal() else channel, **arguments)
 
 
 def _close_late(opening: asyncio.Future[can.BusABC]) -> None:
-    """Nobody waits for this adapter any more: the next attempt needs it free."""
+    """Close an adapter that finished opening after the attempt was cancelled, so that the next attempt can
+    use it.
+    """
     if not opening.cancelled() and opening.exception() is None:
-        threading.Thread(target=opening.result().shutdown, name="can closes", daemon=True).start()
+        threading.Thread(target=opening.result().shutdown, name="can shutdown", daemon=True).start()
 
 
 class LibraryBus:
-    """See `Bus`."""
+    """The `Bus` implementation for adapters that python-can opens."""
 
     def __init__(self, bus: can.BusABC, interface: str, gather_s: float) -> None:
         self._gather_s: Final = gather_s
@@ -115,23 +117,23 @@ class LibraryBus:
             else socket_blocks(self._datagrams.socket, self._read_datagrams, gather_s=gather_s)
         )
         self._arrived: deque[Frame] = deque(maxlen=UNTAKEN_MAX)
-        self._arrivals = 0  # ever; counted by the thread
-        self._taken = 0  # ever; counted by the event loop
-        self._is_awaited = False  # the event loop wants to be told of the next frame
+        self._arrivals = 0  # total frames, counted by the reader thread
+        self._taken = 0  # total frames, counted by the event loop
+        self._is_awaited = False  # the event loop must be woken for the next frame
         self._is_closed = False
         self._unsent: Queue[can.Message | None] = Queue(UNSENT_MAX)
-        self._echoes: dict[tuple[int, bytes], list[float]] = {}  # at most UNSENT_MAX
+        self._echoes: dict[tuple[int, bytes], list[float]] = {}  # at most UNSENT_MAX entries
         self._reader: threading.Thread | None = None
         self._writer: threading.Thread | None = None
 
-    async def receive(self, take: TakeFrames) -> None:
-        """As `Bus.receive`."""
+    async def receive(self, on_frames: TakeFrames) -> None:
+        """Deliver received frames until cancelled."""
         if self._datagrams is None:
             self._reader = self._start(self._read, "reads")
-        await self._blocks.run(take)
+        await self._blocks.run(on_frames)
 
     def send(self, frame: Frame) -> bool:
-        """As `Bus.send`."""
+        """Queue a frame for the writer thread, or return False if the queue is full."""
         if self._writer is None:
             self._writer = self._start(self._write, "sends")
         try:
@@ -139,7 +141,7 @@ class LibraryBus:
         except Full:
             return False
         self.confirmations.sent()
-        if self._datagrams is not None:  # everybody hears the own frames there, too
+        if self._datagrams is not None:  # multicast loops our own frames back
             if len(self._echoes) >= UNSENT_MAX:
                 self._echoes.clear()
             awaited = self._echoes.setdefault(frame[:2], [])
@@ -148,14 +150,14 @@ class LibraryBus:
         return True
 
     def levels(self) -> tuple[Level, ...]:
-        """As `Bus.levels`."""
+        """Return the depths of the receive and send queues."""
         return (
             RECEIVED.at(len(self._arrived), UNTAKEN_MAX, self._dropped()),
             GIVEN.at(self._unsent.qsize(), UNSENT_MAX),
         )
 
     def report(self) -> BusReport:
-        """As `Bus.report`."""
+        """Return the counters of dropped and corrupt frames."""
         counters = {
             "frames dropped by the gateway": self._dropped(),
             "damaged frames": (self._datagrams or self._adapter).unreadable,
@@ -165,14 +167,14 @@ class LibraryBus:
         return BusReport(counters=counters)
 
     async def close(self) -> None:
-        """The adapter is free for others when this returns, unless it hangs."""
+        """Close the bus. The adapter is released when this returns, unless it hangs."""
         self._is_closed = True
         self.confirmations.close()
         if self._datagrams is not None:
             self._loop.remove_reader(self._datagrams.socket)
             self._datagrams.socket.close()
         if self._writer is not None:
-            while True:  # what was not sent is not sent later
+            while True:  # discard unsent frames, so that they are not sent later
                 try:
                     self._unsent.get_nowait()
                 except Empty:
@@ -185,20 +187,20 @@ class LibraryBus:
             if thread is not None:
                 thread.join(2 * WAIT_S)
         port = getattr(self._bus, "serialPortOrig", None)
-        connection = getattr(port, "_socket", None)  # of socket://
+        connection = getattr(port, "_socket", None)  # only for socket:// URLs
         try:
             self._bus.shutdown()
-        except Exception as error:  # noqa: BLE001 - an adapter that is gone takes no farewell
-            _log.debug("adapter was not closed well", extra={"reason": _in_words(error)})
-            if port is not None:  # slcan leaves it open then
+        except Exception as error:  # noqa: BLE001 - the adapter may be unplugged
+            _log.debug("adapter did not close cleanly", extra={"reason": _in_words(error)})
+            if port is not None:  # slcan leaves the port open in that case
                 port.close()
-        if connection is not None:  # pyserial does not close one that the peer has reset
+        if connection is not None:  # pyserial does not close a socket that the peer has reset
             connection.close()
 
-    # On the threads
+    # In the worker threads
 
-    def _start(self, work: Callable[[], None], does: str) -> threading.Thread:
-        name = f"can {does} {self._bus.channel_info}"
+    def _start(self, work: Callable[[], None], activity: str) -> threading.Thread:
+        name = f"can {activity} {self._bus.channel_info}"
         thread = threading.Thread(target=self._watched, args=(work,), name=name, daemon=True)
         thread.start()
         return thread
@@ -206,7 +208,7 @@ class LibraryBus:
     def _watched(self, work: Callable[[], None]) -> None:
         try:
             work()
-        except Exception as error:  # noqa: BLE001 - adapters raise anything; it ends the link, with this reason
+        except Exception as error:  # noqa: BLE001 - adapters raise any type; this ends the link
             if not self._is_closed:
                 self._call(self._blocks.fail, LinkError(_in_words(error)))
 
@@ -218,7 +220,7 @@ class LibraryBus:
                 now = time.monotonic()
                 silent_since = silent_since or now
                 if self._arrivals and self._interface not in SOFTWARE and now - silent_since > SILENCE_S:
-                    raise LinkError(f"no frame for {SILENCE_S:g} s: the adapter is opened again")
+                    raise LinkError(f"no frame received for {SILENCE_S:g} s: reopening the adapter")
                 continue
             silent_since = None
             self._arrivals += len(frames)
@@ -226,7 +228,7 @@ class LibraryBus:
             if self._is_awaited:
                 self._is_awaited = False
                 self._call(self._blocks.look)
-            time.sleep(self._gather_s)  # the adapter keeps what comes: waking for each frame costs more
+            time.sleep(self._gather_s)  # the adapter buffers frames, and waking for each one costs more
 
     def _write(self) -> None:
         while (message := self._unsent.get()) is not None:
@@ -237,7 +239,7 @@ class LibraryBus:
         try:
             self._loop.call_soon_threadsafe(function, *arguments)
         except RuntimeError:
-            pass  # the loop is closed: nobody wants frames any more
+            pass  # the loop is closed, so the frames are no longer needed
 
     # In the event loop
 
@@ -246,7 +248,7 @@ class LibraryBus:
 
     def _wait(self) -> None:
         self._is_awaited = True
-        if self._arrived:  # since it was read
+        if self._arrived:  # frames arrived since the last read
             self._is_awaited = False
             self._loop.call_soon(self._blocks.look)
 
@@ -257,7 +259,7 @@ class LibraryBus:
         return frames
 
     def _read_datagrams(self) -> list[Frame]:
-        assert self._datagrams is not None  # this is for them
+        assert self._datagrams is not None  # called only for multicast
         try:
             frames = self._datagrams.read()
         except OSError as error:
@@ -265,16 +267,18 @@ class LibraryBus:
         return self._without_echoes(frames) if self._echoes else frames
 
     def _without_echoes(self, frames: list[Frame]) -> list[Frame]:
-        echoes, now, kept = self._echoes, time.monotonic(), []
+        echoes, now, from_others = self._echoes, time.monotonic(), []
         for frame in frames:
             awaited = echoes.get(frame[:2])
             if not awaited or awaited.pop(0) < now:
-                kept.append(frame)
-        return kept
+                from_others.append(frame)
+        return from_others
 
 
 def _in_words(error: BaseException) -> str:
-    """What the system said, where libraries have wrapped it: `/dev/ttyACM0: Permission denied`."""
+    """Return a message for an error, preferring the underlying OS error: `/dev/ttyACM0:
+    Permission denied`.
+    """
     first = error
     while (inner := first.__cause__ or first.__context__) is not None:
         first = inner

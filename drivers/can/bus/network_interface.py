@@ -1,4 +1,7 @@
-"""The state of a CAN interface of Linux, by netlink: linux/can/netlink.h, linux/if_link.h, rtnetlink(7)."""
+"""Reads the state of a Linux CAN interface through netlink.
+
+See linux/can/netlink.h, linux/if_link.h, rtnetlink(7).
+"""
 
 from __future__ import annotations
 
@@ -30,28 +33,28 @@ FD_MTU: Final = 72
 
 
 class InterfaceState(msgspec.Struct, frozen=True, kw_only=True):
-    """What Linux says of an interface."""
+    """The state of a network interface as Linux reports it."""
 
     name: str
     is_up: bool
     kind: str = ""  # can, vcan, slcan …
     mtu: int = 0  # 72 for CAN FD
-    bitrate: int = 0  # 0: unknown, as of virtual ones
+    bitrate: int = 0  # 0 if unknown, as for virtual interfaces
     data_bitrate: int = 0
-    state: str = ""  # of the controller: one of STATES
+    state: str = ""  # controller state, one of STATES
     is_listen_only: bool = False
     is_one_shot: bool = False  # the controller does not retransmit
-    restart_ms: int = 0  # 0: it stays off the bus after too many errors
-    transmit_errors: int = 0  # counters of the controller, up to 255
+    restart_ms: int = 0  # 0 if it does not restart automatically after bus-off
+    transmit_errors: int = 0  # the controller's error counters, up to 255
     receive_errors: int = 0
     times_bus_off: int = 0
-    frames: int = 0  # both ways
+    frames: int = 0  # received and sent
     bytes: int = 0
     transmit_drops: int = 0
 
 
 class TransmitState(msgspec.Struct, frozen=True, kw_only=True):
-    """What shows whether an interface may still hold a frame."""
+    """The counters that show whether an interface may still hold a frame."""
 
     queued: int  # frames in the queueing discipline, before the controller
     handled: int  # frames received, sent or dropped so far
@@ -59,7 +62,7 @@ class TransmitState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read_transmit_state(name: str) -> TransmitState:
-    """Query the kernel. Raises `LinkError` and OSError."""
+    """Query the kernel for an interface's transmit state. Raises `LinkError` and OSError."""
     state = read_interface(name)
     return TransmitState(
         queued=_queue_length(socket.if_nametoindex(name)),
@@ -78,7 +81,7 @@ def _queue_length(index: int) -> int:
             data = kernel.recv(1 << 16)
             while data:
                 length, kind, _, _, _ = _HEADER.unpack_from(data)
-                if kind != _NEW_QDISC:  # the end of the list
+                if kind != _NEW_QDISC:  # end of the list
                     return 0
                 _, its_index, _, parent, _ = _QDISC.unpack_from(data, _HEADER.size)
                 if (its_index, parent) == (index, _ROOT):
@@ -88,11 +91,11 @@ def _queue_length(index: int) -> int:
 
 
 def read_interface(name: str) -> InterfaceState:
-    """Ask the kernel, which answers at once. Raises `LinkError`."""
+    """Query the kernel for an interface's state, which returns immediately. Raises `LinkError`."""
     try:
         index = socket.if_nametoindex(name)
     except OSError:
-        raise LinkError(f"this machine has no interface {name}: `ip link` lists them") from None
+        raise LinkError(f"no such interface {name}: `ip link` lists the available ones") from None
     request = _LINK.pack(0, 0, index, 0, 0)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:
         kernel.settimeout(0.1)
@@ -100,13 +103,13 @@ def read_interface(name: str) -> InterfaceState:
         return parse_interface(name, kernel.recv(1 << 16))
 
 
-def parse_interface(name: str, answer: bytes) -> InterfaceState:
-    """The kernel's answer. Raises `LinkError`."""
-    _, kind, _, _, _ = _HEADER.unpack_from(answer)
+def parse_interface(name: str, response: bytes) -> InterfaceState:
+    """Parse the kernel's netlink response. Raises `LinkError`."""
+    _, kind, _, _, _ = _HEADER.unpack_from(response)
     if kind != _NEW_LINK:
-        raise LinkError(f"Linux tells nothing of {name}")
-    _, _, _, flags, _ = _LINK.unpack_from(answer, _HEADER.size)
-    attributes = dict(_attributes(answer[_HEADER.size + _LINK.size :]))
+        raise LinkError(f"Linux returned no information about {name}")
+    _, _, _, flags, _ = _LINK.unpack_from(response, _HEADER.size)
+    attributes = dict(_attributes(response[_HEADER.size + _LINK.size :]))
     info = dict(_attributes(attributes.get(_LINK_INFO, b"")))
     can = dict(_attributes(info.get(_DATA, b"")))
     received, sent, bytes_received, bytes_sent, *_, drops = _numbers("8Q", attributes.get(_STATS64, b""))
@@ -134,7 +137,7 @@ def parse_interface(name: str, answer: bytes) -> InterfaceState:
 
 
 def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Type and content of each; they begin at multiples of four bytes."""
+    """Yield the type and content of each netlink attribute. Attributes are aligned to four bytes."""
     at = 0
     while at + _ATTRIBUTE.size <= len(data):
         length, kind = _ATTRIBUTE.unpack_from(data, at)
@@ -145,6 +148,6 @@ def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def _numbers(form: str, data: bytes) -> tuple[int, ...]:
-    """Zeros where the kernel does not say it: older ones know less."""
+    """Unpack numbers, using zeros for missing data, because older kernels report less."""
     layout = struct.Struct(f"={form}")
     return layout.unpack_from(data.ljust(layout.size, b"\0"))

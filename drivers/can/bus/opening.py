@@ -1,4 +1,4 @@
-"""Opens the bus of a link, by what the link says of its adapter."""
+"""Opens a link's bus with the implementation for its configured adapter."""
 
 from __future__ import annotations
 
@@ -23,20 +23,21 @@ RATE_TOLERANCE: Final = 0.01
 async def open_bus(
     model: CanLink, filters: Sequence[tuple[int, int]] | None, *, gather_s: float = GATHER_S
 ) -> AsyncIterator[Bus]:
-    """Raises `LinkError`. `filters`: (identifier, mask) of the frames that are wanted; None for all.
+    """Open a link's bus and yield it. Raises `LinkError`.
 
-    `gather_s`: how long frames of a busy bus wait for others.
+    `filters` lists the (identifier, mask) of the frames to receive, or is None for all. `gather_s` is how
+    long frames are batched on a busy bus.
     """
     if model.interface == SOCKETCAN:
         state = network_interface.read_interface(model.channel)
-        fault = interface_fault(model, state)
-        if fault:
-            raise LinkError(fault)
+        problem = interface_fault(model, state)
+        if problem:
+            raise LinkError(problem)
         try:
             opened = socketcan.make_socket(model.channel, is_fd=model.fd, filters=filters)
         except OSError as error:
             hint = ": modprobe can_raw" if error.errno == errno.EAFNOSUPPORT else ""
-            raise LinkError(f"{model.channel} cannot be opened: {error.strerror or error}{hint}") from error
+            raise LinkError(f"cannot open {model.channel}: {error.strerror or error}{hint}") from error
         async with socketcan.open_socket_bus(
             opened,
             partial(_state_now, model.channel),
@@ -67,7 +68,7 @@ async def open_bus(
 def _state_now(name: str) -> InterfaceState | None:
     try:
         return network_interface.read_interface(name)
-    except (LinkError, OSError):  # it is gone: whoever reads frames finds out, too
+    except (LinkError, OSError):  # the interface is gone, which the frame reader detects too
         return None
 
 
@@ -83,28 +84,34 @@ def _differs(actual: int, configured: int | None) -> bool:
     return bool(actual) and configured is not None and abs(actual - configured) >= actual * RATE_TOLERANCE
 
 
-def interface_fault(model: CanLink, found: InterfaceState) -> str:
-    """Why the interface is not as the link wants it, with the command that mends it; empty if it is."""
-    name = found.name
-    if not found.is_up:
-        return f"{name} is down: {command_up(model, found)}"
-    if found.state == BUS_OFF:
-        restart = f"ip link set {name} down; ip link set {name} up"  # not all drivers have `type can restart`
+def interface_fault(model: CanLink, state: InterfaceState) -> str:
+    """Return how the interface differs from the link's settings, with the command that fixes it, or an empty
+    string.
+    """
+    name = state.name
+    if not state.is_up:
+        return f"{name} is down: {command_up(model, state)}"
+    if state.state == BUS_OFF:
+        # not all drivers support `type can restart`
+        restart = f"ip link set {name} down; ip link set {name} up"
         return f"{name} is bus-off after too many errors on the bus: {restart}"
-    if _differs(found.bitrate, model.bitrate):
-        return f"{name} runs at {found.bitrate} bit/s, expected {model.bitrate}: {command_up(model, found)}"
-    if _differs(found.data_bitrate, model.data_bitrate):
-        rates = f"{found.data_bitrate} bit/s for data, expected {model.data_bitrate}"
-        return f"{name} runs at {rates}: {command_up(model, found)}"
-    if model.fd and 0 < found.mtu < network_interface.FD_MTU:
-        return f"{name} takes no frames of CAN FD: {command_up(model, found)}"
+    if _differs(state.bitrate, model.bitrate):
+        return f"{name} runs at {state.bitrate} bit/s, expected {model.bitrate}: {command_up(model, state)}"
+    if _differs(state.data_bitrate, model.data_bitrate):
+        rates = f"{state.data_bitrate} bit/s for data, expected {model.data_bitrate}"
+        return f"{name} runs at {rates}: {command_up(model, state)}"
+    if model.fd and 0 < state.mtu < network_interface.FD_MTU:
+        return f"{name} does not support CAN FD frames: {command_up(model, state)}"
     return ""
 
 
-def command_up(model: CanLink, found: InterfaceState) -> str:
-    """Sets the interface as the link wants it. The unit of the package does it at each start."""
-    name = found.name
-    if found.kind == "vcan":
+def command_up(model: CanLink, state: InterfaceState) -> str:
+    """Return the `ip` command that configures the interface for the link.
+
+    The package's unit runs it at each start.
+    """
+    name = state.name
+    if state.kind == "vcan":
         return f"ip link set {name} up" + (f" mtu {network_interface.FD_MTU}" if model.fd else "")
     rates = f"bitrate {model.bitrate or 'BITRATE'}"
     if model.fd:

@@ -1,4 +1,4 @@
-"""A network interface of Linux, by a raw socket in the event loop: Documentation/networking/can.rst."""
+"""Reads and writes a Linux CAN interface through a raw socket. See Documentation/networking/can.rst."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ from drivers.can.wire.frame import (
 from gateway.core.bounded import Level
 from gateway.core.errors import LinkError
 
-BLOCKS_MAX: Final = 64  # of frames, read in one turn of the event loop
-FILTERS_MAX: Final = 512  # of one socket
+BLOCKS_MAX: Final = 64  # blocks of frames read in one event loop iteration
+FILTERS_MAX: Final = 512  # per socket
 _SOL_CAN_RAW, _FILTER, _ERROR_FILTER, _OWN_FRAMES, _FD_FRAMES = 101, 1, 2, 4, 5
 _IS_ECHO: Final = int(socket.MSG_CONFIRM)
 _WHOLE_IDENTIFIER: Final = EXTENDED | REMOTE | EXTENDED_MASK
@@ -42,36 +42,37 @@ _FD_FRAME: Final = struct.Struct("=IBB2x64s")
 _NO_DATA: Final = ERROR | REMOTE
 _FD_FLAGS: Final = ((0x01, BIT_RATE_SWITCH), (0x02, ERROR_STATE))
 _IS_FULL: Final = frozenset({errno.EAGAIN, errno.ENOBUFS})
-_Row: TypeAlias = tuple[tuple[Any, ...], tuple[int, int], tuple[int]]  # fields of a frame, its time, its size
+# a frame's fields, its timestamp and its size
+_Row: TypeAlias = tuple[tuple[Any, ...], tuple[int, int], tuple[int]]
 
 
 def make_socket(interface: str, *, is_fd: bool, filters: Sequence[tuple[int, int]] | None) -> socket.socket:
-    """A raw socket for the frames that are wanted. Raises OSError."""
-    made = socket.socket(socket.AF_CAN, socket.SOCK_RAW, socket.CAN_RAW)
+    """Create and bind a raw CAN socket with the given receive filters. Raises OSError."""
+    raw_socket = socket.socket(socket.AF_CAN, socket.SOCK_RAW, socket.CAN_RAW)
     try:
         if filters is not None:
-            _set_filters(made, filters)
-        made.setsockopt(_SOL_CAN_RAW, _OWN_FRAMES, 1)
-        made.setsockopt(_SOL_CAN_RAW, _ERROR_FILTER, WANTED)
-        made.setsockopt(_SOL_CAN_RAW, _FD_FRAMES, int(is_fd))
-        made.bind((interface,))
+            _set_filters(raw_socket, filters)
+        raw_socket.setsockopt(_SOL_CAN_RAW, _OWN_FRAMES, 1)
+        raw_socket.setsockopt(_SOL_CAN_RAW, _ERROR_FILTER, WANTED)
+        raw_socket.setsockopt(_SOL_CAN_RAW, _FD_FRAMES, int(is_fd))
+        raw_socket.bind((interface,))
     except BaseException:
-        made.close()
+        raw_socket.close()
         raise
-    return made
+    return raw_socket
 
 
 def _set_filters(opened: socket.socket, filters: Iterable[tuple[int, int]]) -> None:
-    """Receive only these (identifier, mask), or all frames if there are too many."""
-    wanted = [*dict.fromkeys(filters)]
-    wanted = wanted if len(wanted) <= FILTERS_MAX else [(0, 0)]
-    opened.setsockopt(_SOL_CAN_RAW, _FILTER, b"".join(struct.pack("=II", *entry) for entry in wanted))
+    """Set the (identifier, mask) receive filters, or receive all frames if there are too many filters."""
+    distinct = [*dict.fromkeys(filters)]
+    distinct = distinct if len(distinct) <= FILTERS_MAX else [(0, 0)]
+    opened.setsockopt(_SOL_CAN_RAW, _FILTER, b"".join(struct.pack("=II", *entry) for entry in distinct))
 
 
 @asynccontextmanager
 async def open_socket_bus(
     opened: socket.socket,
-    look: Callable[[], InterfaceState | None],
+    read_state: Callable[[], InterfaceState | None],
     *,
     is_fd: bool = False,
     is_silent: bool = False,
@@ -79,15 +80,15 @@ async def open_socket_bus(
     filters: Sequence[tuple[int, int]] | None = None,
     inspect: Callable[[], TransmitState | None] = lambda: None,
 ) -> AsyncIterator[SocketBus]:
-    """Use and finally close a socket that `make_socket` made with `filters`.
+    """Yield a bus for a socket that `make_socket` created with `filters`, and close the socket afterwards.
 
-    `look` and `inspect` return the state of its interface, or None if that is gone.
+    `read_state` and `inspect` return the state of its interface, or None if the interface is gone.
     """
     with opened:
         opened.setblocking(False)
         bus = SocketBus(
             opened,
-            look,
+            read_state,
             is_fd=is_fd,
             is_silent=is_silent,
             gather_s=gather_s,
@@ -101,12 +102,12 @@ async def open_socket_bus(
 
 
 class SocketBus:
-    """See `Bus`."""
+    """The `Bus` implementation for a SocketCAN interface."""
 
     def __init__(
         self,
         opened: socket.socket,
-        look: Callable[[], InterfaceState | None],
+        read_state: Callable[[], InterfaceState | None],
         *,
         is_fd: bool,
         is_silent: bool,
@@ -114,10 +115,13 @@ class SocketBus:
         filters: Sequence[tuple[int, int]] | None,
         inspect: Callable[[], TransmitState | None],
     ) -> None:
-        """`is_silent`: the controller only listens. Linux takes frames all the same, and drops them."""
+        """Create the bus.
+
+        `is_silent` means that the controller is listen-only; Linux would silently drop sent frames.
+        """
         self._is_silent: Final = is_silent
         self._socket: Final = opened
-        self._look: Final = look
+        self._look: Final = read_state
         self._loop: Final = asyncio.get_running_loop()
         self._blocks: Final = socket_blocks(opened, self._read, gather_s=gather_s)
         self._layout: Final = _FD_FRAME if is_fd else _FRAME
@@ -126,7 +130,7 @@ class SocketBus:
         self._has_sent = False
         self._filters: dict[tuple[int, int], None] | None = None
         self.confirmations: EchoConfirmations | None = None
-        if opened.family == socket.AF_CAN:  # no other kind of socket echoes
+        if opened.family == socket.AF_CAN:  # only CAN sockets echo sent frames
             self._filters = None if filters is None else dict.fromkeys(filters)
             self.confirmations = EchoConfirmations(
                 inspect=inspect,
@@ -134,14 +138,14 @@ class SocketBus:
                 hurry=lambda is_urgent: self._blocks.hurry(is_urgent=is_urgent),
             )
 
-    async def receive(self, take: TakeFrames) -> None:
-        """As `Bus.receive`."""
-        await self._blocks.run(take)
+    async def receive(self, on_frames: TakeFrames) -> None:
+        """Deliver received frames until cancelled."""
+        await self._blocks.run(on_frames)
 
     def send(self, frame: Frame) -> bool:
-        """As `Bus.send`."""
+        """Write a frame to the socket, or return False if the kernel's queue is full."""
         if self._is_silent:
-            raise LinkError("the interface only listens: ip link set … type can listen-only off")
+            raise LinkError("the interface is listen-only: ip link set … type can listen-only off")
         identifier, packed = frame[0] & _WHOLE_IDENTIFIER, pack_frame(frame)
         try:
             self._admit_echo(identifier)
@@ -149,18 +153,18 @@ class SocketBus:
         except OSError as error:
             if error.errno in _IS_FULL:
                 return False
-            raise LinkError(f"the frame cannot be sent: {os.strerror(error.errno or 0)}") from error
+            raise LinkError(f"cannot send the frame: {os.strerror(error.errno or 0)}") from error
         if self.confirmations is not None:
             self._has_sent = True
             self.confirmations.sent(identifier, packed[8 : 8 + packed[4]])
         return True
 
     def levels(self) -> tuple[Level, ...]:
-        """As `Bus.levels`: the queue is the kernel's."""
+        """Return no queues, because the only queue is the kernel's."""
         return ()
 
     def report(self) -> BusReport:
-        """As `Bus.report`."""
+        """Return the controller's state, error counters and traffic."""
         state = self._look()
         dropped = self._receiver.dropped
         counters = {"frames dropped by Linux": dropped, **self._events}
@@ -171,9 +175,14 @@ class SocketBus:
             errors = f"{state.transmit_errors} transmit and {state.receive_errors} receive errors"
             warning = f"the controller is {state.state}: {errors}"
         elif dropped:
-            warning = f"Linux dropped {dropped} frames: its buffer for them is too small, or we are too slow"
+            warning = (
+                f"Linux dropped {dropped} frames: its receive buffer is too small, or the gateway is too slow"
+            )
         if self.confirmations is not None and self.confirmations.is_stuck():
-            stuck = "a frame is not transmitted, and further ones are held back: is another node switched on?"
+            stuck = (
+                "a frame has not been transmitted, and further frames are held back: is another node "
+                "switched on?"
+            )
             warning = f"{warning}; {stuck}" if warning else stuck
         counters |= {
             "transmit errors": state.transmit_errors,
@@ -185,13 +194,13 @@ class SocketBus:
         )
 
     def close(self) -> None:
-        """Before its socket is closed."""
+        """Stop reading. Call this before the socket is closed."""
         self._loop.remove_reader(self._socket)
         if self.confirmations is not None:
             self.confirmations.close()
 
     def _admit_echo(self, identifier: int) -> None:
-        """Add a filter for the identifier: filters also apply to echoes."""
+        """Add a filter for the identifier, because filters also apply to echoes."""
         filters, entry = self._filters, (identifier, _WHOLE_IDENTIFIER)
         if filters is not None and entry not in filters and len(filters) <= FILTERS_MAX:
             _set_filters(self._socket, [*filters, entry])
@@ -212,18 +221,20 @@ class SocketBus:
 
     def _take_block(self, count: int, frames: list[Frame]) -> None:
         receiver, layout = self._receiver, self._layout
-        found = layout.iter_unpack(receiver.data[: count * layout.size])
-        rows: Iterable[_Row] = zip(found, receiver.times(count), receiver.lengths(count), strict=True)
+        unpacked = layout.iter_unpack(receiver.data[: count * layout.size])
+        rows: Iterable[_Row] = zip(unpacked, receiver.times(count), receiver.lengths(count), strict=True)
         if self._has_sent and max(kinds := receiver.flags(count)) >= _IS_ECHO:
             rows = self._without_echoes(rows, kinds)
         for (identifier, length, flags, data), (seconds, fraction_ns), (size,) in rows:
             if identifier & _NO_DATA:
-                length = 0  # of a remote frame: how much it asks for
+                length = 0  # in a remote frame, this is the requested length
                 if identifier & ERROR:
                     self._take_error(identifier, data)
                     continue
             if size == _FD_FRAME.size:
-                identifier |= FD | sum(ours for theirs, ours in _FD_FLAGS if flags & theirs)
+                identifier |= FD | sum(
+                    frame_flag for linux_flag, frame_flag in _FD_FLAGS if flags & linux_flag
+                )
             frames.append((identifier, data[:length], seconds * 1_000_000_000 + fraction_ns))
 
     def _without_echoes(self, rows: Iterable[_Row], flags: Sequence[int]) -> Iterator[_Row]:
@@ -242,12 +253,12 @@ class SocketBus:
 
 
 def pack_frame(frame: Frame) -> bytes:
-    """As Linux takes it. Data of CAN FD are filled up to a length that there is."""
+    """Pack a frame in the Linux format. CAN FD data is padded to the next valid length."""
     identifier, data, _ = frame
     if not identifier & FD:
         return _FRAME.pack(identifier, len(data), 0, data)
-    length = next(one for one in FD_LENGTHS if one >= len(data))
-    flags = sum(theirs for theirs, ours in _FD_FLAGS if identifier & ours)
+    length = next(valid_length for valid_length in FD_LENGTHS if valid_length >= len(data))
+    flags = sum(linux_flag for linux_flag, frame_flag in _FD_FLAGS if identifier & frame_flag)
     return _FD_FRAME.pack(identifier & (ERROR | 0xC000_0000 | EXTENDED_MASK), length, flags, data)
 
 
@@ -255,5 +266,5 @@ def _in_words(error: OSError) -> str:
     if error.errno == errno.ENETDOWN:
         return "the interface went down"
     if error.errno in {errno.ENODEV, errno.ENXIO}:
-        return "the interface is gone: was its adapter pulled out?"
+        return "the interface has disappeared: was its adapter unplugged?"
     return os.strerror(error.errno or 0)

@@ -1,4 +1,4 @@
 """CANopen on a CAN bus: nodes, PDOs, SDO polling, emergencies and EDS files.
 
-Start with `protocol`; `node` is the state of one node.
+Start reading at `protocol`. `node` holds the state of one node.
 """

@@ -1,7 +1,8 @@
-"""What tags of a CANopen node show: an object by its index or its name, the node's state, its emergencies.
+"""CANopen tag addresses: an object by index or name, the node's state, or its emergency messages.
 
-`0x6041/0:uint16` is an object with its data type, `0x6041/0` one whose type the node's EDS tells, and
-`eds:Statusword` one by its name there. `nmt` is the state of the node, `emcy` its last emergency message.
+`0x6041/0:uint16` is an object with its data type, `0x6041/0` takes the type from the node's EDS, and
+`eds:Statusword` is an object by its EDS name. `nmt` is the node's state, and `emcy` its last emergency
+message.
 """
 
 from __future__ import annotations
@@ -39,14 +40,14 @@ _TYPES: Final = {
 
 
 class ObjectAddress(msgspec.Struct, frozen=True):
-    """An object of the node's dictionary. Without `type` its EDS has to tell the data type."""
+    """An object in the node's dictionary. Without `type`, the data type comes from the EDS."""
 
     index: int
     subindex: int
-    type: str = ""  # a name of DATA_TYPES
+    type: str = ""  # a key of DATA_TYPES
 
     def value_type(self) -> ValueType | None:
-        """None where only the EDS tells: the tag's own `type` counts then."""
+        """Return the value type, or None if only the EDS specifies it. The tag's own `type` then applies."""
         return _TYPES[DATA_TYPES[self.type].kind] if self.type else None
 
     def __str__(self) -> str:
@@ -59,7 +60,7 @@ class NamedObject(msgspec.Struct, frozen=True):
     name: str
 
     def value_type(self) -> ValueType | None:
-        """As `ObjectAddress.value_type`."""
+        """Return None, because only the EDS specifies the type."""
         return None
 
     def __str__(self) -> str:
@@ -67,10 +68,10 @@ class NamedObject(msgspec.Struct, frozen=True):
 
 
 class NodeState(msgspec.Struct, frozen=True):
-    """The state of the node, as text: `operational`. Writing it sends the command of NMT."""
+    """The NMT state of the node as text, such as `operational`. Writing it sends an NMT command."""
 
     def value_type(self) -> ValueType:
-        """Text."""
+        """Return the string type."""
         return ValueType.STRING
 
     def __str__(self) -> str:
@@ -83,7 +84,7 @@ class Emergency(msgspec.Struct, frozen=True):
     part: EmergencyPart
 
     def value_type(self) -> ValueType:
-        """By the part."""
+        """Return the value type of the selected part."""
         kinds = {"text": ValueType.STRING, "data": ValueType.BYTES}
         return kinds.get(self.part, ValueType.INT)
 
@@ -95,7 +96,10 @@ CanopenAddress: TypeAlias = ObjectAddress | NamedObject | NodeState | Emergency
 
 
 def parse(text: str) -> CanopenAddress | None:
-    """None if it is the address of another protocol. Raises a fault if it is a wrong one of this."""
+    """Parse a CANopen address.
+
+    Return None if it is for another protocol; raise a validation error if invalid.
+    """
     if text == "nmt":
         return NodeState()
     if text in _EMERGENCY:
@@ -107,14 +111,14 @@ def parse(text: str) -> CanopenAddress | None:
         if not name:
             raise fault(shown(text), "the name of an object in the EDS, such as eds:Statusword")
         return NamedObject(name)
-    found = _OBJECT.fullmatch(text)
-    if found is None:
+    match = _OBJECT.fullmatch(text)
+    if match is None:
         return None
-    index, subindex, data_type = int(found["index"], 16), found["sub"].strip(), (found["type"] or "").strip()
+    index, subindex, data_type = int(match["index"], 16), match["sub"].strip(), (match["type"] or "").strip()
     if not 0 < index <= 0xFFFF:
-        raise fault(f"the index 0x{found['index']} in {shown(text)}", "an index from 0x0001 to 0xFFFF")
+        raise fault(f"the index 0x{match['index']} in {shown(text)}", "an index from 0x0001 to 0xFFFF")
     if not _SUBINDEX.fullmatch(subindex) or int(subindex, 0 if subindex[:2] in {"0x", "0X"} else 10) > 255:
         raise fault(f"the subindex {shown(subindex)} in {shown(text)}", "a subindex from 0 to 255")
-    if found["type"] is not None and data_type not in DATA_TYPES:
+    if match["type"] is not None and data_type not in DATA_TYPES:
         raise fault(f"the data type {shown(data_type)} in {shown(text)}", choice(data_type, DATA_TYPES))
     return ObjectAddress(index, int(subindex, 16 if subindex[:2] in {"0x", "0X"} else 10), data_type)

@@ -1,6 +1,6 @@
-"""Electronic data sheets of CANopen nodes: which objects a node has, by index and by name. CiA 306-1.
+"""Parses the electronic data sheets (EDS) that list a CANopen node's objects by index and name. CiA 306-1.
 
-A DCF is an EDS with the values of one node in it, which count more than the defaults.
+A DCF is an EDS with the values of one particular node, which override the defaults.
 """
 
 from __future__ import annotations
@@ -24,24 +24,24 @@ _COUNT: Final = BY_CODE[5]
 
 
 class EdsError(ValueError):
-    """What a file lacks, for people: `motor.eds:12: found …, expected …`."""
+    """An error in an EDS file, with a message such as `motor.eds:12: found …, expected …`."""
 
-    def __init__(self, place: str, found: str, expected: str) -> None:
-        super().__init__(f"{place}: found {found}, expected {expected}")
-        self.found: Final = f"{place}: {found}"
+    def __init__(self, position: str, actual: str, expected: str) -> None:
+        super().__init__(f"{position}: found {actual}, expected {expected}")
+        self.found: Final = f"{position}: {actual}"
         self.expected: Final = expected
 
 
 class EdsObject(msgspec.Struct, frozen=True, kw_only=True):
-    """One value of a node, as the file describes it."""
+    """One object of a node, as described in its data sheet."""
 
     index: int
     subindex: int
     name: str
-    group: str = ""  # the name of the array or record that it is in
-    data_type: DataType | None  # None: one of the node's own, or wrong
+    group: str = ""  # the name of the array or record that contains it
+    data_type: DataType | None  # None for a manufacturer-specific or invalid type
     type_text: str
-    access: str = ""  # ro, wo, rw, rwr, rww or const; empty if the file does not say
+    access: str = ""  # ro, wo, rw, rwr, rww or const; empty if not specified
     value: str = ""  # ParameterValue of a DCF, otherwise DefaultValue
     low: str = ""
     high: str = ""
@@ -51,87 +51,98 @@ class EdsObject(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def full_name(self) -> str:
-        """`Identity object.Vendor-ID`."""
+        """The name including its record's name, such as `Identity object.Vendor-ID`."""
         return f"{self.group}.{self.name}" if self.group else self.name
 
     @property
     def is_readable(self) -> bool:
-        """Whether the node shows it."""
+        """Whether the object can be read."""
         return self.access != "wo"
 
     @property
     def is_writable(self) -> bool:
-        """Whether the node takes it."""
+        """Whether the object can be written."""
         return self.access not in {"ro", "const"}
 
     @property
     def limits(self) -> tuple[int, int] | None:
-        """Lowest and highest value of a whole number; None if the file has none that make sense.
+        """The lowest and highest value of an integer object, or None if the file has no plausible limits.
 
-        Negative numbers are often written as the bits that they have.
+        Negative limits are often written in two's complement.
         """
         if self.data_type is None or self.data_type.kind not in {"int", "uint"}:
             return None
         lowest, highest = self.data_type.limits
-        given = number_of(self.low), number_of(self.high)
-        low, high = (one - (1 << self.data_type.bits) if one and one > highest else one for one in given)
+        declared = number_of(self.low), number_of(self.high)
+        low, high = (
+            limit - (1 << self.data_type.bits) if limit and limit > highest else limit for limit in declared
+        )
         low, high = (lowest if low is None else low), (highest if high is None else high)
-        return (low, high) if lowest <= low < high <= highest and given != (None, None) else None
+        return (low, high) if lowest <= low < high <= highest and declared != (None, None) else None
 
     def __str__(self) -> str:
         return f"0x{self.index:04X}/{self.subindex}"
 
 
 class DataSheet:
-    """The objects of a file."""
+    """The objects of an EDS or DCF file."""
 
     def __init__(self, file: str, sections: dict[str, Section]) -> None:
-        """Raises `EdsError` if there are no objects in it."""
+        """Index the file's objects. Raises `EdsError` if there are none."""
         self.file: Final = file
         self._sections: Final = sections
-        self.objects: Final = {(one.index, one.subindex): one for one in _objects(sections)}
+        self.objects: Final = {(entry.index, entry.subindex): entry for entry in _objects(sections)}
         if not self.objects:
-            raise EdsError(file, "no object", "sections such as [1000] and [1018sub1], as an EDS or DCF has")
+            raise EdsError(file, "no object", "sections such as [1000] and [1018sub1], as in an EDS or DCF")
         self._by_full_name: dict[str, list[EdsObject]] = {}
         self._by_name: dict[str, list[EdsObject]] = {}
-        for one in self.objects.values():
-            self._by_full_name.setdefault(_folded(one.full_name), []).append(one)
-            self._by_name.setdefault(_folded(one.name), []).append(one)
+        for entry in self.objects.values():
+            self._by_full_name.setdefault(_folded(entry.full_name), []).append(entry)
+            self._by_name.setdefault(_folded(entry.name), []).append(entry)
 
     def text(self, section: str, key: str) -> str:
-        """An entry outside of the objects: `("DeviceInfo", "VendorName")`; empty without it."""
-        found = self._sections.get(section.lower())
-        return found.text(key.lower()) if found is not None else ""
+        """Return the text of any entry, such as `("DeviceInfo", "VendorName")`, or an empty string if it is
+        missing.
+        """
+        matched_section = self._sections.get(section.lower())
+        return matched_section.text(key.lower()) if matched_section is not None else ""
 
     @property
     def node(self) -> int | None:
-        """The node that a DCF is for."""
+        """The node id that a DCF is for, or None."""
         return number_of(self.text("DeviceComissioning", "NodeID"))
 
     def number(self, index: int, subindex: int, node: int) -> int | None:
-        """The value of an object as a number; None if the file has none."""
-        found = self.objects.get((index, subindex))
-        return None if found is None else number_of(found.value, node)
+        """Return an object's value as a number, or None if the file has none."""
+        entry = self.objects.get((index, subindex))
+        return None if entry is None else number_of(entry.value, node)
 
     def named(self, name: str) -> EdsObject:
-        """The object with this name, alone or behind that of its record. Raises `EdsError`."""
-        found = self._by_full_name.get(_folded(name)) or self._by_name.get(_folded(name), [])
-        if len(found) == 1:
-            return found[0]
-        if not found:
-            hint = did_you_mean(name, [one.full_name for one in self.objects.values()])
-            raise EdsError(self.file, f"no object named '{clip(name)}'", f"a ParameterName of it{hint}")
-        several = " or ".join(f"{one} ({one.full_name})" for one in found[:3])
-        raise EdsError(f"{self.file}:{found[0].line}", f"{len(found)} objects named '{clip(name)}'", several)
+        """Return the object with this name, which may be prefixed with its record's name.
+
+        Raises `EdsError`.
+        """
+        matches = self._by_full_name.get(_folded(name)) or self._by_name.get(_folded(name), [])
+        if len(matches) == 1:
+            return matches[0]
+        if not matches:
+            hint = did_you_mean(name, [entry.full_name for entry in self.objects.values()])
+            raise EdsError(
+                self.file, f"no object named '{clip(name)}'", f"a ParameterName in this file{hint}"
+            )
+        several = " or ".join(f"{entry} ({entry.full_name})" for entry in matches[:3])
+        raise EdsError(
+            f"{self.file}:{matches[0].line}", f"{len(matches)} objects named '{clip(name)}'", several
+        )
 
 
 def read_data_sheet(data: bytes, file: str) -> DataSheet:
-    """`file` for messages. Raises `EdsError`."""
+    """Parse an EDS or DCF. `file` is the name used in error messages. Raises `EdsError`."""
     return DataSheet(file, read_sections(decode_text(data)))
 
 
 def load_data_sheet(path: Path) -> DataSheet:
-    """Raises `EdsError`, also if the file cannot be read."""
+    """Read and parse an EDS or DCF file. Raises `EdsError`, including when the file cannot be read."""
     try:
         data = read_whole(path, BYTES_MAX)
     except OSError as error:
@@ -144,9 +155,9 @@ def _folded(name: str) -> str:
 
 
 def _objects(sections: dict[str, Section]) -> Iterator[EdsObject]:
-    found = [(section, _OBJECT.fullmatch(section.name)) for section in sections.values()]
-    with_parts = {match[1].lower() for _, match in found if match is not None and match[2] is not None}
-    for section, match in found:
+    matches = [(section, _OBJECT.fullmatch(section.name)) for section in sections.values()]
+    with_parts = {match[1].lower() for _, match in matches if match is not None and match[2] is not None}
+    for section, match in matches:
         if match is None:
             continue
         index = int(match[1], 16)
@@ -180,7 +191,9 @@ def _object(section: Section, index: int, subindex: int, *, group: str = "") -> 
 
 
 def _compact(section: Section, index: int, count: int, sections: dict[str, Section]) -> Iterator[EdsObject]:
-    """An array whose elements are not written one by one: CiA 306-1 §4.6.4.3."""
+    """Yield the elements of an array in compact storage, where they are not listed singly: CiA 306-1
+    §4.6.4.3.
+    """
     nothing = Section("", section.line, {})
     names = sections.get(f"{index:04x}name", nothing)
     values = sections.get(f"{index:04x}value", nothing)
@@ -197,9 +210,9 @@ def _compact(section: Section, index: int, count: int, sections: dict[str, Secti
         line=section.line,
     )
     for subindex in range(1, count + 1):
-        one = _object(section, index, subindex, group=group)
+        entry = _object(section, index, subindex, group=group)
         yield msgspec.structs.replace(
-            one,
+            entry,
             name=names.text(str(subindex)) or f"{group}{subindex}",
-            value=values.text(str(subindex)) or one.value,
+            value=values.text(str(subindex)) or entry.value,
         )

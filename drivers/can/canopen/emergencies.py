@@ -1,4 +1,4 @@
-"""The emergency messages of one node: as events of its tags, and as the set of faults for the alarms."""
+"""Turns a node's emergency messages into tag events, and into a set of active faults for the alarms."""
 
 from __future__ import annotations
 
@@ -18,11 +18,14 @@ from gateway.core import quality as q
 from gateway.core.alarms import Fault
 from gateway.core.point import Value
 
-FAULTS_MAX: Final = 64  # of one node; the oldest is forgotten
+FAULTS_MAX: Final = 64  # per node; the oldest is evicted
 
 
 class Emergencies:
-    """A node says when a fault comes. That one has gone it says with the code 0, and its error register."""
+    """The active faults of one node.
+
+    A node reports each new fault. It reports that faults have cleared with code 0 and its error register.
+    """
 
     def __init__(
         self,
@@ -34,10 +37,10 @@ class Emergencies:
         self._parts: Final = tuple(part for _, part in tags)
         self._readings: Final = readings
         self._report: Final = report
-        self._faults: dict[int, Fault] = {}  # by code
+        self._faults: dict[int, Fault] = {}  # by error code
 
     def receive(self, frame: Frame) -> None:
-        """Take a message."""
+        """Handle an emergency frame."""
         message = emergency_of(frame[1])
         if message is None:
             return
@@ -46,7 +49,9 @@ class Emergencies:
         self._note(message)
 
     def found(self, message: EmergencyMessage, time_ns: int) -> None:
-        """What the node says of its faults when it is asked, so that older ones are known too."""
+        """Replace the active faults with one that was read from the node, so that earlier faults are known
+        too.
+        """
         if self._columns:
             self._readings.take(self._columns, self._values(message), q.GOOD, time_ns)
         self._faults.clear()
@@ -57,10 +62,12 @@ class Emergencies:
 
     def _note(self, message: EmergencyMessage) -> None:
         if message.is_reset:
-            kept = {
-                code: one for code, one in self._faults.items() if message.register >> register_bit(code) & 1
+            still_active = {
+                code: fault
+                for code, fault in self._faults.items()
+                if message.register >> register_bit(code) & 1
             }
-            self._faults = kept
+            self._faults = still_active
         else:
             self._faults.pop(message.code, None)
             if len(self._faults) >= FAULTS_MAX:

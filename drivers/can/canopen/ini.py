@@ -1,6 +1,7 @@
-"""EDS and DCF files as lines: sections with keys, each with its line. CiA 306-1 §4.
+"""Parses the INI syntax of EDS and DCF files into sections and keys, with line numbers. CiA 306-1 §4.
 
-Vendors' tools write them in every encoding, with any case, with stray lines and with comments behind values.
+Vendor tools write these files in any encoding and letter case, with stray lines and with comments after
+values.
 """
 
 from __future__ import annotations
@@ -14,32 +15,35 @@ _NUMBER: Final = re.compile(r"[-+]?(?:0x[0-9a-f]{1,16}|[0-9]{1,20})", re.IGNOREC
 
 
 class Entry(NamedTuple):
-    """The text behind `KEY=`, and its line."""
+    """The text after `KEY=`, and its line number."""
 
     text: str
     line: int
 
 
 class Section(NamedTuple):
-    """One section. Its keys are in lower case."""
+    """One section of the file. Its keys are in lower case."""
 
     name: str
     line: int
     entries: dict[str, Entry]
 
     def text(self, key: str) -> str:
-        """The text of a key, empty without it. `key` in lower case."""
-        found = self.entries.get(key)
-        return found.text if found is not None else ""
+        """Return the text of the lower-case `key`, or an empty string if it is missing."""
+        entry = self.entries.get(key)
+        return entry.text if entry is not None else ""
 
     def line_of(self, key: str) -> int:
-        """The line of a key; that of the section without it."""
-        found = self.entries.get(key)
-        return found.line if found is not None else self.line
+        """Return the line number of a key, or that of the section if the key is missing."""
+        entry = self.entries.get(key)
+        return entry.line if entry is not None else self.line
 
 
 def decode_text(data: bytes) -> str:
-    """By the mark at the beginning, else UTF-8, else Windows-1252: the standard allows ASCII alone."""
+    """Decode a file by its byte order mark, else as UTF-8, else as Windows-1252.
+
+    The standard allows only ASCII.
+    """
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         return data.decode("utf-16", "replace")
     try:
@@ -49,7 +53,10 @@ def decode_text(data: bytes) -> str:
 
 
 def read_sections(text: str) -> dict[str, Section]:
-    """By their names in lower case. Of two with one name the first counts, and the second fills it up."""
+    """Return the sections by lower-case name.
+
+    Duplicate sections are merged, and the first value of a key wins.
+    """
     sections: dict[str, Section] = {}
     section = Section("", 1, {})
     for number, line in enumerate(re.split(r"\r\n?|\n", text), 1):
@@ -65,9 +72,9 @@ def read_sections(text: str) -> dict[str, Section]:
 
 
 def number_of(text: str, node: int | None = None) -> int | None:
-    """`0x1F`, `31`, `031` (31), `$NODEID+0x180`, `0x180 + $nodeid ; COB-ID`; None if it is no number.
+    """Parse a number such as `0x1F`, `31`, `031` (31), `$NODEID+0x180` or `0x180 + $nodeid ; COB-ID`.
 
-    Without `node` a number that depends on it is None.
+    Return None if the text is not a number, or if it uses `$NODEID` and `node` is not given.
     """
     text = text.partition(";")[0].strip()
     total = 0

@@ -1,4 +1,4 @@
-"""What a node is asked once when it is there: whether it has faults, and who it is."""
+"""The objects that are read once when a node comes online: its fault state and its identity."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from drivers.can.wire.canopen.sdo_client import SdoResult
 ERROR_REGISTER: Final[ObjectKey] = (0x1001, 0)
 LAST_ERROR: Final[ObjectKey] = (0x1003, 1)
 VENDOR: Final[ObjectKey] = (0x1018, 1)
-GENERIC_ERROR: Final = 0x1000  # of a node that keeps no list of its errors
+GENERIC_ERROR: Final = 0x1000  # used for a node that keeps no error list
 
 _NAMES: Final[Mapping[ObjectKey, tuple[str, Callable[[bytes], str]]]] = {
     VENDOR: ("vendor", lambda data: f"0x{int.from_bytes(data, 'little'):08X}"),
@@ -26,34 +26,37 @@ _NAMES: Final[Mapping[ObjectKey, tuple[str, Callable[[bytes], str]]]] = {
 
 
 class Introduction:
-    """Read the object at `place` and give `answer` the result, until `place` is None."""
+    """Reads a node's fault state and identity.
+
+    Read the object at `place` and pass the result to `answer`, until `place` is None.
+    """
 
     def __init__(self) -> None:
         self.identity: Final[dict[str, str]] = {}
         self.vendor = 0
-        self.fault: EmergencyMessage | None = None  # the last one; with code 0 there is none
+        self.fault: EmergencyMessage | None = None  # the most recent fault; code 0 means no fault
         self._register = 0
         self._places: Final = [ERROR_REGISTER, *_NAMES]
 
     @property
     def place(self) -> ObjectKey | None:
-        """What to read next."""
+        """The next object to read, or None when finished."""
         return self._places[0] if self._places else None
 
     def answer(self, result: SdoResult) -> None:
-        """What the node said, or why it did not."""
-        place = self._places.pop(0)
+        """Process the result of reading the object at `place`, which may be an abort."""
+        key = self._places.pop(0)
         number = int.from_bytes(result.data, "little")
-        if place == ERROR_REGISTER:
+        if key == ERROR_REGISTER:
             if number:
                 self._register = number
                 self._places.insert(0, LAST_ERROR)
             elif not result.abort:
                 self.fault = EmergencyMessage(0, 0, b"")
-        elif place == LAST_ERROR:
+        elif key == LAST_ERROR:
             self.fault = EmergencyMessage(number & 0xFFFF or GENERIC_ERROR, self._register, b"")
         elif not result.abort and any(result.data):
-            name, text = _NAMES[place]
+            name, text = _NAMES[key]
             self.identity[name] = text(result.data)
-            if place == VENDOR:
+            if key == VENDOR:
                 self.vendor = number

@@ -1,4 +1,4 @@
-"""What users write of a CANopen node: keys that devices on a CAN bus have besides those of all devices."""
+"""The configuration keys that a CANopen node has in addition to those of all CAN devices."""
 
 from __future__ import annotations
 
@@ -22,49 +22,49 @@ _OF_NODES: Final = {
 
 
 class CanopenKeys(Model):
-    """The keys of a CANopen node. A device is one if it has `node`."""
+    """The configuration keys of a CANopen node. A device is a node if it has `node`."""
 
     node: int | None = Field(
-        None, ge=1, le=127, description="CANopen: number of the node. Makes the device a CANopen node."
+        None, ge=1, le=127, description="CANopen: the node id. Makes the device a CANopen node."
     )
     eds: Annotated[str, FileRef()] | None = Field(
         None,
-        description="CANopen: EDS or DCF file of the node. Tags can then name objects (`eds:Statusword`) and "
-        "need no data types.",
+        description="CANopen: the node's EDS or DCF file. Tags can then refer to objects by name "
+        "(`eds:Statusword`) and need no data types.",
     )
     heartbeat_ns: Annotated[int, Duration("10ms", "10m")] | None = Field(
         None,
         alias="heartbeat",
-        description="CANopen: without a heartbeat for this time the node counts as gone, and its points are "
-        "bad. Default: three times the interval at which its heartbeats come.",
+        description="CANopen: heartbeat timeout, after which the node is offline and its points are bad. "
+        "Default: three times its observed heartbeat interval.",
     )
     sdo_timeout_ns: Annotated[int, Duration("10ms", "1m")] = Field(
         "1s",
         validate_default=True,
         alias="sdo_timeout",
-        description="CANopen: longest wait for each answer of the node.",
+        description="CANopen: timeout for each SDO response from the node.",
     )
     pdo: Literal["device", "eds", "none"] = Field(
         "device",
-        description="CANopen: where the mapping of PDOs comes from. device: it is read from the node; eds: "
-        "from the file, and the node is not asked for what PDOs bring; none: all objects are polled by SDO.",
+        description="CANopen: the source of the PDO mapping. device: read it from the node; eds: take it "
+        "from the file, and do not poll objects that PDOs carry; none: poll all objects by SDO.",
     )
     write_by: Literal["sdo", "pdo"] = Field(
         "sdo",
-        description="CANopen: how objects are written. sdo: one by one, and the node confirms each; pdo: in "
-        "the PDO that the node receives, if one has the object.",
+        description="CANopen: how objects are written. sdo: individually, each confirmed by the node; pdo: "
+        "in a PDO that the node receives, if one contains the object.",
     )
     start_node: bool = Field(
         False,
-        description="CANopen: start the node whenever it is pre-operational. Not where another master starts "
-        "it.",
+        description="CANopen: start the node whenever it is pre-operational. Do not use this if another "
+        "master starts it.",
     )
 
     def canopen_problems(self) -> Iterable[Problem]:
-        """For `problems` of the device."""
+        """Yield the errors in the CANopen keys, for the device's `problems`."""
         if self.node is None:
             for name, key in _OF_NODES.items():
                 if name in self.model_fields_set:
-                    yield Problem((key,), f"{key} of a device without node", "node: with its number")
+                    yield Problem((key,), f"{key} on a device without node", "node: with the node id")
         elif self.pdo == "eds" and self.eds is None:
-            yield Problem(("pdo",), "pdo: eds without eds", "eds: with the file of the node")
+            yield Problem(("pdo",), "pdo: eds without eds", "eds: with the node's file")

@@ -1,4 +1,4 @@
-"""One CANopen node on a running bus: whether it is there, and what is asked of it next."""
+"""One CANopen node on a running bus: tracks whether it is online, and decides what to request next."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ from gateway.config.values import duration_text
 from gateway.core import quality as q
 from gateway.core.quality import Quality
 
-SILENT_MAX: Final = 2  # so many requests in a row without an answer, and the node is gone
-RETRY_NS: Final = 5_000_000_000  # how soon a node that is gone is asked again
-FIRST_WORD_NS: Final = 500_000_000  # a node that has started belongs to the master that configures it
+SILENT_MAX: Final = 2  # consecutive unanswered requests after which the node is offline
+RETRY_NS: Final = 5_000_000_000  # retry interval for a node that is offline
+FIRST_WORD_NS: Final = 500_000_000  # wait after a node boots, so that its master can configure it first
 PDO_PARAMETERS_END: Final = 0x1C00
 ECHOES: Final = 8
 COMM_LOST: Final[Quality] = q.BAD | q.COMM_LOST
@@ -39,11 +39,11 @@ SILENCE: Final = SdoResult(index=0, subindex=0, abort=AbortCode.TIMEOUT, is_sile
 
 
 class Node:
-    """All calls come from the event loop."""
+    """The run-time state of one CANopen node. All calls come from the event loop."""
 
     def __init__(self, plan: NodePlan, host: ProtocolHost) -> None:
         self.plan: Final = plan
-        self.received: tuple[Pdo, ...] = plan.received or ()  # PDOs that the node takes
+        self.received: tuple[Pdo, ...] = plan.received or ()  # PDOs that the node receives
         self.is_gone = False
         self._host: Final = host
         self._readings: Final = host.readings[plan.device]
@@ -68,40 +68,40 @@ class Node:
             hand_over=self._hand_over,
         )
         self._requests: Final[deque[Transfer]] = deque()  # bounded by `commands_at_once`
-        self._request: Transfer | None = None  # under way
+        self._request: Transfer | None = None  # the request in progress
         self._search: PdoSearch | None = None
         self._other: Final = OtherClient()
-        self._echoes: Final[deque[bytes]] = deque(maxlen=ECHOES)  # requests that some buses return to us
-        self._is_started = False  # somebody started it since its last heartbeat
+        self._echoes: Final[deque[bytes]] = deque(maxlen=ECHOES)  # sent requests, which some buses echo back
+        self._is_started = False  # an NMT start was seen since its last heartbeat
         self._introduction: Introduction | None = None
-        self._has_values = False  # they are read first, and all questions about the node come after them
-        self._misses_heartbeat = False  # then only a heartbeat says that it is back, and no answer
-        self._silent = 0  # requests in a row without an answer
+        self._has_values = False  # values are read first, before the node's PDO mapping and identity
+        self._misses_heartbeat = False  # if set, only a heartbeat brings it back online, not a response
+        self._silent = 0  # consecutive unanswered requests
         self._retry_ns = 0
-        self._reason = ""  # why it is gone
-        self._time_ns = 0  # wall clock of the last answer
+        self._reason = ""  # why it is offline
+        self._time_ns = 0  # wall-clock time of the last response
         self._values: Final = ObjectValues(partial(host.unreadable, plan.device))
 
     @property
     def state(self) -> State | None:
-        """By its heartbeats; None while it is unknown."""
+        """The NMT state from the node's heartbeats, or None while it is unknown."""
         return self._heartbeat.state
 
-    # The bus
+    # Bus
 
     def receiver(self, identifier: int) -> Receive | None:
-        """As `BusProtocol.receiver`."""
+        """Return the handler for one of this node's identifiers, or None. See `BusProtocol.receiver`."""
         number = self.plan.number
-        own: dict[int, Receive] = {
+        handlers: dict[int, Receive] = {
             network.HEARTBEAT + number: self._receive_heartbeat,
             network.SDO_ANSWER + number: self._receive_answer,
             network.SDO_REQUEST + number: self._receive_request,
             network.EMERGENCY + number: self._emergencies.receive,
         }
-        return own.get(identifier) or self._pdos.receiver(identifier)
+        return handlers.get(identifier) or self._pdos.receiver(identifier)
 
     def opened(self, now_ns: int) -> None:
-        """The bus works."""
+        """Reset the node's state and start polling after the bus has opened."""
         self.is_gone = self._pdos.is_ignored = self._misses_heartbeat = False
         self._silent = 0
         self._heartbeat.begin(now_ns)
@@ -113,7 +113,7 @@ class Node:
         self.sdo.work(now_ns)
 
     def lost(self) -> None:
-        """The bus is down."""
+        """Fail all pending requests because the bus is down."""
         self.sdo.close()
         request, self._request = self._request, None
         if request is not None:
@@ -121,14 +121,14 @@ class Node:
         self._drop_requests()
 
     def deadline_ns(self) -> int | None:
-        """As `BusProtocol.deadline_ns`."""
+        """Return when `on_deadline` must next be called, or None."""
         times = [self._heartbeat.deadline_ns, self.sdo.deadline_ns(), self._missing.deadline_ns()]
         if self.sdo.is_idle:
             times.append(self._next_work_ns())
-        return min([one for one in times if one is not None], default=None)
+        return min([time_ns for time_ns in times if time_ns is not None], default=None)
 
     def on_deadline(self, now_ns: int) -> None:
-        """As `BusProtocol.on_deadline`."""
+        """Check the heartbeat, PDO and SDO timeouts, and start any transfer that is due."""
         if self._heartbeat.is_lost(now_ns):
             self._misses_heartbeat = self._heartbeat.is_expected
             self._lose(f"no heartbeat for {_in_words(self._heartbeat.time_ns or 0)}", now_ns)
@@ -136,7 +136,7 @@ class Node:
         self.sdo.on_deadline(now_ns)
 
     def command(self, command: NmtCommand) -> bool:
-        """Tell the node to change its state. False if the queue of the bus is full."""
+        """Send an NMT command to the node. Return False if the transmit queue is full."""
         data = network.nmt_data(command, self.plan.number)
         is_sent = self._host.sender.send_soon([(network.NMT, data, 0)])
         if is_sent:
@@ -144,26 +144,26 @@ class Node:
         return is_sent
 
     def commanded(self, data: bytes) -> None:
-        """Somebody told nodes to change their state. A started node may send other objects than before."""
+        """Handle an NMT command from any master. A node that is started may have a different PDO mapping."""
         if data[0] == NmtCommand.START and data[1] in {0, self.plan.number}:
             self._is_started = True
             self._search_again()
 
     def request(self, request: Transfer) -> None:
-        """Read or write an object as soon as the node has answered what it was asked before."""
+        """Queue an SDO read or write, which starts once the node has responded to the previous one."""
         self._requests.append(request)
         self.sdo.work(self._host.clock.monotonic_ns())
         self._host.deadline_changed()
 
     def refresh(self, tag: ObjectTag) -> None:
-        """Read a tag now, as it was written."""
+        """Read a tag now, after it has been written."""
         latest_ns = self._host.clock.monotonic_ns() + RETRY_NS
         self.request(Transfer(tag.place, partial(self._refreshed, tag), latest_ns=latest_ns))
 
     def read_now(self, now_ns: int) -> None:
-        """Ask for everything at once, also a node that is gone."""
+        """Poll all objects immediately, even if the node is offline."""
         if self.is_gone and self._misses_heartbeat:
-            self._lose(self._reason, now_ns)  # no answer would bring it back
+            self._lose(self._reason, now_ns)  # a response would not bring it back online
         elif self.is_gone:
             self._retry_ns = now_ns
         else:
@@ -172,11 +172,11 @@ class Node:
         self._host.deadline_changed()
 
     def last_data(self, tag: ObjectTag) -> bytes | None:
-        """The bytes of an object, as they came last."""
+        """Return the last received bytes of an object, or None."""
         value = self._pdos.last(tag)
         return self._values.last.get(tag.column) if value is None else tag.data_type.encode(value)
 
-    # Whether it is there
+    # Online state
 
     def _receive_heartbeat(self, frame: Frame) -> None:
         state, now_ns = network.state_of(frame[1]), self._host.clock.monotonic_ns()
@@ -226,7 +226,9 @@ class Node:
             self._search_again()
 
     def _pdos_changed(self, device: str, reason: str) -> None:
-        """Report that all periodic PDOs have stopped, or one is back, unless there is better evidence."""
+        """Report that all periodic PDOs have stopped or that one has resumed, unless there is better
+        evidence.
+        """
         if self.is_gone or not self.plan.is_silent or (reason and self._heartbeat.deadline_ns is not None):
             return
         if reason:
@@ -234,13 +236,13 @@ class Node:
         self._host.state(device, reason and f"node {self.plan.number}: its PDOs have stopped")
 
     def _found(self, now_ns: int) -> None:
-        """It is there."""
+        """Mark the node as online."""
         self._silent = 0
         if self.is_gone:
             self.is_gone = self._pdos.is_ignored = False
             self._begin(now_ns)
             self._host.state(self.plan.device, "")
-            self._host.log.info("device answers again", extra={"device": self.plan.device})
+            self._host.log.info("device is responding again", extra={"device": self.plan.device})
 
     def _lose(self, reason: str, now_ns: int) -> None:
         self._retry_ns = now_ns + RETRY_NS
@@ -250,17 +252,17 @@ class Node:
         self._host.state(self.plan.device, reason)
         if not self.is_gone:
             self._host.log.warning(
-                "device is lost, its values are bad until it answers again",
+                "device is offline; its values are bad until it responds again",
                 extra={"device": self.plan.device, "reason": reason},
             )
         self._pdos.forget()
         self._readings.mark(self.plan.columns, COMM_LOST)
         self.is_gone = self._pdos.is_ignored = True
 
-    # What is asked of it
+    # Requests
 
     def _begin(self, now_ns: int) -> None:
-        """Ask for everything anew."""
+        """Restart polling, and query the node's identity and PDO mapping again."""
         self._polling.begin(now_ns)
         self._has_values = False
         if self.plan.is_silent:
@@ -269,7 +271,10 @@ class Node:
         self._search_again()
 
     def _search_again(self) -> None:
-        """The objects in its PDOs may be others now: until they are known it is read by SDO."""
+        """Restart the discovery of the PDO mapping, which may have changed.
+
+        Objects are polled by SDO until it is known.
+        """
         if self.plan.sent is None and not self.plan.is_silent:
             self._pdos.use(())
             self.received = ()
@@ -278,7 +283,7 @@ class Node:
             self._host.deadline_changed()
 
     def _next_work_ns(self) -> int | None:
-        """When there is something to ask for; it need not be so then."""
+        """Return the earliest time at which a request may be due, or None."""
         if self.is_gone:
             return None if self._misses_heartbeat else self._retry_ns
         if self.state is State.STOPPED:
@@ -329,7 +334,7 @@ class Node:
         return self._host.sender.send_soon([(identifier, data, 0) for data in requests])
 
     def _heard(self, result: SdoResult, time_ns: int) -> bool:
-        """Note whether the node answered. After too much silence it is gone."""
+        """Record whether the node responded, and return that. Too many timeouts mark it as offline."""
         now_ns = self._host.clock.monotonic_ns()
         if not result.is_silent:
             self._time_ns = time_ns
@@ -338,7 +343,7 @@ class Node:
             return True
         self._silent += 1
         if self._silent >= SILENT_MAX and not self.is_gone:
-            self._lose("it does not answer", now_ns)
+            self._lose("no response", now_ns)
         return False
 
     def _tried(self, result: SdoResult, time_ns: int) -> None:
@@ -364,10 +369,10 @@ class Node:
         self._introduction = None
         if introduction.fault is not None:
             self._emergencies.found(introduction.fault, time_ns)
-        doubt = ""
+        warning = ""
         if self.plan.vendor and introduction.vendor and self.plan.vendor != introduction.vendor:
-            doubt = f"its data sheet is for devices of vendor 0x{self.plan.vendor:08X}"
-        self._host.identified(self.plan.device, introduction.identity, doubt)
+            warning = f"its data sheet is for devices from vendor 0x{self.plan.vendor:08X}"
+        self._host.identified(self.plan.device, introduction.identity, warning)
 
     def _need_not_be_read(self, tag: ObjectTag, period_ns: int, now_ns: int) -> bool:
         if self.plan.sent is not None and self._pdos.has(tag):
@@ -387,5 +392,5 @@ class Node:
 
 
 def _in_words(duration_ns: int) -> str:
-    """A time that was learnt is rounded up to 10 ms."""
+    """Format a duration, rounded up to 10 ms because it may be a learned interval."""
     return duration_text(-(-duration_ns // 10_000_000) * 10_000_000)

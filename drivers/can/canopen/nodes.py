@@ -1,4 +1,4 @@
-"""The CANopen nodes on an open bus: shares the frames out among them."""
+"""The CANopen nodes on an open bus. Dispatches frames to them."""
 
 from __future__ import annotations
 
@@ -19,74 +19,74 @@ from gateway.core.point import Value
 
 
 class CanopenNodes:
-    """Implements `BusProtocol`."""
+    """The `BusProtocol` implementation for CANopen."""
 
     def __init__(self, plans: Sequence[NodePlan], host: ProtocolHost) -> None:
         self._host: Final = host
         self._nodes: Final = {plan.device: Node(plan, self._host_of(plan.device)) for plan in plans}
-        self._due_ns: Final = dict.fromkeys(self._nodes, NEVER_NS)  # what each node's `deadline_ns` is
+        self._due_ns: Final = dict.fromkeys(self._nodes, NEVER_NS)  # cached `deadline_ns` of each node
         self._tags: Final = {plan.device: {tag.name: tag for tag in plan.objects} for plan in plans}
 
     def receiver(self, identifier: int) -> Receive | None:
-        """As `BusProtocol.receiver`."""
+        """Return the handler for NMT commands, or that of the node that uses this identifier."""
         if identifier == network.NMT:
             return self._commanded
-        found = (node.receiver(identifier) for node in self._nodes.values())
-        return next((receive for receive in found if receive is not None), None)
+        receivers = (node.receiver(identifier) for node in self._nodes.values())
+        return next((receive for receive in receivers if receive is not None), None)
 
     def needs_each(self, identifier: int) -> bool:
-        """As `BusProtocol.needs_each`: all but PDOs and heartbeats."""
+        """Return whether every frame matters, which is true for all but PDOs and heartbeats."""
         kind = identifier & ~network.NODE_MAX
         return kind in {network.NMT, network.SDO_ANSWER, network.SDO_REQUEST, network.EMERGENCY}
 
     def opened(self, now_ns: int) -> None:
-        """As `BusProtocol.opened`."""
+        """Start all nodes after the bus has opened."""
         for name, node in self._nodes.items():
             node.opened(now_ns)
             self._look(name)
 
     def lost(self) -> None:
-        """As `BusProtocol.lost`."""
+        """Stop all nodes because the bus is down."""
         for name, node in self._nodes.items():
             node.lost()
             self._due_ns[name] = NEVER_NS
 
     def deadline_ns(self) -> int | None:
-        """As `BusProtocol.deadline_ns`."""
+        """Return the earliest deadline of all nodes, or None."""
         due_ns = min(self._due_ns.values(), default=NEVER_NS)
         return None if due_ns == NEVER_NS else due_ns
 
     def on_deadline(self, now_ns: int) -> None:
-        """As `BusProtocol.on_deadline`."""
+        """Run the timers of the nodes whose deadline has passed."""
         for name in [name for name, due_ns in self._due_ns.items() if due_ns <= now_ns]:
             self._nodes[name].on_deadline(now_ns)
             self._look(name)
 
     def objection(self, device: str, tag: str, value: Value) -> str:
-        """As `BusProtocol.objection`."""
+        """Return why a value cannot be written to a tag, or an empty string."""
         return objection(self._tags[device].get(tag), value)
 
     async def write(self, command: Command) -> CommandResult | None:
-        """As `BusProtocol.write`."""
+        """Execute a write command on its node. See `BusProtocol.write`."""
         tag = self._tags[command.device].get(command.tag)
         return await write(self._nodes[command.device], tag, command, self._host.sender)
 
     def read_now(self, device: str, now_ns: int) -> None:
-        """As `PollableProtocol.read_now`."""
+        """Poll all objects of a device immediately, if it is a CANopen node."""
         if device in self._nodes:
             self._nodes[device].read_now(now_ns)
 
     def last_message(self, device: str, tag: str) -> bytes | None:
-        """As `KeepsRawData.last_message`: the value of the object."""
-        found = self._tags[device].get(tag)
-        return None if found is None else self._nodes[device].last_data(found)
+        """Return the last received bytes of a tag's object, or None."""
+        object_tag = self._tags[device].get(tag)
+        return None if object_tag is None else self._nodes[device].last_data(object_tag)
 
     def levels(self) -> tuple[Level, ...]:
-        """As `BusProtocol.levels`. What grows here is bounded by the configuration."""
+        """Return no queues: everything that grows here is bounded by the configuration."""
         return ()
 
     def counters(self) -> dict[str, int]:
-        """As `BusProtocol.counters`."""
+        """Return no counters."""
         return {}
 
     def _commanded(self, frame: Frame) -> None:
@@ -95,7 +95,7 @@ class CanopenNodes:
                 node.commanded(frame[1])
 
     def _host_of(self, device: str) -> ProtocolHost:
-        """The node tells us first when its deadline has changed."""
+        """Return a host for one node that updates its cached deadline before it notifies the driver."""
 
         def changed() -> None:
             self._look(device)

@@ -1,4 +1,4 @@
-"""What a tag shows after its object was read."""
+"""Converts the result of an SDO read into a tag's value and quality."""
 
 from __future__ import annotations
 
@@ -15,18 +15,21 @@ from gateway.core.quality import Quality
 
 
 class ObjectValues:
-    """Of one node."""
+    """Decodes the SDO results of one node, and remembers the raw data and errors."""
 
     def __init__(self, unreadable: Callable[[str, str], None]) -> None:
-        """`unreadable(tag, reason)` is told once why a tag has no value, and "" when it has one again."""
+        """Create the decoder.
+
+        `unreadable(tag, reason)` is called when a tag's error changes, with "" when it clears.
+        """
         self._unreadable: Final = unreadable
-        self._troubles: dict[int, str] = {}  # by column
-        self.last: Final[dict[int, bytes]] = {}  # by column: as it was read
+        self._troubles: dict[int, str] = {}  # last error by column
+        self.last: Final[dict[int, bytes]] = {}  # last raw data by column
 
     def value_of(self, tag: ObjectTag, result: SdoResult) -> tuple[Value, Quality]:
-        """Value and quality."""
+        """Return the value and quality of a tag for an SDO result."""
         value: Value = None
-        quality, trouble = q.GOOD, result.reason
+        quality, reason = q.GOOD, result.reason
         if result.abort:
             self.last.pop(tag.column, None)
             quality = q.BAD | (q.NO_SUCH_ADDRESS if result.abort in ABSENT else q.DEVICE_FAILURE)
@@ -36,12 +39,12 @@ class ObjectValues:
             try:
                 value = tag.value_of(data)
             except ValueError as error:
-                quality, trouble = q.BAD | q.CONFIG_FAULT, f"found {error}"
+                quality, reason = q.BAD | q.CONFIG_FAULT, f"found {error}"
             if isinstance(value, float) and not math.isfinite(value):
-                value, quality = None, q.BAD | q.INVALID  # so the node says that it has none
+                value, quality = None, q.BAD | q.INVALID  # this is how a node reports that it has no value
             elif tag.type is ValueType.FLOAT and isinstance(value, int) and float(value) != value:
-                quality = q.UNCERTAIN | q.OVERFLOW  # receivers of a float tag will round it
-        if trouble != self._troubles.get(tag.column, ""):
-            self._troubles[tag.column] = trouble
-            self._unreadable(tag.name, f"{tag}: {trouble}" if trouble else "")
+                quality = q.UNCERTAIN | q.OVERFLOW  # consumers of a float tag will round it
+        if reason != self._troubles.get(tag.column, ""):
+            self._troubles[tag.column] = reason
+            self._unreadable(tag.name, f"{tag}: {reason}" if reason else "")
         return value, quality

@@ -1,4 +1,4 @@
-"""The PDOs that a node sends: their values, and how long they hold."""
+"""Receives the PDOs that a node sends: decodes their values, and tracks how long they stay valid."""
 
 from __future__ import annotations
 
@@ -18,26 +18,26 @@ from gateway.core.clock import Clock
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 
-FRESH_NS: Final = 100_000_000  # a PDO replaces reading at least for this time
+FRESH_NS: Final = 100_000_000  # a PDO replaces polling for at least this long
 _NEVER_NS: Final = -(1 << 62)
 
 
 class _Received:
-    """One PDO with tags in it."""
+    """The decoder and last values of one PDO that contains tags."""
 
     def __init__(self, pdo: Pdo, decode: Decoder, columns: Sequence[int]) -> None:
         self.pdo: Final = pdo
         self.decode: Final = decode
         self.columns: Final = tuple(columns)
         self.last_ns = _NEVER_NS  # monotonic
-        self.time_ns = 0  # wall clock of the last frame
-        self.watched: WatchedMessage | None = None  # None where reading by SDO fills the gaps
+        self.time_ns = 0  # wall-clock time of the last frame
+        self.watched: WatchedMessage | None = None  # None if SDO polling fills the gaps
         self.values: Sequence[Value] = ()
         self.quality: Sequence[Quality] | Quality = q.GOOD
 
 
 class ReceivedPdos:
-    """Those of one node."""
+    """The PDOs that the gateway receives from one node."""
 
     def __init__(self, tags: Sequence[ObjectTag], readings: Readings, clock: Clock) -> None:
         self._tags: Final = tuple(tags)
@@ -45,10 +45,10 @@ class ReceivedPdos:
         self._clock: Final = clock
         self._of_column: dict[int, _Received] = {}
         self._by_identifier: dict[int, _Received] = {}
-        self.is_ignored = False  # the node counts as gone
+        self.is_ignored = False  # set while the node is offline
 
     def use(self, pdos: Iterable[Pdo]) -> None:
-        """These are sent from now on."""
+        """Set the PDOs that the node sends from now on."""
         types: dict[tuple[int, int], DataType] = {tag.place: tag.data_type for tag in self._tags}
         self._of_column, self._by_identifier = {}, {}
         for pdo in pdos:
@@ -65,48 +65,55 @@ class ReceivedPdos:
             self._of_column.update(dict.fromkeys(received.columns, received))
 
     def watch(self, device: str, missing: MissingMessages) -> None:
-        """Have the PDOs in use reported when they stop. The node may have other timers than its sheet."""
+        """Watch the current PDOs, so that they are reported when they stop.
+
+        The node's timers may differ from its EDS.
+        """
         for received in self._by_identifier.values():
             pdo = received.pdo
             timing = Timing(assumed_ns=pdo.timer_ns or (UNKNOWN_CYCLE_NS if pdo.is_cyclic else 0))
             received.watched = missing.watch(device, self._readings, received.columns, timing)
 
     def receiver(self, identifier: int) -> Receive | None:
-        """As `BusProtocol.receiver`."""
+        """Return the handler for the PDO with this identifier, or None."""
         received = self._by_identifier.get(identifier)
         return None if received is None else partial(self._receive, received)
 
     def has(self, tag: ObjectTag) -> bool:
-        """Whether a PDO brings this tag."""
+        """Return whether a PDO carries this tag."""
         return tag.column in self._of_column
 
     def is_fresh(self, tag: ObjectTag, period_ns: int, now_ns: int) -> bool:
-        """Whether a PDO brought this tag within its last periods, so that it need not be read."""
+        """Return whether a PDO delivered this tag within the last two periods, so that it need
+        not be polled.
+        """
         received = self._of_column.get(tag.column)
         return received is not None and now_ns - received.last_ns < max(2 * period_ns, FRESH_NS)
 
     def last(self, tag: ObjectTag) -> Value:
-        """What the last PDO said of a tag; None if there was none."""
+        """Return a tag's value from the last PDO, or None if none has arrived."""
         received = self._of_column.get(tag.column)
         if received is None or not received.values:
             return None
         return received.values[received.columns.index(tag.column)]
 
     def confirm(self) -> None:
-        """Keep the values of PDOs that are sent on change current: the node is alive, and sent no change."""
+        """Refresh the values of PDOs that are sent on change, because the node is alive and has sent no
+        change.
+        """
         for received in self._by_identifier.values():
             is_periodic = received.pdo.is_cyclic or (received.watched and received.watched.is_periodic)
             if not is_periodic and received.last_ns != _NEVER_NS:
                 self._readings.take(received.columns, received.values, received.quality, received.time_ns)
 
     def end(self, quality: Quality) -> None:
-        """Mark all values: the node sends no PDOs now."""
+        """Set the quality of all PDO values, because the node has stopped sending PDOs."""
         self.forget()
         for received in self._by_identifier.values():
             self._readings.mark(received.columns, quality)
 
     def forget(self) -> None:
-        """Discard the last PDOs, as changes may be missed from now on."""
+        """Discard the last PDOs, because changes may be missed from now on."""
         for received in self._by_identifier.values():
             received.last_ns = _NEVER_NS
             if received.watched is not None:

@@ -1,4 +1,4 @@
-"""A CANopen node as its configuration has it: which tag shows which object, worked out without I/O."""
+"""The compiled configuration of a CANopen node: which tag maps to which object. No I/O."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _FLOAT_BITS: Final = 53
 
 
 class ObjectTag(msgspec.Struct, frozen=True, kw_only=True):
-    """A tag that shows an object of the node."""
+    """A tag that maps to an object of the node."""
 
     name: str
     column: int
@@ -33,7 +33,7 @@ class ObjectTag(msgspec.Struct, frozen=True, kw_only=True):
         return self.data_type.kind in {"int", "uint"} and self.data_type.bits > _FLOAT_BITS
 
     def value_of(self, data: bytes) -> Value:
-        """The value in an SDO. Raises ValueError if it does not have this type."""
+        """Decode the tag's value from SDO data. Raises ValueError if the data does not match its type."""
         value = self.data_type.decode(data)
         return int(value) if isinstance(value, bool) and self.type is not ValueType.BOOL else value
 
@@ -42,17 +42,17 @@ class ObjectTag(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NodePlan(msgspec.Struct, frozen=True, kw_only=True):
-    """One node with its tags."""
+    """The compiled plan of one node and its tags."""
 
     device: str
     number: int
     keys: CanopenKeys
-    columns: tuple[int, ...]  # all of them
+    columns: tuple[int, ...]  # the columns of all its tags
     objects: tuple[ObjectTag, ...]
     state_tags: dict[str, int]  # name → column
-    emergencies: tuple[tuple[int, EmergencyPart], ...]  # column and what it shows
-    periods_ns: dict[str, int]  # of scan classes
-    sent: tuple[Pdo, ...] | None  # PDOs of the data sheet; None: the node is asked for them
+    emergencies: tuple[tuple[int, EmergencyPart], ...]  # column and the part of the message that it holds
+    periods_ns: dict[str, int]  # by scan class
+    sent: tuple[Pdo, ...] | None  # PDOs from the data sheet; None to read them from the node
     received: tuple[Pdo, ...] | None
-    vendor: int  # number of the vendor whose data sheet is used; 0 without one
-    is_silent: bool  # nothing is asked of it; it is only listened to
+    vendor: int  # vendor id in the data sheet; 0 without one
+    is_silent: bool  # the gateway only listens, and sends it no requests

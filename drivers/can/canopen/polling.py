@@ -1,4 +1,4 @@
-"""When the objects of a node are read by SDO: each scan class has its period, and is read as a whole."""
+"""Schedules the SDO reads of a node's objects. Each scan class has its own period and is read as a whole."""
 
 from __future__ import annotations
 
@@ -9,31 +9,31 @@ from drivers.can.canopen.plan import ObjectTag
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 
-AT_ONCE_NS: Final = 1_000_000  # pause between the scans of a class without a period
-NOTHING_NS: Final = 100_000_000  # the same, if PDOs brought all of it
+AT_ONCE_NS: Final = 1_000_000  # pause between the scans of a continuous class
+NOTHING_NS: Final = 100_000_000  # the same pause if PDOs delivered all of its values
 
 
 class PolledClass:
-    """The tags of one scan class, with what the scan under way has read until now."""
+    """The tags of one scan class, with the values that the current scan has read so far."""
 
     def __init__(self, tags: Sequence[ObjectTag], period_ns: int) -> None:
         self.tags: Final = tuple(tags)
         self.period_ns: Final = period_ns
         self.due_ns = 0
-        self.is_asked = False  # somebody wants to see it now: only what came in this moment is new enough
-        self.position: int | None = None  # of the next tag; None between two scans
+        self.is_asked = False  # an immediate read was requested, so older PDO values do not count
+        self.position: int | None = None  # index of the next tag; None between scans
         self.columns: list[int] = []
         self.values: list[Value] = []
         self.quality: list[Quality] = []
 
     def add(self, tag: ObjectTag, value: Value, quality: Quality) -> None:
-        """A tag was read."""
+        """Record a tag's value in the current scan."""
         self.columns.append(tag.column)
         self.values.append(value)
         self.quality.append(quality)
 
     def end(self, now_ns: int) -> None:
-        """The scan has ended, or is given up."""
+        """Finish or abandon the current scan, and schedule the next one."""
         if self.period_ns:
             self.due_ns = max(self.due_ns + self.period_ns, now_ns)
         else:
@@ -43,7 +43,7 @@ class PolledClass:
 
 
 class Polling:
-    """Says which object is read next."""
+    """Decides which object to read next."""
 
     def __init__(
         self,
@@ -52,35 +52,39 @@ class Polling:
         is_fresh: Callable[[ObjectTag, int, int], bool],
         hand_over: Callable[[PolledClass], None],
     ) -> None:
-        """`is_fresh(tag, period_ns, now_ns)`: a PDO brought it. `hand_over` takes what a scan has read."""
+        """Create the scheduler.
+
+        `is_fresh(tag, period_ns, now_ns)` returns whether a PDO delivered a tag recently. `hand_over`
+        receives each completed scan.
+        """
         self._classes: Final = tuple(classes)
         self._is_fresh: Final = is_fresh
         self._hand_over: Final = hand_over
         self._current: PolledClass | None = None
 
     def begin(self, now_ns: int) -> None:
-        """Everything is due now."""
+        """Make all scan classes due now."""
         self._current = None
-        for one in self._classes:
-            one.end(now_ns)
-            one.due_ns = now_ns
+        for scan in self._classes:
+            scan.end(now_ns)
+            scan.due_ns = now_ns
 
     def read_now(self, now_ns: int) -> None:
-        """Everything is due now, also what a PDO brought a while ago."""
+        """Make all scan classes due now, including tags that a PDO delivered a while ago."""
         self.begin(now_ns)
-        for one in self._classes:
-            one.is_asked = True
+        for scan in self._classes:
+            scan.is_asked = True
 
     def deadline_ns(self) -> int | None:
-        """When the next scan is due; None if there is nothing to read."""
-        return min([one.due_ns for one in self._classes], default=None)
+        """Return when the next scan is due, or None if there is nothing to read."""
+        return min([scan.due_ns for scan in self._classes], default=None)
 
     def next_tag(self, now_ns: int) -> ObjectTag | None:
-        """The tag to read now; `taken` has to follow. None if nothing is due."""
+        """Return the tag to read now, or None if nothing is due. Follow this with `taken` or `skip`."""
         while True:
             current = self._current
             if current is None:
-                due = [one for one in self._classes if one.due_ns <= now_ns]
+                due = [scan for scan in self._classes if scan.due_ns <= now_ns]
                 if not due:
                     return None
                 current = self._current = min(due, key=_due)
@@ -97,17 +101,17 @@ class Polling:
             self._current = None
 
     def taken(self, value: Value, quality: Quality) -> None:
-        """What the tag of `next_tag` shows."""
+        """Record the value of the tag that `next_tag` returned."""
         current = self._current
         if current is not None and current.position is not None:
             current.add(current.tags[current.position], value, quality)
             current.position += 1
 
     def skip(self) -> None:
-        """The tag of `next_tag` cannot be read now."""
+        """Skip the tag that `next_tag` returned, because it cannot be read now."""
         if self._current is not None and self._current.position is not None:
             self._current.position += 1
 
 
-def _due(one: PolledClass) -> int:
-    return one.due_ns
+def _due(scan: PolledClass) -> int:
+    return scan.due_ns

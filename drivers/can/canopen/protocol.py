@@ -1,4 +1,4 @@
-"""From the configuration of CANopen nodes to what is asked of them and heard from them."""
+"""Compiles the configuration of CANopen nodes into plans of what to poll and what to receive."""
 
 from __future__ import annotations
 
@@ -38,44 +38,44 @@ if TYPE_CHECKING:
 _NUMBERS: Final = frozenset({ValueType.BOOL, ValueType.INT, ValueType.FLOAT})
 _OTHERS: Final = {"string": ValueType.STRING, "unicode": ValueType.STRING, "bytes": ValueType.BYTES}
 _EXACT: Final = ERROR | REMOTE | EXTENDED | STANDARD_MASK
-PERIOD_NS: Final = 1_000_000_000  # of a scan class that nobody told of
+PERIOD_NS: Final = 1_000_000_000  # default period for a scan class whose period is not given
 
 
 class CanopenParts(msgspec.Struct, frozen=True):
-    """Implements `CompiledProtocol`."""
+    """The compiled CANopen nodes of a link. Implements `CompiledProtocol`."""
 
     plans: tuple[NodePlan, ...]
     problems: tuple[Problem, ...]
 
     @property
     def fault_devices(self) -> Collection[str]:
-        """Devices whose faults go to the gateway's alarms: those with a tag for `emcy`."""
+        """The devices whose faults are reported as alarms: those with an `emcy` tag."""
         return [plan.device for plan in self.plans if plan.emergencies]
 
     def filters(self) -> Sequence[tuple[int, int]] | None:
-        """As `CompiledProtocol.filters`."""
-        wanted = [(network.NMT, _EXACT)]
+        """Return the receive filters for the nodes' frames."""
+        filters = [(network.NMT, _EXACT)]
         for plan in self.plans:
-            if plan.sent is None:  # the node tells its identifiers later
+            if plan.sent is None:  # its PDO identifiers are not known until they are read from the node
                 return [(0, EXTENDED)]
-            own = (network.EMERGENCY, network.SDO_ANSWER, network.SDO_REQUEST, network.HEARTBEAT)
-            wanted += [(base + plan.number, _EXACT) for base in own]
-            wanted += [(pdo.identifier, _EXACT) for pdo in plan.sent]
-        return wanted
+            bases = (network.EMERGENCY, network.SDO_ANSWER, network.SDO_REQUEST, network.HEARTBEAT)
+            filters += [(base + plan.number, _EXACT) for base in bases]
+            filters += [(pdo.identifier, _EXACT) for pdo in plan.sent]
+        return filters
 
     def make(self, host: ProtocolHost) -> CanopenNodes:
-        """As `CompiledProtocol.make`."""
+        """Create the `CanopenNodes` for a running driver."""
         from drivers.can.canopen.nodes import CanopenNodes
 
         return CanopenNodes(self.plans, host)
 
 
 def compile_protocol(link: LinkSpec, devices: Sequence[ProtocolDevice], _database: Database) -> CanopenParts:
-    """As `CompileProtocol`."""
+    """Compile the CANopen devices of a link. See `CompileProtocol`."""
     assert isinstance(link.model, CanLink)
     plans: list[NodePlan] = []
     problems: list[Problem] = []
-    sheets: dict[str, DataSheet] = {}  # many nodes are of one type
+    sheets: dict[str, DataSheet] = {}  # cached: many nodes are of the same type
     numbers: dict[int, str] = {}
     for device in devices:
         compiler = _NodeCompiler(device, is_listening=link.model.listen_only, sheets=sheets)
@@ -86,13 +86,15 @@ def compile_protocol(link: LinkSpec, devices: Sequence[ProtocolDevice], _databas
         first = numbers.setdefault(plan.number, plan.device)
         if first != plan.device:
             path = (*device.spec.path, "node")
-            problems.append(Problem(path, f"node {plan.number} again", f"one device for it (first: {first})"))
+            problems.append(
+                Problem(path, f"duplicate node {plan.number}", f"one device per node (first: {first})")
+            )
         plans.append(plan)
     return CanopenParts(tuple(plans), tuple(problems))
 
 
 class _NodeCompiler:
-    """Works out one node."""
+    """Compiles the plan of one node."""
 
     def __init__(self, device: ProtocolDevice, *, is_listening: bool, sheets: dict[str, DataSheet]) -> None:
         self.problems: Final[list[Problem]] = []
@@ -102,7 +104,7 @@ class _NodeCompiler:
         self._sheet: DataSheet | None = None
 
     def compile(self) -> NodePlan | None:
-        """None if it cannot be used at all."""
+        """Return the node's plan, or None if its configuration is unusable."""
         spec = self._device.spec
         keys = spec.model
         assert isinstance(keys, CanopenKeys)
@@ -110,7 +112,11 @@ class _NodeCompiler:
         if keys.node is None:
             tag = tags[self._device.columns[0]]
             self.problems.append(
-                Problem(spec.path, f"no 'node', and the tag {tag.name} of CANopen", "node: with its number")
+                Problem(
+                    spec.path,
+                    f"the CANopen tag {tag.name} on a device without 'node'",
+                    "node: with the node id",
+                )
             )
             return None
         if keys.eds is not None and not self._load(keys.eds):
@@ -121,32 +127,35 @@ class _NodeCompiler:
         for column in self._device.columns:
             tag = tags[column]
             assert isinstance(tag.model, CanTag)
-            place = tag.model.at.place
-            if isinstance(place, NodeState | Emergency) and place.value_type() is not tag.model.value_type():
-                expected = f"no type: it is a {place.value_type().value}"
-                self._fault(tag, "type", f"type {tag.model.type} for {place}", expected)
-            if isinstance(place, NodeState):
+            address = tag.model.at.place
+            if (
+                isinstance(address, NodeState | Emergency)
+                and address.value_type() is not tag.model.value_type()
+            ):
+                expected = f"no type: it is a {address.value_type().value}"
+                self._fault(tag, "type", f"type {tag.model.type} for {address}", expected)
+            if isinstance(address, NodeState):
                 states[tag.name] = column
-            elif isinstance(place, Emergency):
-                emergencies.append((column, place.part))
+            elif isinstance(address, Emergency):
+                emergencies.append((column, address.part))
                 if tag.model.write is not None:
-                    self._fault(tag, "write", "write of an emergency message", "no write")
-            elif isinstance(place, ObjectAddress | NamedObject):
-                found = self._object(tag, column, place)
-                objects += [] if found is None else [found]
+                    self._fault(tag, "write", "write on an emergency message", "no write")
+            elif isinstance(address, ObjectAddress | NamedObject):
+                object_tag = self._object(tag, column, address)
+                objects += [] if object_tag is None else [object_tag]
         sent, received = self._pdos(keys)
-        unasked = _in_pdos(sent or (), objects)
-        silent = self._is_listening or (keys.pdo == "eds" and len(unasked) == len(objects))
+        pdo_columns = _in_pdos(sent or (), objects)
+        is_silent = self._is_listening or (keys.pdo == "eds" and len(pdo_columns) == len(objects))
         if self._is_listening:
-            for one in objects:
-                if one.column not in unasked:
+            for entry in objects:
+                if entry.column not in pdo_columns:
                     self._fault(
-                        tags[one.column],
+                        tags[entry.column],
                         "at",
-                        f"{one}, which no PDO of the data sheet has, on a link that only listens",
+                        f"{entry}, which is not in any PDO of the data sheet, on a listen-only link",
                         "pdo: eds and an object that is in a PDO, or no listen_only",
                     )
-        scans = {one.scan for one in objects}
+        scans = {entry.scan for entry in objects}
         return NodePlan(
             device=spec.name,
             number=keys.node,
@@ -159,14 +168,14 @@ class _NodeCompiler:
             sent=sent,
             received=received,
             vendor=self._vendor(),
-            is_silent=silent,
+            is_silent=is_silent,
         )
 
     def _vendor(self) -> int:
         return 0 if self._sheet is None else number_of(self._sheet.text("DeviceInfo", "VendorNumber")) or 0
 
-    def _fault(self, tag: TagSpec, key: str, found: str, expected: str) -> None:
-        self.problems.append(Problem((*tag.path, key), found, expected))
+    def _fault(self, tag: TagSpec, key: str, actual: str, expected: str) -> None:
+        self.problems.append(Problem((*tag.path, key), actual, expected))
 
     def _load(self, file: str) -> bool:
         try:
@@ -180,39 +189,39 @@ class _NodeCompiler:
         return True
 
     def _object(self, tag: TagSpec, column: int, address: ObjectAddress | NamedObject) -> ObjectTag | None:
-        """The tag with the type of its object."""
+        """Resolve a tag's object and data type. Return None, and record a problem, if that fails."""
         assert isinstance(tag.model, CanTag)
         described: EdsObject | None = None
         if isinstance(address, NamedObject):
             if self._sheet is None:
-                self._fault(tag, "at", f"{address} of a device without eds", "eds: with the file of the node")
+                self._fault(tag, "at", f"{address} on a device without eds", "eds: with the node's file")
                 return None
             try:
                 described = self._sheet.named(address.name)
             except EdsError as error:
                 self._fault(tag, "at", error.found, error.expected)
                 return None
-            place = described.index, described.subindex
+            key = described.index, described.subindex
         else:
-            place = address.index, address.subindex
-            described = None if self._sheet is None else self._sheet.objects.get(place)
+            key = address.index, address.subindex
+            described = None if self._sheet is None else self._sheet.objects.get(key)
         data_type = self._type(tag, address, described)
         if data_type is None:
             return None
         type_ = tag.model.value_type()
-        wanted = _OTHERS.get(data_type.kind)
-        if (type_ not in _NUMBERS) if wanted is None else (type_ is not wanted):
-            words = "a number" if wanted is None else f"a {wanted.value}"
-            expected = "type: float, int or bool" if wanted is None else f"type: {wanted.value}"
-            self._fault(tag, "type", f"type {type_.value} for {address}, which is {words}", expected)
+        required_type = _OTHERS.get(data_type.kind)
+        if (type_ not in _NUMBERS) if required_type is None else (type_ is not required_type):
+            description = "a number" if required_type is None else f"a {required_type.value}"
+            expected = "type: float, int or bool" if required_type is None else f"type: {required_type.value}"
+            self._fault(tag, "type", f"type {type_.value} for {address}, which is {description}", expected)
             return None
         if tag.model.write is not None and described is not None and not described.is_writable:
             line = f"{self._sheet.file}:{described.line}" if self._sheet is not None else ""
-            self._fault(tag, "write", f"write of {address}, which is read-only ({line})", "no write")
+            self._fault(tag, "write", f"write on {address}, which is read-only ({line})", "no write")
         return ObjectTag(
             name=tag.name,
             column=column,
-            place=place,
+            place=key,
             data_type=data_type,
             type=type_,
             scan=tag.model.scan,
@@ -227,18 +236,20 @@ class _NodeCompiler:
         if described is not None and described.data_type is not None:
             return described.data_type
         if described is not None and self._sheet is not None:
-            found = f"{self._sheet.file}:{described.line}: DataType={described.type_text}"
-            self._fault(tag, "at", found, f"a type of CiA 301, or {described}:uint16 with the type here")
+            actual = f"{self._sheet.file}:{described.line}: DataType={described.type_text}"
+            self._fault(tag, "at", actual, f"a CiA 301 type, or an explicit type such as {described}:uint16")
         elif self._sheet is not None:
-            found = f"{address}, which {self._sheet.file} does not have"
-            self._fault(tag, "at", found, f"an object of it, or {address}:uint16 with its type")
+            actual = f"{address}, which is not in {self._sheet.file}"
+            self._fault(
+                tag, "at", actual, f"an object in that file, or an explicit type such as {address}:uint16"
+            )
         else:
-            expected = f"{address}:uint16, or eds: of the device"
+            expected = f"{address}:uint16, or eds: on the device"
             self._fault(tag, "at", f"{address} without its data type", expected)
         return None
 
     def _pdos(self, keys: CanopenKeys) -> tuple[tuple[Pdo, ...] | None, tuple[Pdo, ...] | None]:
-        """Those that the node sends and receives; None if it is asked for them."""
+        """Return the PDOs that the node sends and receives, or None if they must be read from the node."""
         if keys.pdo == "none":
             return (), ()
         if keys.pdo == "device" or self._sheet is None or keys.node is None:
@@ -249,20 +260,26 @@ class _NodeCompiler:
         return tuple(sent), tuple(received)
 
     def _check_identifiers(self, pdos: Sequence[Pdo], sheet: DataSheet, node: int) -> None:
-        """Some data sheets have the identifiers of one certain node, whose values are not ours."""
-        if sheet.node == node:  # a DCF for this node may have any
+        """Report PDO identifiers that belong to another node.
+
+        Some data sheets hard-code those of one node id.
+        """
+        if sheet.node == node:  # a DCF for this node may use any identifiers
             return
         for pdo in pdos:
             other = pdo.identifier & network.NODE_MAX
             if network.PDO_FIRST < pdo.identifier < network.SDO_ANSWER and other not in {0, node}:
-                found = f"{sheet.file} with the PDO identifier 0x{pdo.identifier:03X}, which node {other} has"
+                actual = (
+                    f"{sheet.file} with the PDO identifier 0x{pdo.identifier:03X}, which belongs to "
+                    f"node {other}"
+                )
                 path = (*self._device.spec.path, "pdo")
-                self.problems.append(Problem(path, found, "pdo: device, or $NODEID in the file"))
+                self.problems.append(Problem(path, actual, "pdo: device, or $NODEID in the file"))
                 return
 
 
 def _in_pdos(pdos: Sequence[Pdo], objects: Sequence[ObjectTag]) -> set[int]:
-    """Columns of the objects that these bring."""
-    types = {one.place: one.data_type for one in objects}
-    places = {place for pdo in pdos for place in message_of(pdo, types.get)[1]}
-    return {one.column for one in objects if one.place in places}
+    """Return the columns of the objects that these PDOs carry."""
+    types = {entry.place: entry.data_type for entry in objects}
+    keys = {key for pdo in pdos for key in message_of(pdo, types.get)[1]}
+    return {entry.column for entry in objects if entry.place in keys}

@@ -1,4 +1,4 @@
-"""The SDO channel to one node: transfers wait for their turn, as a node answers one at a time."""
+"""The SDO channel to one node. Transfers run one at a time, because a node handles only one at a time."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ import msgspec
 from drivers.can.canopen.pdo import ObjectKey
 from drivers.can.wire.canopen.sdo_client import SdoClient, SdoResult
 
-SEND_AGAIN_NS: Final = 10_000_000  # the queue of the bus was full
+SEND_AGAIN_NS: Final = 10_000_000  # retry delay when the transmit queue is full
 
 Done: TypeAlias = Callable[[SdoResult, int], None]
-"""Gets the result, and the wall clock at which its last frame was received; 0 if there was none."""
+"""A callback that receives the result, and the wall-clock time of its last frame or 0 if there was none."""
 
 
 def _nothing() -> None:
@@ -21,17 +21,17 @@ def _nothing() -> None:
 
 
 class Transfer(msgspec.Struct, frozen=True):
-    """One object to read or to write."""
+    """A request to read or write one object."""
 
     place: ObjectKey
     done: Done
-    value: bytes | None = None  # None: read it
-    latest_ns: int = 1 << 62  # monotonic; it does not begin later
-    expired: Callable[[], None] = _nothing  # called instead of `done` if it never began
+    value: bytes | None = None  # the data to write, or None to read
+    latest_ns: int = 1 << 62  # monotonic deadline for starting the transfer
+    expired: Callable[[], None] = _nothing  # called instead of `done` if it never started
 
 
 class SdoChannel:
-    """Asks `next_transfer` what to do while it is idle."""
+    """Runs SDO transfers with one node, calling `next_transfer` for more work whenever it is idle."""
 
     def __init__(
         self,
@@ -40,37 +40,41 @@ class SdoChannel:
         send: Callable[[list[bytes]], bool],
         next_transfer: Callable[[int], Transfer | None],
     ) -> None:
-        """`send` returns False if there is no room. `next_transfer(now_ns)`: what to do; None for nothing."""
+        """Create the channel.
+
+        `send` returns False if the transmit queue is full. `next_transfer(now_ns)` returns the next transfer,
+        or None.
+        """
         self._client: Final = SdoClient(timeout_ns=timeout_ns)
         self._send: Final = send
         self._next_transfer: Final = next_transfer
         self._current: Transfer | None = None
-        self._waiting: Transfer | None = None  # for room in the queue of the bus
+        self._waiting: Transfer | None = None  # waiting for space in the transmit queue
         self._unsent: list[bytes] = []
         self._again_ns: int | None = None
 
     @property
     def is_idle(self) -> bool:
-        """Whether it can begin a transfer."""
+        """Whether the channel can start a transfer."""
         return self._current is None and self._waiting is None and not self._unsent
 
     def deadline_ns(self) -> int | None:
-        """As `BusProtocol.deadline_ns`."""
-        times = [one for one in (self._client.deadline_ns(), self._again_ns) if one is not None]
+        """Return when `on_deadline` must next be called, or None."""
+        times = [time_ns for time_ns in (self._client.deadline_ns(), self._again_ns) if time_ns is not None]
         return min(times, default=None)
 
     def receive(self, data: bytes, *, time_ns: int, now_ns: int) -> None:
-        """Take a frame of the node."""
+        """Handle an SDO response frame from the node."""
         self._finish(self._client.receive(data, now_ns), time_ns)
         self.work(now_ns)
 
     def on_deadline(self, now_ns: int) -> None:
-        """As `BusProtocol.on_deadline`."""
+        """Handle a timeout, and retry or start any pending work."""
         self._finish(self._client.on_deadline(now_ns), 0)
         self.work(now_ns)
 
     def work(self, now_ns: int) -> None:
-        """Send what there is, and begin what is to be done."""
+        """Send any pending frames, and start the next transfer if the channel is idle."""
         self._again_ns = None
         self._unsent += self._client.to_send()
         if self._unsent and not self._send(self._unsent):
@@ -88,13 +92,13 @@ class SdoChannel:
                 return
 
     def close(self) -> None:
-        """The bus is down. What is under way has no result."""
+        """Cancel the current transfer without a result, because the bus is down."""
         self._client.cancel()
         self._current = self._waiting = self._again_ns = None
         self._unsent = []
 
     def _begin(self, transfer: Transfer, now_ns: int) -> bool:
-        """False if the queue of the bus is full: nothing was sent."""
+        """Start a transfer. Return False if the transmit queue is full and nothing was sent."""
         if transfer.value is None:
             self._client.read(*transfer.place, now_ns)
         else:

@@ -1,6 +1,7 @@
-"""A simulated CANopen node without I/O: objects by SDO, heartbeat, PDOs and emergencies.
+"""A simulated CANopen node without I/O: SDO access, heartbeat, PDOs and emergencies.
 
-`SimulatedNode` has whatever objects it is given. `simulated_drive` is a drive as in CiA 402, which turns.
+`SimulatedNode` has whatever objects it is given. `simulated_drive` creates a CiA 402 drive with a simulated
+motor.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ HEARTBEAT: Final[ObjectKey] = (0x1017, 0)
 
 
 class SimulatedObject(msgspec.Struct):
-    """One object. Its value changes."""
+    """One object of a simulated node, with its mutable value."""
 
     data_type: DataType
     value: SimulatedValue
@@ -39,12 +40,12 @@ class SimulatedObject(msgspec.Struct):
 def simulated_object(
     data_type: str, value: SimulatedValue, name: str = "", *, is_writable: bool = False
 ) -> SimulatedObject:
-    """`data_type` as in addresses: `uint16`."""
+    """Create an object. `data_type` is a name as used in addresses, such as `uint16`."""
     return SimulatedObject(DATA_TYPES[data_type], value, is_writable, name)
 
 
 class SimulatedNode:
-    """`receive` and `on_deadline` return the frames that the node sends. Times are monotonic."""
+    """A simulated node. `receive` and `on_deadline` return the frames that it sends. Times are monotonic."""
 
     def __init__(
         self,
@@ -56,7 +57,10 @@ class SimulatedNode:
         heartbeat_ms: int = 1000,
         move: Callable[[SimulatedNode, int], None] | None = None,
     ) -> None:
-        """`sent` and `received`: the objects of each PDO. `move(node, now_ns)` changes values."""
+        """Create the node.
+
+        `sent` and `received` list the objects of each PDO. `move(node, now_ns)` updates values.
+        """
         self.number: Final = number
         self.state = State.PRE_OPERATIONAL
         self.objects: Final[dict[ObjectKey, SimulatedObject]] = {
@@ -66,68 +70,68 @@ class SimulatedNode:
             **objects,
         }
         self._server: Final = SdoServer(self._read, self._write)
-        self._sent: Final = tuple(tuple(one) for one in sent)
-        self._received: Final = tuple(tuple(one) for one in received)
-        for pdo, places in enumerate(self._sent):
-            self._describe(SENT + pdo, SENT_MAPPING + pdo, 0x180 + 0x100 * pdo + number, places)
-        for pdo, places in enumerate(self._received):
-            self._describe(RECEIVED + pdo, RECEIVED_MAPPING + pdo, 0x200 + 0x100 * pdo + number, places)
+        self._sent: Final = tuple(tuple(mapped) for mapped in sent)
+        self._received: Final = tuple(tuple(mapped) for mapped in received)
+        for pdo, keys in enumerate(self._sent):
+            self._describe(SENT + pdo, SENT_MAPPING + pdo, 0x180 + 0x100 * pdo + number, keys)
+        for pdo, keys in enumerate(self._received):
+            self._describe(RECEIVED + pdo, RECEIVED_MAPPING + pdo, 0x200 + 0x100 * pdo + number, keys)
         self._last_sent: dict[int, bytes] = {}
         self._move: Final = move
         self._next_ns = 0
 
-    def __getitem__(self, place: ObjectKey) -> SimulatedValue:
-        """The value of an object."""
-        return self.objects[place].value
+    def __getitem__(self, key: ObjectKey) -> SimulatedValue:
+        """Return the value of an object."""
+        return self.objects[key].value
 
-    def __setitem__(self, place: ObjectKey, value: SimulatedValue) -> None:
-        """It is told at the next event."""
-        self.objects[place].value = value
+    def __setitem__(self, key: ObjectKey, value: SimulatedValue) -> None:
+        """Set the value of an object. The change is sent at the next event."""
+        self.objects[key].value = value
 
     def start(self, now_ns: int) -> list[Frame]:
-        """Switched on, or reset."""
+        """Boot or reset the node, and return its boot-up message."""
         self.state = State.PRE_OPERATIONAL
         self._last_sent.clear()
         self._next_ns = now_ns + self._period_ns
         return [(network.HEARTBEAT + self.number, bytes((State.BOOT_UP,)), 0)]
 
     def receive(self, frame: Frame, now_ns: int) -> list[Frame]:
-        """Take a frame of the bus."""
+        """Handle a frame from the bus, and return the frames sent in response."""
         identifier, data, _ = frame
         if identifier == network.NMT and len(data) >= 2 and data[1] in {0, self.number}:
             return self._command(data[0], now_ns)
         if identifier == network.SDO_REQUEST + self.number and self.state is not State.STOPPED:
-            answer = self._server.receive(data)
-            answers = [] if answer is None else [(network.SDO_ANSWER + self.number, answer, 0)]
-            return answers + self._changes()
+            response = self._server.receive(data)
+            responses = [] if response is None else [(network.SDO_ANSWER + self.number, response, 0)]
+            return responses + self._changes()
         if self.state is State.OPERATIONAL:
-            for pdo, places in enumerate(self._received):
+            for pdo, keys in enumerate(self._received):
                 if identifier == 0x200 + 0x100 * pdo + self.number:
-                    self._take(places, data)
+                    self._take(keys, data)
                     return self._changes()
         return []
 
     def deadline_ns(self) -> int:
-        """When `on_deadline` must be called."""
+        """Return when `on_deadline` must next be called."""
         return self._next_ns
 
     def on_deadline(self, now_ns: int) -> list[Frame]:
-        """Send a heartbeat, and what has changed."""
+        """Return a heartbeat and the PDOs whose values have changed."""
         self._next_ns = now_ns + self._period_ns
         if self._move is not None:
             self._move(self, now_ns)
-        beats = [(network.HEARTBEAT + self.number, bytes((self.state,)), 0)] if self[HEARTBEAT] else []
-        return beats + self._changes()
+        heartbeats = [(network.HEARTBEAT + self.number, bytes((self.state,)), 0)] if self[HEARTBEAT] else []
+        return heartbeats + self._changes()
 
     def emergency(self, code: int, register: int, data: bytes = b"") -> list[Frame]:
-        """Report a fault; with code 0 that it has gone."""
+        """Return the emergency frame for a fault. Code 0 reports that the fault has cleared."""
         self[ERROR_REGISTER] = register
         if self.state is State.STOPPED:
             return []
         message = code.to_bytes(2, "little") + bytes((register,)) + data.ljust(5, b"\0")
         return [(network.EMERGENCY + self.number, message, 0)]
 
-    # Parts
+    # Helpers
 
     @property
     def _period_ns(self) -> int:
@@ -149,49 +153,49 @@ class SimulatedNode:
         return self._find(index, subindex).data_type.encode(self[index, subindex])
 
     def _write(self, index: int, subindex: int, data: bytes) -> None:
-        found = self._find(index, subindex)
-        if not found.is_writable:
+        entry = self._find(index, subindex)
+        if not entry.is_writable:
             raise SdoAbort(AbortCode.READ_ONLY)
-        if found.data_type.size and len(data) != found.data_type.size:
+        if entry.data_type.size and len(data) != entry.data_type.size:
             raise SdoAbort(AbortCode.LENGTH)
-        found.value = found.data_type.decode(data)
+        entry.value = entry.data_type.decode(data)
 
     def _find(self, index: int, subindex: int) -> SimulatedObject:
-        found = self.objects.get((index, subindex))
-        if found is None:
-            is_known = any(place[0] == index for place in self.objects)
+        entry = self.objects.get((index, subindex))
+        if entry is None:
+            is_known = any(key[0] == index for key in self.objects)
             raise SdoAbort(AbortCode.NO_SUBINDEX if is_known else AbortCode.NO_OBJECT)
-        return found
+        return entry
 
     def _describe(
-        self, communication: int, mapping: int, identifier: int, places: tuple[ObjectKey, ...]
+        self, communication: int, mapping: int, identifier: int, keys: tuple[ObjectKey, ...]
     ) -> None:
-        """The parameters of a PDO are objects too."""
+        """Add the objects that hold a PDO's communication and mapping parameters."""
         self.objects[communication, 1] = simulated_object("uint32", identifier, "COB-ID")
         self.objects[communication, 2] = simulated_object("uint8", 255, "Transmission type")
-        self.objects[mapping, 0] = simulated_object("uint8", len(places), "Mapped objects")
-        for number, (index, subindex) in enumerate(places, 1):
+        self.objects[mapping, 0] = simulated_object("uint8", len(keys), "Mapped objects")
+        for number, (index, subindex) in enumerate(keys, 1):
             entry = index << 16 | subindex << 8 | self.objects[index, subindex].data_type.bits
             self.objects[mapping, number] = simulated_object("uint32", entry, f"Mapped object {number}")
 
     def _changes(self) -> list[Frame]:
-        """PDOs with new values."""
+        """Return the frames of the PDOs whose values have changed."""
         frames: list[Frame] = []
         if self.state is not State.OPERATIONAL:
             return frames
-        for pdo, places in enumerate(self._sent):
-            data = b"".join(self._read(*place) for place in places)
+        for pdo, keys in enumerate(self._sent):
+            data = b"".join(self._read(*key) for key in keys)
             if self._last_sent.get(pdo) != data:
                 self._last_sent[pdo] = data
                 frames.append((0x180 + 0x100 * pdo + self.number, data, 0))
         return frames
 
-    def _take(self, places: tuple[ObjectKey, ...], data: bytes) -> None:
+    def _take(self, keys: tuple[ObjectKey, ...], data: bytes) -> None:
         start = 0
-        for place in places:
-            size = self.objects[place].data_type.size
+        for key in keys:
+            size = self.objects[key].data_type.size
             if len(data) >= start + size:
-                self.objects[place].value = self.objects[place].data_type.decode(data[start : start + size])
+                self.objects[key].value = self.objects[key].data_type.decode(data[start : start + size])
             start += size
 
 
@@ -204,7 +208,7 @@ TEMPERATURE: Final[ObjectKey] = (0x2000, 1)
 
 
 def simulated_drive(number: int, *, heartbeat_ms: int = 500) -> SimulatedNode:
-    """A drive in velocity mode. It turns while its control word is 15 (`operation enabled`)."""
+    """Create a drive in velocity mode. It runs while its control word is 15 (`operation enabled`)."""
     objects = {
         DEVICE_TYPE: simulated_object("uint32", 0x0002_0192, "Device type"),  # CiA 402, servo drive
         (0x1008, 0): simulated_object("string", "Simulated drive", "Manufacturer device name"),

@@ -1,4 +1,4 @@
-"""Commands to a CANopen node: objects by SDO or in a PDO, and its state."""
+"""Executes commands on a CANopen node: writes objects by SDO or PDO, and changes its NMT state."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ NMT_COMMANDS: Final = {
     "pre-operational": NmtCommand.PRE_OPERATIONAL,
     "reset": NmtCommand.RESET_NODE,
     "reset-communication": NmtCommand.RESET_COMMUNICATION,
-    "operational": NmtCommand.START,  # the states, as the tag shows them
+    "operational": NmtCommand.START,  # state names, as the tag reports them
     "stopped": NmtCommand.STOP,
 }
 
 
 class Refusal(Exception):
-    """Nothing was written."""
+    """The write was rejected, and nothing was written."""
 
     def __init__(self, reason: str, cause: RefusalCause, *, is_passing: bool = False) -> None:
         super().__init__(reason)
@@ -40,7 +40,10 @@ class Refusal(Exception):
 
 
 def objection(tag: ObjectTag | None, value: Value) -> str:
-    """Why a value cannot be written; empty if it can. No tag: it is the state of the node."""
+    """Return why a value cannot be written, or an empty string.
+
+    A `tag` of None means the node's NMT state.
+    """
     if tag is None:
         if isinstance(value, str) and value in NMT_COMMANDS:
             return ""
@@ -51,12 +54,12 @@ def objection(tag: ObjectTag | None, value: Value) -> str:
         return str(error)
     limits = None if tag.described is None else tag.described.limits
     if limits is not None and isinstance(value, int | float) and not limits[0] <= value <= limits[1]:
-        return f"found {value:g}, expected {limits[0]} to {limits[1]}, as the data sheet of the node says"
+        return f"found {value:g}, expected {limits[0]} to {limits[1]} according to the node's data sheet"
     return ""
 
 
 async def write(node: Node, tag: ObjectTag | None, command: Command, sender: Sender) -> CommandResult | None:
-    """As `BusProtocol.write`."""
+    """Write an object or send an NMT command. See `BusProtocol.write`."""
     try:
         if tag is None:
             data = nmt_data(NMT_COMMANDS[str(command.value)], node.plan.number)
@@ -64,66 +67,73 @@ async def write(node: Node, tag: ObjectTag | None, command: Command, sender: Sen
             node.commanded(data)
             return None
         if node.is_gone or node.state is State.STOPPED:
-            why = "does not answer" if node.is_gone else "is stopped"
-            raise Refusal(f"node {node.plan.number} {why}", RefusalCause.OFFLINE, is_passing=True)
+            reason = "is not responding" if node.is_gone else "is stopped"
+            raise Refusal(f"node {node.plan.number} {reason}", RefusalCause.OFFLINE, is_passing=True)
         data = tag.data_type.encode(command.value)
         pdo = _pdo_with(node.received, tag.place) if node.plan.keys.write_by == "pdo" else None
         if pdo is None:
             result = await _transfer(node, tag.place, data, command)
             if result.is_silent:
-                return command.result(Outcome.UNKNOWN, f"node {node.plan.number} did not confirm it")
+                return command.result(Outcome.UNKNOWN, f"node {node.plan.number} did not confirm the write")
             if result.abort and not (result.is_refused and result.abort in UNWRITTEN):
                 node.refresh(tag)
-                return command.result(Outcome.UNKNOWN, f"{tag}: {result.reason}; the node may have the value")
+                return command.result(
+                    Outcome.UNKNOWN, f"{tag}: {result.reason}; the node may have accepted the value"
+                )
             if result.abort:
                 raise Refusal(f"{tag}: {result.reason}", RefusalCause.DEVICE)
         else:
             frame = (pdo.identifier, await _filled(node, pdo, tag.place, data, command), 0)
             await sender.send(frame, deadline_ns=command.deadline_monotonic_ns)
-    except Refusal as refusal:
+    except Refusal as rejection:
         return command.result(
-            Outcome.REJECTED, str(refusal), cause=refusal.cause, is_passing=refusal.is_passing
+            Outcome.REJECTED, str(rejection), cause=rejection.cause, is_passing=rejection.is_passing
         )
     except LinkError as error:
         return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.OFFLINE, is_passing=True)
     except TimeoutError:
-        return command.result(Outcome.EXPIRED, "the queue of the bus was full")
+        return command.result(Outcome.EXPIRED, "the transmit queue was full")
     node.refresh(tag)
     return None
 
 
-def _pdo_with(pdos: tuple[Pdo, ...], place: ObjectKey) -> Pdo | None:
-    return next((pdo for pdo in pdos if place in [one.place for one in pdo.objects]), None)
+def _pdo_with(pdos: tuple[Pdo, ...], key: ObjectKey) -> Pdo | None:
+    return next((pdo for pdo in pdos if key in [mapped.place for mapped in pdo.objects]), None)
 
 
-async def _filled(node: Node, pdo: Pdo, place: ObjectKey, data: bytes, command: Command) -> bytes:
-    """A frame with a new value for one object. All others get the value that they have in the node now."""
+async def _filled(node: Node, pdo: Pdo, key: ObjectKey, data: bytes, command: Command) -> bytes:
+    """Return PDO data with a new value for one object.
+
+    The other objects keep their values, read from the node.
+    """
     if node.state not in {None, State.OPERATIONAL}:
-        why = f"node {node.plan.number} takes PDOs only while it is operational"
-        raise Refusal(why, RefusalCause.OFFLINE, is_passing=True)
-    whole = 0
-    for one in pdo.objects:
-        if one.place != place:
-            result = await _transfer(node, one.place, None, command)
+        reason = f"node {node.plan.number} accepts PDOs only while it is operational"
+        raise Refusal(reason, RefusalCause.OFFLINE, is_passing=True)
+    bits = 0
+    for mapped in pdo.objects:
+        if mapped.place != key:
+            result = await _transfer(node, mapped.place, None, command)
             if result.abort:
-                other = f"0x{one.place[0]:04X}/{one.place[1]}"
-                why = f"{other} is in the same PDO, and its value is not known: {result.reason}"
-                raise Refusal(why, RefusalCause.DEVICE)
-        value = int.from_bytes(data if one.place == place else result.data, "little")
-        whole |= (value & (1 << one.length) - 1) << one.start
-    return whole.to_bytes(pdo.length, "little")
+                other = f"0x{mapped.place[0]:04X}/{mapped.place[1]}"
+                reason = f"{other} is in the same PDO, and its value cannot be read: {result.reason}"
+                raise Refusal(reason, RefusalCause.DEVICE)
+        value = int.from_bytes(data if mapped.place == key else result.data, "little")
+        bits |= (value & (1 << mapped.length) - 1) << mapped.start
+    return bits.to_bytes(pdo.length, "little")
 
 
-async def _transfer(node: Node, place: ObjectKey, value: bytes | None, command: Command) -> SdoResult:
-    answer: asyncio.Future[SdoResult | None] = asyncio.get_running_loop().create_future()
+async def _transfer(node: Node, key: ObjectKey, value: bytes | None, command: Command) -> SdoResult:
+    completed: asyncio.Future[SdoResult | None] = asyncio.get_running_loop().create_future()
 
-    def answered(result: SdoResult | None, _time_ns: int = 0) -> None:
-        if not answer.done():
-            answer.set_result(result)
+    def on_done(result: SdoResult | None, _time_ns: int = 0) -> None:
+        if not completed.done():
+            completed.set_result(result)
 
     latest_ns = command.deadline_monotonic_ns
-    node.request(Transfer(place, answered, value, latest_ns, partial(answered, None)))
-    result = await answer
+    node.request(Transfer(key, on_done, value, latest_ns, partial(on_done, None)))
+    result = await completed
     if result is None:
-        raise Refusal("the node could not be asked in time", RefusalCause.OFFLINE, is_passing=True)
+        raise Refusal(
+            "the request to the node could not be sent in time", RefusalCause.OFFLINE, is_passing=True
+        )
     return result

@@ -1,4 +1,4 @@
-"""What the fleet server answers over HTTPS, and to whom. The registry decides at each request."""
+"""The fleet server's HTTPS routes and their access rules. Every request is checked against the registry."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ from gateway.fleet.server.requested_files import RequestedFiles
 _log = logging.getLogger("gateway.fleet")
 
 CHECK_IN_PATH: Final = "/v1/check-in"
-# Limit (Fleet): Reports of one gateway in a second.
-# Beyond: 429.
-POSTS_A_SECOND_MAX: Final = 20  # of one gateway: each may cost a write to the store
-HOLDERS_MAX: Final = 20_000  # certificates that are remembered as read
+# Limit (Fleet): Reports per gateway per second.
+# Beyond: The server responds with 429.
+POSTS_A_SECOND_MAX: Final = 20  # per gateway: each may cause a write to the store
+HOLDERS_MAX: Final = 20_000  # size of the cache of parsed certificates
 _PAIRING: Final = frozenset({HELLO_PATH, CONFIRMATION_PATH, ENROLMENT_PATH})
 _POSTED: Final = frozenset({CHECK_IN_PATH, CERTIFICATE_PATH, UPLOAD_PATH, *_PAIRING})
 _RENEW: Final = (("Renew-Certificate", "yes"),)
@@ -43,7 +43,9 @@ _REPORT: Final = msgspec.json.Decoder(Report)
 
 
 class FleetRoutes:
-    """A `Routes`."""
+    """The fleet server's `Routes` implementation: pairing, check-ins, uploads, renewal and
+    repository files.
+    """
 
     def __init__(
         self,
@@ -70,21 +72,21 @@ class FleetRoutes:
         self._posts: Final[Counter[str]] = Counter()
 
     def each_second(self) -> None:
-        """Gateways may post again."""
+        """Reset the per-second rate limit counters."""
         self._posts.clear()
 
     def member_behind(self, peer: Peer) -> str:
-        """As `Routes.member_behind`."""
+        """Return the name of the member that `peer` is, or an empty string if it is not a member."""
         member = self._member(peer)
         return member.gateway if isinstance(member, Member) else ""
 
     def answer(self, peer: Peer, request: Request) -> Response | Coroutine[Any, Any, Response]:
-        """As `Routes.answer`."""
+        """Authorise and dispatch a request. Return the response, or a coroutine that produces it."""
         allowed = ("POST",) if request.path in _POSTED else ("GET", "HEAD")
         if request.method not in allowed:
             return refusal(405, f"expected {' or '.join(allowed)}", (("Allow", ", ".join(allowed)),))
         if not self._records.is_held:
-            return refusal(503, "this server has lost its store", _LATER)
+            return refusal(503, "this server has lost access to its record store", _LATER)
         if request.path in _PAIRING:
             return self._pair(peer, request)
         if self._serves_anybody and request.method != "POST":
@@ -95,41 +97,43 @@ class FleetRoutes:
         if request.method == "POST":
             self._posts[member.gateway] += 1
             if self._posts[member.gateway] > POSTS_A_SECOND_MAX:
-                return refusal(429, f"expected at most {POSTS_A_SECOND_MAX} reports a second", _LATER)
-        holder, now_s = self._holder(peer), self._clock.wall_ns() / 1e9
+                return refusal(429, f"expected at most {POSTS_A_SECOND_MAX} reports per second", _LATER)
+        subject, now_s = self._holder(peer), self._clock.wall_ns() / 1e9
         if request.path == CERTIFICATE_PATH:
-            return self._renew(member, now_s) if holder.is_due(now_s) else Response(204)
-        if holder.ends_s < now_s:
-            reason = f"the certificate of {member.gateway} has ended: it gets a new one at {CERTIFICATE_PATH}"
+            return self._renew(member, now_s) if subject.is_due(now_s) else Response(204)
+        if subject.ends_s < now_s:
+            reason = (
+                f"the certificate of {member.gateway} has expired: request a new one at {CERTIFICATE_PATH}"
+            )
             return refusal(401, reason, (("WWW-Authenticate", "Certificate"), *_RENEW))
         if request.path == CHECK_IN_PATH:
-            return self._check_in(member, peer, request, _RENEW if holder.is_due(now_s) else ())
+            return self._check_in(member, peer, request, _RENEW if subject.is_due(now_s) else ())
         if request.path == UPLOAD_PATH:
             return self._upload(member, request)
         return self._files.answer(request)
 
     def _member(self, peer: Peer) -> Member | str:
-        """Else why it is none."""
+        """Return the member that `peer` is, or the reason why it is not a member."""
         if not peer.certificate:
             return "only gateways of this fleet are served: see `gateway fleet pair`"
-        holder = self._holder(peer)
-        member = self._coordinator.member(holder.gateway)
+        subject = self._holder(peer)
+        member = self._coordinator.member(subject.gateway)
         if member is None:
-            return f"{holder.gateway} is not in the registry of this fleet: pair it again"
-        if member.signing_key != holder.signing_key:
-            return f"another gateway has taken the place of {holder.gateway}"
-        return f"{holder.gateway} is shut out of this fleet" if member.is_shut_out else member
+            return f"{subject.gateway} is not in the registry of this fleet: pair it again"
+        if member.signing_key != subject.signing_key:
+            return f"{subject.gateway} was replaced by another gateway"
+        return f"{subject.gateway} is shut out of this fleet" if member.is_shut_out else member
 
     def _holder(self, peer: Peer) -> CertificateSubject:
-        holder = self._holders.get(peer.certificate)
-        if holder is None:
+        subject = self._holders.get(peer.certificate)
+        if subject is None:
             if len(self._holders) >= HOLDERS_MAX:
                 self._holders.clear()
-            holder = self._holders[peer.certificate] = holder_of(peer.certificate)
-        return holder
+            subject = self._holders[peer.certificate] = holder_of(peer.certificate)
+        return subject
 
     def _renew(self, member: Member, now_s: float) -> Response:
-        _log.info("a gateway's certificate is renewed", extra={"gateway": member.gateway})
+        _log.info("gateway certificate renewed", extra={"gateway": member.gateway})
         certificate = self._authority.issue(member, now_s).encode()
         return Response(200, certificate, (("Content-Type", "application/pem-certificate-chain"),))
 
@@ -138,7 +142,7 @@ class FleetRoutes:
             report = _REPORT.decode(request.body)
             orders = await self._coordinator.check_in(member.gateway, report, address=peer.address)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            return refusal(400, f"found no report, expected one in JSON: {error}")
+            return refusal(400, f"found an invalid report, expected one in JSON: {error}")
         except GatewayError as error:
             return _refusal_for(error)
         orders = self.requested_files.add_requests(member.gateway, orders)
@@ -148,28 +152,28 @@ class FleetRoutes:
         try:
             await self.requested_files.receive(member.gateway, msgspec.json.decode(request.body, type=Chunk))
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            return refusal(400, f"found no chunk of a file, expected one in JSON: {error}")
+            return refusal(400, f"found an invalid file chunk, expected one in JSON: {error}")
         except GatewayError as error:
             return _refusal_for(error)
         return Response(204)
 
     async def _pair(self, peer: Peer, request: Request) -> Response:
-        answer: object
+        reply: object
         try:
             if request.path == HELLO_PATH:
                 hello = msgspec.json.decode(request.body, type=Hello)
-                answer = self._pairings.hello(hello, peer.address, self._authority.server_sha256)
+                reply = self._pairings.hello(hello, peer.address, self._authority.server_sha256)
             elif request.path == ENROLMENT_PATH:
                 enrolment = msgspec.json.decode(request.body, type=EnrolmentRequest)
-                answer = await self._enrolments.enrol(enrolment, peer.address)
+                reply = await self._enrolments.enrol(enrolment, peer.address)
             else:
                 confirmation = msgspec.json.decode(request.body, type=Confirmation)
-                answer = await self._pairings.confirm(confirmation, peer.address)
+                reply = await self._pairings.confirm(confirmation, peer.address)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            return refusal(400, f"found no message of pairing, expected one in JSON: {error}")
+            return refusal(400, f"found an invalid pairing message, expected one in JSON: {error}")
         except GatewayError as error:
             return _refusal_for(error)
-        return Response(204) if answer is None else Response(200, msgspec.json.encode(answer), JSON)
+        return Response(204) if reply is None else Response(200, msgspec.json.encode(reply), JSON)
 
 
 def _refusal_for(error: GatewayError) -> Response:
@@ -177,4 +181,4 @@ def _refusal_for(error: GatewayError) -> Response:
         return refusal(503, str(error), _LATER)
     if isinstance(error, FleetError):
         return refusal(403, str(error))
-    return refusal(503, f"the fleet server's store does not answer: {error}", _LATER)
+    return refusal(503, f"the fleet server's store is not responding: {error}", _LATER)

@@ -1,4 +1,4 @@
-"""How the fleet server's process is. Asking for it imports nothing of the server."""
+"""The status of the fleet server's process. Importing this loads nothing of the server."""
 
 from __future__ import annotations
 
@@ -10,19 +10,22 @@ ACTION: Final = "server"
 
 
 class ServerView(msgspec.Struct, frozen=True, kw_only=True):
-    """Answered also by a server that does not serve."""
+    """The status of the fleet server's process, available even while it is not serving."""
 
-    address: str = ""  # empty while it does not serve
+    address: str = ""  # empty while it is not serving
     stream: str = ""
-    stands_by_for: int = 0  # the member of its cluster whose server serves
+    stands_by_for: int = 0  # the cluster member whose server is active
     publication: int = 0
-    groups: tuple[str, ...] = ()  # that have a plan in the repository
+    groups: tuple[str, ...] = ()  # the groups that have a plan in the repository
     connections: int = 0
     troubles: tuple[str, ...] = ()
 
 
 class WaitingGateway(msgspec.Struct, frozen=True, kw_only=True):
-    """Somebody who asks to be paired. Only a hint for people: anybody can claim any name."""
+    """A gateway that is waiting to be paired.
+
+    This is only a hint for operators: any peer can claim any name.
+    """
 
     gateway: str
     address: str

@@ -1,4 +1,4 @@
-"""The fleet server at work, for as long as it holds its records and its settings stay the same."""
+"""The running fleet server, which lives as long as it holds its records and its settings are unchanged."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from gateway.fleet.server.views import FleetView
 from gateway.fleet.settings import Address, ServerSettings
 from gateway.fleet.stick.handing_in import hand_in
 
-if TYPE_CHECKING:  # grpcio is loaded only for a stream
+if TYPE_CHECKING:  # grpcio is imported only if a stream is configured
     from gateway.fleet.server.news_stream import NewsStream
 
 _log = logging.getLogger("gateway.fleet")
@@ -49,7 +49,7 @@ CERTIFICATE_LOOK_S: Final = 3600.0
 
 
 class FleetServer:
-    """`async with server.serving()`."""
+    """The running fleet server. Use it as `async with server.serving()`."""
 
     def __init__(
         self,
@@ -62,7 +62,10 @@ class FleetServer:
         limits: Limits,
         tick_s: float = 1.0,
     ) -> None:
-        """`tick_s`: between two looks at the repository, the roll-outs and the connections."""
+        """Create the server.
+
+        `tick_s` is the interval for polling the repository, roll-outs and connections.
+        """
         self._settings: Final = settings
         self._authority: Final = authority
         self._announcements: Final = announcements
@@ -94,22 +97,26 @@ class FleetServer:
         self._https: Final = HttpsServer(authority.context, self._routes, self._tasks.launch, limits)
         self._stream: NewsStream | None = None
         self._published: Published
-        self._troubles: Final[dict[str, str]] = {}  # by task
+        self._troubles: Final[dict[str, str]] = {}  # last error by task name
         self._full: Final = FullListeners()
         self._address = ""
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[None]:
-        """Raises `GatewayError` where store, repository or address cannot be used."""
+        """Serve for the duration of the block.
+
+        Raises `GatewayError` if the store, repository or address is unusable.
+        """
         await self._coordinator.load()
         await self._enrolments.load()
         await self._take_publication()
-        async with AsyncExitStack() as at_end:
+        async with AsyncExitStack() as exit_stack:
             await self._tasks.__aenter__()
-            at_end.push_async_callback(self._tasks.__aexit__, None, None, None)  # errors pass as they are
-            at_end.callback(self._https.close)
+            # exceptions propagate unchanged
+            exit_stack.push_async_callback(self._tasks.__aexit__, None, None, None)
+            exit_stack.callback(self._https.close)
             if self._settings.stream is not None:
-                await self._start_stream(self._settings.stream, at_end)
+                await self._start_stream(self._settings.stream, exit_stack)
             await self._listen(self._settings.listen)
             self._repeat("connections", self._each_second, self._tick_s)
             self._repeat("roll-outs", self._coordinator.each_second, self._tick_s)
@@ -124,9 +131,9 @@ class FleetServer:
         except OSError as error:
             raise FleetError(f"cannot listen on {address}: {error.strerror or error}") from error
         self._address = str(Address(address.host, port))
-        _log.info("the fleet server listens", extra={"address": self._address})
+        _log.info("fleet server listening", extra={"address": self._address})
 
-    async def _start_stream(self, address: Address, at_end: AsyncExitStack) -> None:
+    async def _start_stream(self, address: Address, exit_stack: AsyncExitStack) -> None:
         try:
             from gateway.fleet.server.news_stream import NewsStream
         except ImportError as error:
@@ -135,10 +142,10 @@ class FleetServer:
         self._stream = NewsStream(
             address, self._announcements.marks, self._authority, self._routes.member_behind
         )
-        at_end.push_async_callback(self._stream.stop)
+        exit_stack.push_async_callback(self._stream.stop)
         await self._stream.listen()
 
-    # By itself
+    # Periodic tasks
 
     def _repeat(self, name: str, work: Callable[[], Awaitable[None]], pause_s: float) -> None:
         async def repeat() -> None:
@@ -153,10 +160,10 @@ class FleetServer:
 
         self._tasks.spawn(name, repeat)
 
-    def _note(self, name: str, trouble: str) -> None:
-        if self._troubles.get(name) != trouble:
-            _log.warning("the fleet server has trouble", extra={"reason": trouble})
-        self._troubles[name] = trouble
+    def _note(self, name: str, error: str) -> None:
+        if self._troubles.get(name) != error:
+            _log.warning("fleet server error", extra={"reason": error})
+        self._troubles[name] = error
 
     async def _each_second(self) -> None:
         self._https.each_second()
@@ -180,21 +187,21 @@ class FleetServer:
                 plans=published.plans,
                 awaiting=published.awaiting,
             )
-        finally:  # the coordinator has the plans even where the store has failed
+        finally:  # the coordinator has the plans even if the store has failed
             self._announcements.publication(published.publication)
 
     async def _renew_certificate(self) -> None:
         try:
             self._authority.renew_server()
         except OSError as error:
-            raise FleetError(f"the server's certificate cannot be renewed: {error}") from error
+            raise FleetError(f"cannot renew the server's certificate: {error}") from error
         if self._stream is not None:
             await self._stream.listen()
 
-    # For people
+    # Operator commands
 
     def view(self) -> ServerView:
-        """From memory."""
+        """Return the server's status from the state in memory."""
         return ServerView(
             address=self._address,
             stream="" if self._stream is None else str(self._stream.address),
@@ -209,12 +216,12 @@ class FleetServer:
         )
 
     def actions(self) -> dict[str, Action]:
-        """For the server's socket."""
+        """Return the handlers for the server's local socket."""
         coordinator = self._coordinator
         actions = coordinator.actions()
 
-        async def status(question: Question) -> FleetView:
-            view = await actions["status"](question)
+        async def status(request: Question) -> FleetView:
+            view = await actions["status"](request)
             assert isinstance(view, FleetView)
             return replace(view, troubles=self.view().troubles)
 
@@ -231,11 +238,13 @@ class FleetServer:
         }
 
     def _dropping(self, action: Action) -> Action:
-        """For an action after which a gateway may be no member any more."""
+        """Wrap an action that may end a gateway's membership, so that its connections are
+        closed afterwards.
+        """
 
-        async def act(question: Question) -> object:
+        async def act(request: Question) -> object:
             try:
-                return await action(question)
+                return await action(request)
             finally:
                 self._drop_former_members()
 
@@ -246,26 +255,29 @@ class FleetServer:
         if self._stream is not None:
             self._stream.drop_former_members()
 
-    async def _hand_in(self, question: Question) -> object:
-        return await hand_in(self._coordinator, question, self._clock.wall_ns() // 1_000_000)
+    async def _hand_in(self, request: Question) -> object:
+        return await hand_in(self._coordinator, request, self._clock.wall_ns() // 1_000_000)
 
-    async def _invite(self, question: Question) -> Member:
-        """Arguments: `code`, `group`; optionally `name`, and `replace` as `yes`."""
-        group = self._read_group(question.argument("group"))
-        name = question.arguments.get("name", "").strip()
+    async def _invite(self, request: Question) -> Member:
+        """Admit the gateway with a pairing code.
+
+        Arguments: `code`, `group`, and optionally `name` and `replace=yes`.
+        """
+        group = self._read_group(request.argument("group"))
+        name = request.arguments.get("name", "").strip()
         invitation = Invitation(
-            code=read_code(question.argument("code")),
+            code=read_code(request.argument("code")),
             group=group,
-            by=question.by,
+            by=request.by,
             name=name and read_name("name", name),
-            may_replace=question.arguments.get("replace") == "yes",
+            may_replace=request.arguments.get("replace") == "yes",
         )
         return await self._pairings.invite(invitation)
 
     def _read_group(self, typed: str) -> str:
-        """Return the group as the repository spells it. Raises `FleetError`."""
+        """Return a group name as spelled in the repository. Raises `FleetError`."""
         group, groups = read_name("group", typed), self.view().groups
-        alike = [known for known in groups if known.lower() == group.lower()]
+        alike = [name for name in groups if name.lower() == group.lower()]
         return alike[0] if alike and group not in groups else group
 
     def _default_url(self) -> str:
@@ -293,8 +305,8 @@ class FleetServer:
         )
 
 
-def _telling(tell: Callable[[], object]) -> Action:
+def _telling(getter: Callable[[], object]) -> Action:
     async def act(_: Question) -> object:
-        return tell()
+        return getter()
 
     return act

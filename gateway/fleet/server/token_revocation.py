@@ -18,15 +18,15 @@ async def revoke_enrolment_tokens(locations: Locations, *, created_by: str, by: 
     """
     if not locations.server_settings.exists():
         return
-    question = Question(action="tokens-revoke", by=by, arguments={"created_by": created_by})
+    request = Question(action="tokens-revoke", by=by, arguments={"created_by": created_by})
     try:
-        await ask(locations.server_socket, question, msgspec.Raw)
+        await ask(locations.server_socket, request, msgspec.Raw)
     except FleetError as error:
         raise FleetError(
-            f"the enrolment tokens of {created_by} are not revoked ({error}): see `gateway fleet token list`"
+            f"cannot revoke the enrolment tokens of {created_by} ({error}): see `gateway fleet token list`"
         ) from error
 
 
 async def revoke(state: Path, *, created_by: str, by: str) -> None:
-    """As `Feature.revoke`."""
+    """Revoke a removed user's enrolment tokens. Implements `Feature.revoke`."""
     await revoke_enrolment_tokens(Locations.of(state), created_by=created_by, by=by)

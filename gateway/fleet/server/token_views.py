@@ -1,4 +1,4 @@
-"""Enrolment tokens as commands and the API show them. Importing this loads nothing of the server."""
+"""Enrolment tokens as shown by commands and the API. Importing this loads nothing of the server."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class NewEnrolmentToken(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
 
 
 class EnrolmentTokenView(msgspec.Struct, frozen=True, kw_only=True):
-    """One token. `token` is present only in the response that creates it."""
+    """An enrolment token. `token` is present only in the response that creates it."""
 
     id: str
     state: TokenState
@@ -48,5 +48,5 @@ class EnrolmentTokenView(msgspec.Struct, frozen=True, kw_only=True):
     created_ms: int
     created_by: str
     expires_ms: int
-    last_rejection: str = ""  # since the server started
+    last_rejection: str = ""  # the last rejected request since the server started
     token: str | msgspec.UnsetType = msgspec.UNSET

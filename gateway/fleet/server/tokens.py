@@ -1,6 +1,6 @@
 """The enrolment tokens of a fleet server, and their uses.
 
-A use is a record of its own, named after the gateway's name and key, and stored before the gateway is
+Each use is a separate record, named after the gateway's name and key, and stored before the gateway is
 admitted. A retry after a lost response or a crash finds that record, so it is not counted twice.
 """
 
@@ -27,7 +27,7 @@ TOKENS_MAX: Final = 2000
 
 
 class TokenRecord(msgspec.Struct, frozen=True, kw_only=True):
-    """A token as it is stored: without its secret."""
+    """The stored form of a token, without its secret."""
 
     id: str
     secret_sha256: str
@@ -45,11 +45,14 @@ class TokenRecord(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TokenStore:
-    """Call `load` first, and one coroutine at a time. Each raises `GatewayError` if the store fails."""
+    """Stores enrolment tokens and their uses.
+
+    Call `load` first, and run one coroutine at a time. Each raises `GatewayError` if the store fails.
+    """
 
     def __init__(self, records: RecordStore) -> None:
         self._records: Final = records
-        self._tokens: Final[dict[str, TokenRecord]] = {}  # these three by id
+        self._tokens: Final[dict[str, TokenRecord]] = {}  # this and the next two are keyed by token id
         self._uses: Final[dict[str, set[str]]] = {}
         self.rejections: Final[dict[str, str]] = {}
 
@@ -70,21 +73,24 @@ class TokenStore:
         return sorted(self._tokens.values(), key=lambda record: record.created_ms)
 
     def by_id(self, identifier: str) -> TokenRecord:
-        """Return a token. Raises `FleetError`, which does not quote what may be a whole token."""
+        """Return the token with this id.
+
+        Raises `FleetError`, without quoting the input, which may be a whole token.
+        """
         record = self._tokens.get(identifier.strip().lower())
         if record is None:
-            raise FleetError("found no token with this id, expected one of `gateway fleet token list`")
+            raise FleetError("found no token with this id, expected an id from `gateway fleet token list`")
         return record
 
     def by_secret(self, secret: bytes) -> TokenRecord:
         """Return the token with this secret, in any state. Raises `FleetError`."""
         record = self._tokens.get(token_id(secret))
         if record is None or not hmac.compare_digest(record.secret_sha256, secret_hash(secret)):
-            raise FleetError("this server does not know the token: create a new one")
+            raise FleetError("this server does not recognise the token: create a new one")
         return record
 
     def state(self, record: TokenRecord, now_ms: int) -> TokenState:
-        """Return whether the token admits another gateway, or why not."""
+        """Return a token's state: valid, used up, expired or revoked."""
         if record.is_revoked:
             return "revoked"
         if len(self._uses.get(record.id, ())) >= record.uses:
@@ -136,7 +142,10 @@ class TokenStore:
         await self._records.write({f"{USES}{record.id}/{use}": member.gateway.encode()})
 
     async def _delete(self, record: TokenRecord) -> None:
-        """Revoke it first: a used-up token that has lost only its uses would be valid again."""
+        """Delete a token and its uses.
+
+        It is revoked first, or deleting only its uses would make it valid again.
+        """
         await self.revoke(record)
         pending: dict[str, bytes | None] = {
             f"{USES}{record.id}/{use}": None for use in self._uses.get(record.id, ())

@@ -1,4 +1,4 @@
-"""The fleet as `gateway fleet status`, the console and webhooks show it."""
+"""Views of the fleet for `gateway fleet status`, the console and webhooks."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ RolloutEventKind: TypeAlias = Literal["stopped", "finished", "returned"]
 
 
 class Failure(msgspec.Struct, frozen=True, kw_only=True):
-    """Where a roll-out failed, and why."""
+    """A gateway on which a roll-out failed, and the reason."""
 
     gateway: str
     reason: str
@@ -25,7 +25,7 @@ class Failure(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RolloutView(msgspec.Struct, frozen=True, kw_only=True):
-    """One roll-out, with how many of its gateways are how far."""
+    """The state of one roll-out, with the number of gateways in each state."""
 
     number: int
     kind: Kind
@@ -35,10 +35,10 @@ class RolloutView(msgspec.Struct, frozen=True, kw_only=True):
     published_ms: int
     published_by: str
     state: RolloutState
-    reason: str  # what it waits for, or why it is stopped
+    reason: str  # what it is waiting for, or why it is stopped
     since_ms: int
     stages: tuple[str, ...]
-    stage: int  # from 1
+    stage: int  # starts at 1
     may_return: bool
     gateways: int
     kept: int
@@ -50,7 +50,7 @@ class RolloutView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AwaitingApproval(msgspec.Struct, frozen=True, kw_only=True):
-    """Signed by one person, and not published until the second one has signed."""
+    """A roll-out that has one signature and is not published until a second person has signed it."""
 
     group: str
     title: str
@@ -59,7 +59,7 @@ class AwaitingApproval(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UpdateView(msgspec.Struct, frozen=True, kw_only=True):
-    """A roll-out that one gateway has not kept."""
+    """The state of a roll-out on a gateway that has not kept it yet."""
 
     rollout: int
     title: str
@@ -69,39 +69,39 @@ class UpdateView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def summary(self) -> str:
-        """One line: `maps meters 1.4: failed, REASON`."""
+        """A one-line summary, such as `maps meters 1.4: failed, REASON`."""
         return f"{self.title}: {self.phase}" + f", {self.reason}" * bool(self.reason)
 
 
 class GatewayView(msgspec.Struct, frozen=True, kw_only=True):
-    """One gateway, as it last reported."""
+    """The state of one gateway according to its last report."""
 
     gateway: str
     group: str
     site: str = ""
     machine: str = ""
-    heard_ms: int | None = None  # null: never
+    heard_ms: int | None = None  # time of the last report; null if it has never reported
     by_stick: bool = False
     is_silent: bool = False
     is_shut_out: bool = False
     installed: tuple[Installed, ...] = ()
     updates: tuple[UpdateView, ...] = ()
     trouble: str = ""
-    condition: Condition | None = None  # as of the last report; null: unknown
+    condition: Condition | None = None  # as of the last report; null if unknown
     is_outdated: bool = False  # the report is overdue or came by stick, so the condition may have changed
     clones: tuple[str, ...] = ()  # the machines that report with its key, if there are several
-    remote_support: bool | None = None  # whether its log and support file can be fetched; null: unknown
+    remote_support: bool | None = None  # whether its log and support file can be fetched; null if unknown
     attention: tuple[str, ...] = ()  # all reasons why it needs attention
 
     @property
     def needs_attention(self) -> bool:
-        """Whether a person should look at it."""
+        """Whether an operator should check this gateway."""
         has_failed = any(update.phase in {"failed", "refused"} for update in self.updates)
         return not self.is_shut_out and (has_failed or self.is_silent or bool(self.trouble or self.attention))
 
 
 class VersionCount(msgspec.Struct, frozen=True, kw_only=True):
-    """How many gateways run one version."""
+    """The number of gateways that run one version."""
 
     kind: Kind
     name: str
@@ -110,31 +110,35 @@ class VersionCount(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GatewayFilter(msgspec.Struct, frozen=True, kw_only=True):
-    """Which gateways are listed."""
+    """The filter that selects which gateways are listed."""
 
-    find: Annotated[str, msgspec.Meta(max_length=200)] = ""  # words: of name, group, site, version, reason
+    # search terms for name, group, site, version and reason
+    find: Annotated[str, msgspec.Meta(max_length=200)] = ""
     attention: bool = False  # only those that need attention
     limit: Annotated[int, msgspec.Meta(ge=0, le=10_000)] = 10_000
 
 
 class FleetView(msgspec.Struct, frozen=True, kw_only=True):
-    """Roll-outs are listed newest first; gateways by name, those that need attention first."""
+    """The state of the whole fleet.
+
+    Roll-outs are listed newest first. Gateways that need attention come first, each part sorted by name.
+    """
 
     now_ms: int
     publication: int
-    expires_ms: int  # of the repository
+    expires_ms: int  # when the repository's signatures expire
     rollouts: tuple[RolloutView, ...]
     awaiting: tuple[AwaitingApproval, ...]
     versions: tuple[VersionCount, ...]
-    members: int  # without those that are shut out
+    members: int  # excluding gateways that are shut out
     need_attention: int
-    matching: int  # how many gateways fit the filter, whatever its limit
+    matching: int  # number of gateways that match the filter, regardless of its limit
     gateways: tuple[GatewayView, ...]
-    troubles: tuple[str, ...] = ()  # of the server itself: its repository, its store, a webhook
+    troubles: tuple[str, ...] = ()  # errors of the server itself: its repository, its store or a webhook
 
 
 class AuditLine(msgspec.Struct, frozen=True, kw_only=True):
-    """What a person did, or the server decided."""
+    """An audit record of a user's action or a decision by the server."""
 
     time_ms: int
     by: str
@@ -142,7 +146,7 @@ class AuditLine(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RolloutEvent(msgspec.Struct, frozen=True, kw_only=True):
-    """What people and their programs want to be told."""
+    """A notification that a roll-out has stopped, finished or been rolled back."""
 
     event: RolloutEventKind
     rollout: int

@@ -1,4 +1,7 @@
-"""Tells other programs of news and of roll-outs, signed as alarms are. A slow receiver delays no other."""
+"""Sends update and roll-out notifications to webhooks, signed like alarm webhooks.
+
+A slow receiver does not delay the others.
+"""
 
 from __future__ import annotations
 
@@ -22,16 +25,16 @@ from gateway.pipeline.translate.payload import rfc3339
 
 _log = logging.getLogger("gateway.fleet")
 
-WAITING_MAX: Final = 100  # above it the oldest message is dropped
+WAITING_MAX: Final = 100  # above this, the oldest queued message is dropped
 RETRY_FIRST_S: Final = 2.0
 RETRY_LIMIT_S: Final = 300.0
 
 
 class Message(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The body. `event`: news, stopped, finished or returned."""
+    """The body of a webhook request. `event` is news, stopped, finished or returned."""
 
     event: str
-    server: str  # the gateway that keeps the fleet
+    server: str  # name of the gateway that runs the fleet server
     time: str  # RFC 3339
     publication: int
     rollout: int = 0
@@ -40,18 +43,21 @@ class Message(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Webhook:
-    """One receiver. Messages wait in memory while `run` delivers them, in order."""
+    """One webhook receiver. Messages are queued in memory, and `run` delivers them in order."""
 
     def __init__(self, settings: WebhookSettings, clock: Clock) -> None:
         self._settings: Final = settings
         self._clock: Final = clock
-        self._waiting: Final[dict[str, Message]] = {}  # by the id that each try has
+        self._waiting: Final[dict[str, Message]] = {}  # by message id, which stays the same across retries
         self._has_work: Final = asyncio.Event()
-        self.name: Final = f"webhook {secrets.token_hex(4)}"  # of its task; its address may hold a secret
+        self.name: Final = f"webhook {secrets.token_hex(4)}"  # task name; the URL may contain a secret
         self.trouble = ""
 
     def send(self, server: str, publication: int, event: RolloutEvent | None = None) -> None:
-        """Without an event it is news, which replaces the news that still waits."""
+        """Queue a message.
+
+        Without `event` it is a `news` message, which replaces any that is still queued.
+        """
         time = rfc3339(self._clock.wall_ns()) or ""
         message = Message(event="news", server=server, time=time, publication=publication)
         if event is not None:
@@ -59,38 +65,40 @@ class Webhook:
                 message, event=event.event, rollout=event.rollout, title=event.title, reason=event.reason
             )
         else:
-            for identity in [identity for identity, one in self._waiting.items() if one.event == "news"]:
-                del self._waiting[identity]
+            for message_id in [
+                message_id for message_id, queued in self._waiting.items() if queued.event == "news"
+            ]:
+                del self._waiting[message_id]
         self._waiting[f"msg_{secrets.token_hex(12)}"] = message
         if len(self._waiting) > WAITING_MAX:
             dropped = self._waiting.pop(next(iter(self._waiting)))
-            facts = {"host": urlsplit(self._settings.url).hostname, "event": dropped.event}
-            _log.error("a webhook misses a message: too many wait for it", extra=facts)
+            details = {"host": urlsplit(self._settings.url).hostname, "event": dropped.event}
+            _log.error("webhook message dropped: the queue is full", extra=details)
         self._has_work.set()
 
     async def run(self) -> None:
-        """Until cancelled. A message is tried again until it is taken."""
+        """Deliver messages until cancelled, retrying each one until it is accepted."""
         backoff = Backoff(first_s=RETRY_FIRST_S, limit_s=RETRY_LIMIT_S)
         while True:
             if not self._waiting:
                 self._has_work.clear()
                 await self._has_work.wait()
-            identity, message = next(iter(self._waiting.items()))
+            message_id, message = next(iter(self._waiting.items()))
             try:
-                await self._post(identity, message)
+                await self._post(message_id, message)
             except NotSent as error:
                 if not self.trouble:
-                    _log.warning("a webhook takes no messages", extra={"reason": str(error)})
-                self.trouble = f"a webhook takes no messages: {error}"
+                    _log.warning("webhook delivery failed", extra={"reason": str(error)})
+                self.trouble = f"webhook delivery failed: {error}"
                 await asyncio.sleep(backoff.wait_s())
             else:
-                self._waiting.pop(identity, None)
+                self._waiting.pop(message_id, None)
                 self.trouble = ""
                 backoff.reset()
 
-    async def _post(self, identity: str, message: Message) -> None:
+    async def _post(self, message_id: str, message: Message) -> None:
         url, key, body = self._settings.url, self._settings.key, msgspec.json.encode(message)
         now_s = self._clock.wall_ns() // 1_000_000_000
         await BlockingCall(
-            "fleet webhook", lambda: post_with_key(url, key, identity, body, now_s=now_s)
+            "fleet webhook", lambda: post_with_key(url, key, message_id, body, now_s=now_s)
         ).result()

@@ -1,4 +1,4 @@
-"""Updates and reports on a USB stick, for gateways without a network.
+"""Carries updates and reports on a USB stick, for gateways without a network.
 
-Start with `exporting`, then `importing`.
+Start reading at `exporting`, then `importing`.
 """

@@ -1,4 +1,4 @@
-"""Make the folder for a stick: complete for groups, or with only what some gateways lack."""
+"""Exports updates to a stick: either everything for some groups, or only what some gateways lack."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ from gateway.fleet.trust.layout import (
 from gateway.fleet.trust.verified import Verified
 from gateway.fleet.trust.verify import begin_trust, verify
 
-NOTE: Final = "README.txt"  # also marks the folder as ours: only then is anything removed from it
+NOTE: Final = "README.txt"  # also marks the folder as an export; files are removed only from such a folder
 NOTE_TEXT: Final = (
     b"Signed updates for edge gateways. Copy this folder whole, and change nothing in it.\r\n"
     b"\r\n"
@@ -55,23 +55,23 @@ NOTE_TEXT: Final = (
 
 
 class RolloutExport(msgspec.Struct, frozen=True):
-    """What a stick carries of one roll-out for one group or gateway."""
+    """The pieces that a stick carries for one roll-out and one group or gateway."""
 
     recipient: str
     title: str
     pieces: tuple[Piece, ...] = ()
-    left_out: str = ""  # why it carries nothing
+    left_out: str = ""  # why no pieces are exported
     number: int = 0
 
 
 class Exported(msgspec.Struct, frozen=True, kw_only=True):
-    """What `export` has made."""
+    """The result of `export`."""
 
     folder: Path
     publication: int
     expires_ms: int
     cargo: tuple[RolloutExport, ...]
-    size_bytes: int  # of metadata and pieces, with those of earlier exports that are still of use
+    size_bytes: int  # metadata and pieces, including those from earlier exports that are still useful
 
 
 def export(
@@ -83,17 +83,18 @@ def export(
     held: Mapping[int, str] | None = None,
     now_ms: int,
 ) -> Exported:
-    """Everything for `groups`, and what the gateways of `reports` lack. With neither: everything for all.
+    """Export everything for `groups`, and whatever the gateways in `reports` lack.
 
-    It adds to an earlier export on the stick, and removes what no plan names any more. The stick offers the
-    earlier publication until all of the new one is on it and was read back. Raises `FleetError`,
-    also if it would carry a roll-out in `held`, which maps numbers to why they must not be installed.
+    With neither, export everything for all groups. This adds to an earlier export on the stick, and removes
+    files that no plan refers to any more. The stick keeps offering the earlier publication until the new one
+    is completely written and read back. Raises `FleetError`, including when the export would contain a
+    roll-out in `held`, which maps roll-out numbers to the reason why they must not be installed.
     """
     folder = _folder_on(stick)
     published = read_published(repository)
     _check_same_fleet(repository, folder)
     if not published.plans:
-        raise FleetError(f"{repository}: found nothing published; see `gateway fleet publish`")
+        raise FleetError(f"{repository}: nothing has been published; see `gateway fleet publish`")
     if unknown := sorted(set(groups) - set(published.plans)):
         raise FleetError(
             f"found the group {unknown[0]!r}, expected one of {', '.join(sorted(published.plans))}"
@@ -103,22 +104,22 @@ def export(
         offers = _Offers(repository, Path(trust), now_ms)
         everything = {group: offers.whole(group) for group in sorted(published.plans)}
         chosen = groups if groups or reports else everything
-        cargo = [one for group in everything if group in chosen for one in everything[group]]
-        cargo += [one for report in reports for one in offers.lacked_by(report)]
+        cargo = [item for group in everything if group in chosen for item in everything[group]]
+        cargo += [item for report in reports for item in offers.lacked_by(report)]
     _refuse_held(cargo, held or {})
     paths = {*offers.paths, *(metadata_path(ROOT, version) for version in root_versions(repository))}
     source = FolderSource(repository)
     files = {path: source.read(path, METADATA_BYTES_MAX) for path in sorted(paths)}
     if read_published(repository).publication != published.publication:
-        raise FleetError(f"{repository} changed while it was read; try again")
-    pieces = dict.fromkeys(piece for one in cargo for piece in one.pieces)
-    useful = {piece.path for group in everything.values() for one in group for piece in one.pieces}
+        raise FleetError(f"{repository} changed while it was being read; try again")
+    pieces = dict.fromkeys(piece for item in cargo for piece in item.pieces)
+    useful = {piece.path for group in everything.values() for item in group for piece in item.pieces}
     try:
         _write(source, folder, pieces, files)
         size_bytes = _remove_others(folder, paths | useful)
     except OSError as error:
-        why = "the stick is full" if error.errno in NO_ROOM else error.strerror
-        raise FleetError(f"{folder} cannot be written: {why}") from error
+        reason = "the stick is full" if error.errno in NO_ROOM else error.strerror
+        raise FleetError(f"cannot write {folder}: {reason}") from error
     return Exported(
         folder=folder,
         publication=published.publication,
@@ -128,12 +129,15 @@ def export(
     )
 
 
-def _refuse_held(cargo: Iterable[RolloutExport], held: Mapping[int, str]) -> None:
-    """Gateways install all that a stick's plan names, and the plan is signed: nothing can be left out."""
+def _refuse_held(exports: Iterable[RolloutExport], suspended: Mapping[int, str]) -> None:
+    """Raise `FleetError` if the export contains a stopped or rolled-back roll-out.
+
+    Gateways install everything in a stick's plan, and the plan is signed, so a roll-out cannot be omitted.
+    """
     lines = dict.fromkeys(
-        f"roll-out {item.number} ({item.title}) {held[item.number]}"
-        for item in cargo
-        if item.number in held and not item.left_out
+        f"roll-out {item.number} ({item.title}) {suspended[item.number]}"
+        for item in exports
+        if item.number in suspended and not item.left_out
     )
     if lines:
         raise FleetError(
@@ -143,7 +147,7 @@ def _refuse_held(cargo: Iterable[RolloutExport], held: Mapping[int, str]) -> Non
 
 
 class _Offers:
-    """Reads the repository as its gateways will: what they would refuse does not begin its journey."""
+    """Verifies the repository as its gateways will, so that nothing is exported that they would reject."""
 
     def __init__(self, repository: Path, trust: Path, now_ms: int) -> None:
         self._source = FolderSource(repository)
@@ -172,20 +176,20 @@ class _Offers:
         verified = self._verify(report.group, report.machine, report.python)
         if name in verified.plan.moves:
             verified = self._verify(verified.plan.moves[name], report.machine, report.python)
-        trees = {one.tree for one in report.installed if one.tree}
-        cargo = []
+        trees = {installed.tree for installed in report.installed if installed.tree}
+        exports = []
         for offer in verified.offers:
             title, manifest = offer.rollout.title, offer.manifest
             if is_installed(offer.rollout, report.installed):
-                cargo.append(RolloutExport(name, title, left_out="it is installed"))
+                exports.append(RolloutExport(name, title, left_out="already installed"))
             elif manifest is None or not has_part_for(manifest, name):
-                cargo.append(
-                    RolloutExport(name, title, left_out=offer.unfit or "it has nothing for this gateway")
+                exports.append(
+                    RolloutExport(name, title, left_out=offer.unfit or "it does not include this gateway")
                 )
             else:
                 pieces = tuple(pieces_for_trees(manifest, name, trees, self._source))
-                cargo.append(RolloutExport(name, title, pieces, number=offer.rollout.number))
-        return cargo
+                exports.append(RolloutExport(name, title, pieces, number=offer.rollout.number))
+        return exports
 
     def _verify(self, group: str, machine: str, python: str) -> Verified:
         key = group, machine, python
@@ -208,7 +212,9 @@ class _Offers:
 
 
 def _folder_on(stick: Path) -> Path:
-    """That of an earlier export, wherever it was moved to; else a new one."""
+    """Return the folder of an earlier export on the stick, even if it was moved, or else the path for a new
+    one.
+    """
     check_readable(stick)
     earlier = [folder for folder in update_folders(stick) if _is_ours(folder)]
     if len(earlier) == 1:
@@ -216,7 +222,7 @@ def _folder_on(stick: Path) -> Path:
     folder = stick if stick.name.lower() == FOLDER_NAME else stick / spelling(stick, FOLDER_NAME)
     if not _is_ours(folder) and repository_parts(folder):
         raise FleetError(
-            f"{folder} was not made by `gateway fleet export`: move it away, or name another stick"
+            f"{folder} was not created by `gateway fleet export`: move it away, or specify another stick"
         )
     return folder
 
@@ -231,12 +237,12 @@ def _is_ours(folder: Path) -> bool:
 def _check_same_fleet(repository: Path, folder: Path) -> None:
     first = metadata_path(ROOT, root_versions(repository)[0])
     try:
-        found = StickSource(folder).read(first, ROOT_BYTES_MAX)
-    except FleetError:  # there was no export, or it did not come to its end
+        stick_root = StickSource(folder).read(first, ROOT_BYTES_MAX)
+    except FleetError:  # there is no earlier export, or it is incomplete
         return
-    if found != FolderSource(repository).read(first, ROOT_BYTES_MAX):
+    if stick_root != FolderSource(repository).read(first, ROOT_BYTES_MAX):
         raise FleetError(
-            f"{folder} has updates of another repository: remove it, or export into a new folder"
+            f"{folder} contains updates from a different repository: remove it, or export into a new folder"
         )
 
 
@@ -252,28 +258,30 @@ def _write(source: FolderSource, folder: Path, pieces: Iterable[Piece], files: M
         _put(folder, path, data): Piece.of(data) for path, data in files.items() if path != TIMESTAMP_PATH
     }
     sync_file_system(folder)
-    for place, piece in written.items():
-        if hash_of(place, from_disk=True) != piece.sha256:
-            raise FleetError(f"{place}: reads back other bytes than were written: take another stick")
+    for destination, piece in written.items():
+        if hash_of(destination, from_disk=True) != piece.sha256:
+            raise FleetError(
+                f"{destination}: the data read back differs from what was written: use another stick"
+            )
     write_durably(folder, TIMESTAMP_PATH, files[TIMESTAMP_PATH])
 
 
 def _put(folder: Path, path: str, data: bytes) -> Path:
-    """A file that is there with these bytes is not touched: the earlier publication may need it."""
-    place = make_place(folder, path)
-    if not is_file_with(place, data):
-        place.unlink(missing_ok=True)
-        place.write_bytes(data)
-    return place
+    """Write a file unless it already has this content, because the earlier publication may still need it."""
+    destination = make_place(folder, path)
+    if not is_file_with(destination, data):
+        destination.unlink(missing_ok=True)
+        destination.write_bytes(data)
+    return destination
 
 
 def _remove_others(folder: Path, paths: Iterable[str]) -> int:
-    """Returns the bytes that stay."""
-    wanted = {portable(path).lower() for path in paths}
+    """Remove all repository files except `paths`, and return the size of the remaining files in bytes."""
+    keep = {portable(path).lower() for path in paths}
     size_bytes = 0
     for part in repository_parts(folder):
         for path, status in list(walk(part)):
-            if f"{part.name}/{path}".lower() in wanted:
+            if f"{part.name}/{path}".lower() in keep:
                 size_bytes += status.st_size
             else:
                 (part / path).unlink()

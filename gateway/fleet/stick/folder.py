@@ -1,4 +1,6 @@
-"""The folder on a stick: a repository with names that FAT and Windows take, found wherever people put it."""
+"""Finds and accesses the update folder on a stick: a repository whose file names are valid on FAT and
+Windows.
+"""
 
 from __future__ import annotations
 
@@ -16,10 +18,10 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.source import FolderSource
 
 FOLDER_NAME: Final = "edge-gateway-updates"
-TIMESTAMP: Final = "metadata/timestamp.json"  # written last: a folder that has it is complete
-DEPTH_MAX: Final = 4  # of the folder on the stick
-FOLDERS_MAX: Final = 2000  # looked into in one search
-NAMES_MAX: Final = 65_536  # read of one folder; FAT32 holds no more
+TIMESTAMP: Final = "metadata/timestamp.json"  # written last, so a folder that has it is complete
+DEPTH_MAX: Final = 4  # how deep the folder may be on the stick
+FOLDERS_MAX: Final = 2000  # folders examined in one search
+NAMES_MAX: Final = 65_536  # entries read from one folder; the FAT32 maximum
 
 _PARTS: Final = ("metadata", "targets", "pieces")
 _OF_SYSTEMS: Final = frozenset({"system volume information", "$recycle.bin", "__macosx", "lost+found"})
@@ -27,128 +29,155 @@ _DEVICE_OF_WINDOWS: Final = re.compile(r"(con|prn|aux|nul|com[0-9]|lpt[0-9])(\..
 
 
 class StickSource:
-    """A `Source`. Capitals do not matter, and a stick that was pulled out is not taken for an empty one."""
+    """A `Source` for a stick.
+
+    Names are case-insensitive, and an unplugged stick is not mistaken for an empty one.
+    """
 
     def __init__(self, folder: Path) -> None:
         self.folder: Final = folder
         self._files = FolderSource(folder)
 
     def read(self, path: str, bytes_max: int) -> bytes:
-        """As `Source.read`."""
+        """Read a repository file from the stick. See `Source.read`."""
         try:
             return self._files.read(spelling(self.folder, portable(path)), bytes_max)
         except SourceUnavailable as error:
             if not has_updates(self.folder):
-                raise SourceUnavailable(f"{self.folder} is gone: was the stick pulled out?") from error
+                raise SourceUnavailable(f"{self.folder} has disappeared: was the stick unplugged?") from error
             if isinstance(error, NotPublished):
                 raise NotPublished(f"the stick has no file {self.folder / path}") from None
             raise
 
 
 def portable(path: str) -> str:
-    """A repository's path on a stick. Windows has no file `aux`, and FAT drops a dot at a name's end."""
+    """Convert a repository path to its form on a stick.
+
+    Windows reserves names like `aux`; FAT drops a trailing dot.
+    """
     names = (f"_{name}" if _DEVICE_OF_WINDOWS.fullmatch(name) else name for name in path.split("/"))
     return "/".join(f"{name}_" if name.endswith(".") and name.strip(".") else name for name in names)
 
 
 def spelling(folder: Path, path: str) -> str:
-    """A path below a folder, with the capitals that it has there. What is not there stays as it is."""
-    found = Path()
+    """Return `path` with the letter case that it has under `folder`.
+
+    Components that do not exist are unchanged.
+    """
+    resolved = Path()
     for name in path.split("/"):
         if name in {"", ".", ".."}:
-            return path  # for the reader to refuse
-        if not os.path.lexists(folder / found / name):
-            alike = (child.name for child in children(folder / found) if child.name.lower() == name.lower())
+            return path  # the reader rejects such a path
+        if not os.path.lexists(folder / resolved / name):
+            alike = (
+                child.name for child in children(folder / resolved) if child.name.lower() == name.lower()
+            )
             name = next(alike, name)
-        found /= name
-    return str(found)
+        resolved /= name
+    return str(resolved)
 
 
 def children(folder: Path) -> list[os.DirEntry[str]]:
-    """By name, without what Windows and macOS leave on a stick. Empty where the folder cannot be read."""
+    """List a folder sorted by name, without hidden and system entries.
+
+    Return an empty list if it is unreadable.
+    """
     with contextlib.suppress(OSError), os.scandir(folder) as entries:
-        found = sorted(itertools.islice(entries, NAMES_MAX), key=lambda child: child.name)
-        return [one for one in found if not one.name.startswith(".") and one.name.lower() not in _OF_SYSTEMS]
+        ordered = sorted(itertools.islice(entries, NAMES_MAX), key=lambda child: child.name)
+        return [
+            child
+            for child in ordered
+            if not child.name.startswith(".") and child.name.lower() not in _OF_SYSTEMS
+        ]
     return []
 
 
 def has_updates(folder: Path) -> bool:
-    """Whether this very folder is a repository."""
+    """Return whether `folder` itself is a repository."""
     return os.path.lexists(folder / spelling(folder, TIMESTAMP))
 
 
 def repository_parts(folder: Path) -> list[Path]:
-    """Those of `metadata`, `targets` and `pieces` that a folder has."""
+    """Return the `metadata`, `targets` and `pieces` subfolders that exist in `folder`."""
     return [
-        Path(one.path)
-        for one in children(folder)
-        if one.name.lower() in _PARTS and one.is_dir(follow_symlinks=False)
+        Path(child.path)
+        for child in children(folder)
+        if child.name.lower() in _PARTS and child.is_dir(follow_symlinks=False)
     ]
 
 
 def update_folders(stick: Path) -> list[Path]:
-    """The folders with updates in `stick`, or `stick` itself. Links are not followed."""
-    found: list[Path] = []
+    """Search `stick` and its subfolders for update folders. Symlinks are not followed."""
+    folders: list[Path] = []
     level, budget = [stick], FOLDERS_MAX
     for _ in range(DEPTH_MAX + 1):
-        level.sort(key=lambda folder: FOLDER_NAME not in folder.name.lower())  # ahead of holiday photos
+        # search likely folders first, before the budget runs out
+        level.sort(key=lambda folder: FOLDER_NAME not in folder.name.lower())
         below: list[Path] = []
         for folder in level[:budget]:
             if has_updates(folder):
-                found.append(folder)
+                folders.append(folder)
             elif len(below) < NAMES_MAX:
-                below += (Path(one.path) for one in children(folder) if one.is_dir(follow_symlinks=False))
+                below += (
+                    Path(child.path) for child in children(folder) if child.is_dir(follow_symlinks=False)
+                )
         level, budget = below, max(0, budget - len(level))
-    return found
+    return folders
 
 
 def update_folder(stick: Path) -> Path:
-    """The one folder with updates in `stick`. Raises `FleetError`."""
+    """Return the only update folder on `stick`. Raises `FleetError` if there is none or more than one."""
     check_readable(stick)
-    found = update_folders(stick)
-    if len(found) > 1:
-        raise FleetError(f"found updates in {found[0]} and in {found[1]}, expected one folder: name it")
-    if not found:
+    folders = update_folders(stick)
+    if len(folders) > 1:
+        raise FleetError(
+            f"found updates in {folders[0]} and in {folders[1]}, expected one folder: specify which"
+        )
+    if not folders:
         is_zipped = any(child.name.lower().startswith(f"{FOLDER_NAME}.") for child in children(stick))
-        advice = "unpack the archive" if is_zipped else "`gateway fleet export` makes it"
+        advice = "unpack the archive" if is_zipped else "create it with `gateway fleet export`"
         raise FleetError(
             f"{stick}: found no updates, expected a folder {FOLDER_NAME} with {TIMESTAMP} in it; {advice}"
         )
-    return found[0]
+    return folders[0]
 
 
 def check_readable(stick: Path) -> None:
-    """Raises `SourceUnavailable`, with the reason."""
+    """Raise `SourceUnavailable` with the reason if `stick` cannot be read."""
     try:
         os.scandir(stick).close()
     except OSError as error:
-        raise SourceUnavailable(f"{stick} cannot be read: {error.strerror}") from error
+        raise SourceUnavailable(f"cannot read {stick}: {error.strerror}") from error
 
 
 def find_sticks(locations: Locations) -> list[Path]:
-    """The folders with updates on the sticks that are plugged in now. Blocks; never raises."""
+    """Return the update folders on all sticks that are currently plugged in. Blocks, and never raises."""
     return [folder for stick in children(locations.sticks) for folder in update_folders(Path(stick.path))]
 
 
 def make_place(folder: Path, path: str) -> Path:
-    """Where a file goes on a stick, with its folders made. Never the stick's own: it may have been pulled.
+    """Create the parent folders for a file on a stick and return the file's path. Raises `OSError`.
 
-    Raises `OSError`.
+    `folder` itself is never created, because the stick may have been unplugged.
     """
     *folders, name = spelling(folder, portable(path)).split("/")
     for step in folders:
         folder /= step
         if folder.is_symlink():
-            raise NotADirectoryError(0, "found a link, expected a folder", str(folder))
+            raise NotADirectoryError(0, "found a symlink, expected a folder", str(folder))
         folder.mkdir(exist_ok=True)
     return folder / name
 
 
 def write_durably(folder: Path, path: str, data: bytes) -> Path:
-    """Replace a file on a stick, which may be pulled out at once afterwards. Raises `OSError`."""
-    place = make_place(folder, path)
-    new = place.with_name(f"{place.name}.{os.getpid()}{UNFINISHED}")  # agent and command may both write
+    """Replace a file on a stick durably, so that the stick can be unplugged right afterwards.
+
+    Raises `OSError`.
+    """
+    destination = make_place(folder, path)
+    # the agent and a command may write at the same time
+    new = destination.with_name(f"{destination.name}.{os.getpid()}{UNFINISHED}")
     new.unlink(missing_ok=True)
-    with replacing(place, new.open("xb")) as file:
+    with replacing(destination, new.open("xb")) as file:
         file.write(data)
-    return place
+    return destination

@@ -1,4 +1,4 @@
-"""The fleet server's side of a report that came on a stick: its action `hand-in`."""
+"""The fleet server's `hand-in` action, which accepts a report that arrived on a stick."""
 
 from __future__ import annotations
 
@@ -14,34 +14,34 @@ from gateway.fleet.stick.reports import is_fingerprint_of, open_report
 
 Outcome = Literal[
     "taken",
-    "admitted",  # and taken
-    "old",  # the server has this report already, or a newer one
-    "unknown",  # no gateway has this name: a person must confirm its fingerprint
-    "other_key",  # the gateway of this name has another key: as above
+    "admitted",  # and the report was accepted
+    "old",  # the server already has this report, or a newer one
+    "unknown",  # no gateway has this name: an operator must confirm its fingerprint
+    "other_key",  # the gateway with this name has a different key: needs confirmation too
 ]
 
 
-async def hand_in(coordinator: Coordinator, question: Question, now_ms: int) -> Outcome:
-    """Arguments: `report`, the text of its file; `fingerprint`, as a person typed it, to admit the gateway.
+async def hand_in(coordinator: Coordinator, request: Question, now_ms: int) -> Outcome:
+    """Verify and record a report from a stick. Raises `FleetError`.
 
-    Raises `FleetError`.
+    Arguments: `report` is the text of the report file. The optional `fingerprint` admits the gateway.
     """
-    signed = open_report(question.argument("report").encode())
+    signed = open_report(request.argument("report").encode())
     name = signed.member.gateway
-    known = coordinator.member(name)
+    member = coordinator.member(name)
     keys = signed.member.signing_key, signed.member.encryption_key
-    is_known = known is not None and (known.signing_key, known.encryption_key) == keys
+    is_known = member is not None and (member.signing_key, member.encryption_key) == keys
     if not is_known:
-        if "fingerprint" not in question.arguments:
-            return "unknown" if known is None else "other_key"
-        if not is_fingerprint_of(signed.member, question.argument("fingerprint")):
+        if "fingerprint" not in request.arguments:
+            return "unknown" if member is None else "other_key"
+        if not is_fingerprint_of(signed.member, request.argument("fingerprint")):
             raise FleetError(
-                f"{name} is not admitted: its report has another fingerprint than the one you gave"
+                f"{name} was not admitted: the fingerprint of its report differs from the one you specified"
             )
         check_admission(signed.member, coordinator.members(), may_replace=True)
         await coordinator.admit(
             msgspec.structs.replace(
-                signed.member, admitted_ms=now_ms, admitted_by=question.by, is_shut_out=False
+                signed.member, admitted_ms=now_ms, admitted_by=request.by, is_shut_out=False
             )
         )
     serials = [report.serial for report in coordinator.reports() if report.gateway == name]

@@ -1,4 +1,7 @@
-"""Take a stick into a gateway's inbox. From there on all is as if the agent had fetched it."""
+"""Imports a stick into a gateway's inbox.
+
+After that, the update proceeds as if the agent had downloaded it.
+"""
 
 from __future__ import annotations
 
@@ -37,14 +40,14 @@ from gateway.fleet.trust.verify import verify
 
 
 def import_stick(folder: Path, locations: Locations, *, now_ms: int | None = None) -> Verified:
-    """Verify a stick, and copy what this gateway needs of it into the inbox. Blocks, and imports TUF.
+    """Verify a stick, and copy what this gateway needs into the inbox. Blocks, and imports TUF.
 
-    The inbox gets the new metadata only when all pieces are there. So after `FleetError` it offers what it
-    offered before, and the next try goes on with the pieces that were copied.
+    The new metadata is written only after all pieces. So after a `FleetError` the inbox still offers its
+    previous updates, and the next attempt reuses the pieces that were already copied.
     """
     identity = read_identity(locations)
     if identity is None:
-        raise FleetError(f"this gateway has joined no fleet: run `sudo gateway fleet join {folder}` first")
+        raise FleetError(f"this gateway has not joined a fleet: run `sudo gateway fleet join {folder}` first")
     stick = StickSource(update_folder(folder))
     try:
         locations.inbox.mkdir(parents=True, exist_ok=True)
@@ -55,22 +58,26 @@ def import_stick(folder: Path, locations: Locations, *, now_ms: int | None = Non
             for path in sorted(verified.files, key=lambda path: path == TIMESTAMP_PATH):
                 write_durably(locations.inbox / path, Path(work, path).read_bytes())
     except OSError as error:
-        raise UpdateRefused(f"{stick.folder} cannot be taken into {locations.inbox}: {error}") from error
+        raise UpdateRefused(f"cannot import {stick.folder} into {locations.inbox}: {error}") from error
     return verified
 
 
 def is_installed(rollout: Rollout, installed: Iterable[Installed]) -> bool:
-    """Whether a gateway has kept this roll-out, or a later one of the same kind and name."""
+    """Return whether a gateway has kept this roll-out, or a later one of the same kind and name."""
     return any(
-        (one.kind, one.name) == (rollout.kind, rollout.name) and one.rollout >= rollout.number
-        for one in installed
+        (component.kind, component.name) == (rollout.kind, rollout.name)
+        and component.rollout >= rollout.number
+        for component in installed
     )
 
 
 def _verify(
     stick: Source, identity: Identity, locations: Locations, work: Path, now_ms: int | None
 ) -> Verified:
-    """With a copy of the installer's trust, which has also seen the inbox: a stick must not be older."""
+    """Verify a stick against a copy of the installer's trusted metadata.
+
+    The inbox is verified into the copy first, so that a stick older than the inbox is rejected.
+    """
     shutil.copytree(locations.trust / "metadata", work / "metadata")
     check = partial(
         verify,
@@ -80,14 +87,14 @@ def _verify(
         python=f"{sys.version_info.major}.{sys.version_info.minor}",
         now_ms=time.time_ns() // 1_000_000 if now_ms is None else now_ms,
     )
-    with contextlib.suppress(FleetError):  # an inbox that is empty, damaged or expired holds nothing back
+    with contextlib.suppress(FleetError):  # an empty, corrupt or expired inbox does not block the stick
         check(FolderSource(locations.inbox))
     return check(stick)
 
 
 def _copy_offers(stick: StickSource, verified: Verified, identity: Identity, locations: Locations) -> None:
     if identity.gateway in verified.plan.moves:
-        return  # it installs nothing of a group that it leaves
+        return  # it installs nothing from a group that it is leaving
     installed = _installed(locations)
     store = FileStore(locations.store)
     for offer in verified.offers:
@@ -102,13 +109,17 @@ def _copy_offers(stick: StickSource, verified: Verified, identity: Identity, loc
                 _copy(needed, stick, locations.inbox)
             except NotPublished:
                 raise UpdateRefused(
-                    f"the stick lacks a part of {offer.rollout.title}. It was not copied whole, or was made "
-                    f"for other gateways. Make it anew with `gateway fleet export --group {identity.group}`"
+                    f"the stick is missing part of {offer.rollout.title}. It was copied incompletely, or was "
+                    "exported for other gateways. Export it again with `gateway fleet export "
+                    f"--group {identity.group}`"
                 ) from None
 
 
 def has_part_for(manifest: Manifest, gateway: str) -> bool:
-    """False for a configuration that has nothing for this gateway. The agent reports that."""
+    """Return whether a manifest applies to a gateway.
+
+    The agent reports a configuration that does not include it.
+    """
     return bool(manifest.content or manifest.configuration or gateway in manifest.configurations)
 
 
@@ -118,24 +129,28 @@ def _copy(pieces: Iterable[Piece], stick: StickSource, inbox: Path) -> None:
         if missing:
             check_room_for_update(inbox, sum(piece.size_bytes for piece in missing))
     except StorageFull as error:
-        raise UpdateRefused(f"the disk is too full: {error}") from error
+        raise UpdateRefused(f"not enough disk space: {error}") from error
     for piece in missing:
         try:
             data = read_piece(stick, piece)
-        except UpdateRefused as refusal:
-            raise UpdateRefused(f"the stick is damaged: {refusal}. Make it anew") from refusal
+        except UpdateRefused as rejection:
+            raise UpdateRefused(f"the stick is corrupt: {rejection}. Export it again") from rejection
         write_piece(inbox, data)
 
 
 def _installed(locations: Locations) -> tuple[Installed, ...]:
     try:
         return msgspec.json.decode(locations.installer_status.read_bytes(), type=InstallerStatus).installed
-    except (FileNotFoundError, msgspec.DecodeError):  # then all is looked at, and the store tells what it has
+    # all offers are then examined, and the store shows what is already there
+    except (FileNotFoundError, msgspec.DecodeError):
         return ()
 
 
 class _InboxThenStick:
-    """Pieces. The installer will choose among the recipes of both, so this must choose as it does."""
+    """A source of pieces that reads the inbox first, then the stick.
+
+    The installer will choose among the recipes of both, so the import must make the same choice.
+    """
 
     def __init__(self, locations: Locations, stick: Source) -> None:
         self._inbox: Final = FolderSource(locations.inbox)

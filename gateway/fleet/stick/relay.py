@@ -1,4 +1,4 @@
-"""A copy of a stick for the agent, which cannot read home folders, /tmp, or a desktop's mounts."""
+"""Copies a stick for the agent, which cannot read home folders, /tmp, or a desktop's mounts."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _PREFIX: Final = "stick-copy-"
 
 @contextlib.contextmanager
 def readable_by_agent(folder: Path, locations: Locations) -> Iterator[Path]:
-    """A folder with updates where the agent finds it itself, else a copy for so long. Raises `FleetError`."""
+    """Yield `folder` if the agent can read it, otherwise a temporary copy. Raises `FleetError`."""
     if folder.is_relative_to(locations.sticks):
         yield folder
         return
@@ -35,21 +35,21 @@ def readable_by_agent(folder: Path, locations: Locations) -> Iterator[Path]:
         yield _copy(folder, locations, user)
     finally:
         with user.acting():
-            for copy in locations.agent.glob(f"{_PREFIX}*"):  # also what a power cut has left
+            for copy in locations.agent.glob(f"{_PREFIX}*"):  # including copies left by a power cut
                 shutil.rmtree(copy, ignore_errors=True)
 
 
 def _copy(folder: Path, locations: Locations, user: GatewayUser) -> Path:
-    """Read as the caller, written as the gateway's user."""
+    """Copy an update folder, reading as the caller and writing as the gateway's user."""
     try:
-        found = (
+        entries = (
             (f"{part.name}/{path}", status)
             for part in repository_parts(folder)
             for path, status in walk(part)
         )
-        files = dict(itertools.islice(found, FILES_MAX + 1))
+        files = dict(itertools.islice(entries, FILES_MAX + 1))
         if len(files) > FILES_MAX:
-            raise FleetError(f"{folder}: found more than {FILES_MAX:,} files, expected no more")
+            raise FleetError(f"{folder}: found too many files, expected at most {FILES_MAX:,}")
         check_room_for_update(locations.agent, sum(status.st_size for status in files.values()))
         with user.acting():
             copy = Path(tempfile.mkdtemp(prefix=_PREFIX, dir=locations.agent))
@@ -59,7 +59,7 @@ def _copy(folder: Path, locations: Locations, user: GatewayUser) -> Path:
                 (copy / path).parent.mkdir(parents=True, exist_ok=True)
                 (copy / path).write_bytes(data)
     except StorageFull as error:
-        raise FleetError(f"the disk is too full for a copy of {folder}: {error}") from error
+        raise FleetError(f"not enough disk space to copy {folder}: {error}") from error
     except OSError as error:
-        raise FleetError(f"{folder} cannot be copied: {error.filename}: {error.strerror}") from error
+        raise FleetError(f"cannot copy {folder}: {error.filename}: {error.strerror}") from error
     return copy

@@ -1,4 +1,4 @@
-"""Reports that travel on a stick. Each is signed by its gateway and carries the gateway's public keys."""
+"""Gateway reports on a stick. Each is signed by its gateway and contains the gateway's public keys."""
 
 from __future__ import annotations
 
@@ -24,19 +24,22 @@ from gateway.fleet.stick.folder import check_readable, children, spelling, updat
 REPORTS: Final = "reports"
 REPORTS_MAX: Final = 5000
 FILE_BYTES_MAX: Final = REPORT_BYTES_MAX + 4096
-_PURPOSE: Final = b"edge-gateway report on a stick\n"  # the key also signs for TLS
+_PURPOSE: Final = b"edge-gateway report on a stick\n"  # domain separation: the same key signs for TLS
 
 
 class SignedReport(msgspec.Struct, frozen=True, kw_only=True):
-    """Signed with `member.signing_key`. Whether that key is the gateway's, only the registry knows."""
+    """A report signed with `member.signing_key`.
+
+    Only the registry knows whether that key belongs to the gateway.
+    """
 
     member: Member
     report: Report
-    text: str  # as in the file: the argument `report` of the fleet server's `hand-in`
+    text: str  # the file's text, passed as `report` to the fleet server's `hand-in`
 
 
 class FoundReports(msgspec.Struct, frozen=True, kw_only=True):
-    """The newest report of each gateway and key, and a line for each file that is none."""
+    """The newest report for each gateway and key, and an error message for each invalid file."""
 
     reports: tuple[SignedReport, ...] = ()
     faults: tuple[str, ...] = ()
@@ -53,34 +56,34 @@ class _File(msgspec.Struct, frozen=True):
 
 
 def member_fingerprint(member: Member) -> str:
-    """Of a gateway's name, group and public keys, for a person to compare: `1f3a-90c2-…`, 128 bits."""
-    words = (member.gateway, member.group, member.signing_key, member.encryption_key)
-    digits = hashlib.sha256(msgspec.json.encode(words)).hexdigest()
+    """Return a 128-bit fingerprint of a gateway's name, group and public keys, such as `1f3a-90c2-…`."""
+    identity = (member.gateway, member.group, member.signing_key, member.encryption_key)
+    digits = hashlib.sha256(msgspec.json.encode(identity)).hexdigest()
     return "-".join(digits[start : start + 4] for start in range(0, 32, 4))
 
 
 def is_fingerprint_of(member: Member, typed: str) -> bool:
-    """Capitals, blanks, colons and dashes do not matter."""
+    """Return whether `typed` is the member's fingerprint. Case, spaces, colons and dashes are ignored."""
     return re.sub(r"[\W_]", "", typed).lower() == member_fingerprint(member).replace("-", "")
 
 
 def write_report(folder: Path, report: Report, locations: Locations) -> Path:
-    """Replace this gateway's report in a folder with updates, durably. Raises `FleetError`."""
+    """Sign this gateway's report and write it durably into an update folder. Raises `FleetError`."""
     member = read_member(locations)
     signed = msgspec.json.encode(_Signed(member, report))
     try:
         key = load_pem_private_key(locations.signing_key.read_bytes(), None)
-        assert isinstance(key, ec.EllipticCurvePrivateKey)  # as joining makes it
+        assert isinstance(key, ec.EllipticCurvePrivateKey)  # the key type created when joining
         signature = key.sign(_PURPOSE + signed, ec.ECDSA(hashes.SHA256()))
-        # FAT takes `Pump` and `pump` for one name.
+        # FAT treats `Pump` and `pump` as the same name, so add part of the fingerprint.
         name = f"{REPORTS}/{member.gateway}-{member_fingerprint(member)[:4]}.json"
         return write_durably(folder, name, msgspec.json.encode(_File(msgspec.Raw(signed), signature)) + b"\n")
     except OSError as error:
-        raise FleetError(f"the report cannot be written to {folder}: {error.strerror}") from error
+        raise FleetError(f"cannot write the report to {folder}: {error.strerror}") from error
 
 
 def open_report(data: bytes) -> SignedReport:
-    """Check the file of a report against the key that it carries. Raises `FleetError`."""
+    """Parse a report file and verify its signature with the key that it contains. Raises `FleetError`."""
     if len(data) > FILE_BYTES_MAX:
         raise FleetError(f"found {len(data):,} bytes, expected a report of at most {FILE_BYTES_MAX:,}")
     try:
@@ -89,42 +92,44 @@ def open_report(data: bytes) -> SignedReport:
         signed = msgspec.json.decode(file.signed, type=_Signed)
         key = load_pem_public_key(signed.member.signing_key.encode())
     except (ValueError, RecursionError, UnsupportedAlgorithm, msgspec.DecodeError) as error:
-        raise FleetError(f"found no signed report ({error}), expected one as a gateway writes it") from error
+        raise FleetError(f"found no signed report ({error}), expected one written by a gateway") from error
     if not isinstance(key, ec.EllipticCurvePublicKey):
-        raise FleetError("found a report with another kind of key, expected ECDSA")
+        raise FleetError("found a report with an unsupported key type, expected ECDSA")
     try:
         key.verify(file.signature, _PURPOSE + bytes(file.signed), ec.ECDSA(hashes.SHA256()))
     except InvalidSignature:
         raise FleetError(
-            f"the report of {signed.report.gateway} was changed after it was signed; fetch a new one"
+            f"the report from {signed.report.gateway} was changed after it was signed; fetch a new one"
         ) from None
     if signed.report.gateway != signed.member.gateway:
         owner = signed.member.gateway
         raise FleetError(
-            f"found a report of {signed.report.gateway} with the key of {owner}, expected its own"
+            f"found a report from {signed.report.gateway} with the key of {owner}, expected its own key"
         )
     return SignedReport(member=signed.member, report=signed.report, text=text)
 
 
 def read_reports(folder: Path) -> FoundReports:
-    """Of a stick, a folder with updates, or a folder with reports. Raises `FleetError`."""
+    """Read the reports from a stick, an update folder or a reports folder. Raises `FleetError`."""
     check_readable(folder)
-    places = [place / spelling(place, REPORTS) for place in update_folders(folder) or [folder]]
+    report_folders = [
+        update_dir / spelling(update_dir, REPORTS) for update_dir in update_folders(folder) or [folder]
+    ]
     paths = [
         Path(child.path)
-        for place in [place for place in places if place.is_dir()] or [folder]
-        for child in children(place)
+        for report_dir in [candidate for candidate in report_folders if candidate.is_dir()] or [folder]
+        for child in children(report_dir)
         if child.name.lower().endswith(".json")
     ]
     if len(paths) > REPORTS_MAX:
         raise FleetError(f"{folder}: found {len(paths):,} reports, expected at most {REPORTS_MAX:,}")
     reports: list[SignedReport] = []
-    faults: list[str] = []
+    errors: list[str] = []
     for path in paths:
         try:
             reports.append(open_report(FolderSource(path.parent).read(path.name, FILE_BYTES_MAX)))
         except FleetError as error:
-            faults.append(f"{path}: {str(error).removeprefix(f'{path}: ')}")
-    reports.sort(key=lambda one: (one.report.gateway, one.report.serial))
-    newest = {(one.report.gateway, one.member.signing_key): one for one in reports}
-    return FoundReports(reports=tuple(newest.values()), faults=tuple(faults))
+            errors.append(f"{path}: {str(error).removeprefix(f'{path}: ')}")
+    reports.sort(key=lambda signed: (signed.report.gateway, signed.report.serial))
+    newest = {(signed.report.gateway, signed.member.signing_key): signed for signed in reports}
+    return FoundReports(reports=tuple(newest.values()), faults=tuple(errors))

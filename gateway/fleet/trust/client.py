@@ -1,7 +1,7 @@
-"""The client workflow of TUF (specification, 5), with the time of a gateway whose clock may be wrong.
+"""The TUF client workflow (specification, section 5), adapted to a gateway whose clock may be wrong.
 
-Every check is python-tuf's. Its `Updater` is not used: it always takes the system's clock, and it does not
-sync what it keeps.
+All checks are done by python-tuf. Its `Updater` is not used, because it always uses the system clock and does
+not sync the files that it stores.
 """
 
 from __future__ import annotations
@@ -37,36 +37,40 @@ from gateway.fleet.trust.layout import (
     write_durably,
 )
 
-logging.getLogger("tuf").setLevel(logging.WARNING)  # else it tells of each key that need not have signed
+# otherwise it logs every key that has not signed, even if not needed
+logging.getLogger("tuf").setLevel(logging.WARNING)
 
-ROOTS_AT_ONCE_MAX: Final = 256  # the next verification goes on from there
+ROOTS_AT_ONCE_MAX: Final = 256  # the next verification continues from there
 _YEAR_MS: Final = 365 * 86_400_000
-_CLOCK_SUSPECT_MS: Final = 2 * _YEAR_MS  # after the newest publication
+_CLOCK_SUSPECT_MS: Final = 2 * _YEAR_MS  # a clock this far past the newest publication is suspect
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _LAST_MS: Final = 253_402_300_799_000  # the end of the year 9999
-# python-tuf does not check the types of all fields, so a damaged file can raise these too.
+# python-tuf does not check the types of all fields, so a corrupt file can raise these too.
 _MALFORMED: Final = (TypeError, ValueError, AttributeError, KeyError, RecursionError)
 
 
 def signed_ms(signed: Signed) -> int:
-    """When a role was signed; 0 where other tools made it."""
+    """Return when a role was signed, in Unix milliseconds, or 0 if another tool signed it."""
     date = signed.unrecognized_fields.get(DATE_FIELD)
     return date if isinstance(date, int) and 0 <= date <= _LAST_MS else 0
 
 
 def expires_ms(signed: Signed) -> int:
-    """When a role's signatures end."""
+    """Return when a role's signatures expire, in Unix milliseconds."""
     return int(signed.expires.timestamp()) * 1000
 
 
 def version_of_root(root: bytes) -> int:
-    """Raises `UpdateRefused` unless it is a root that its own keys have signed."""
+    """Return a root's version. Raises `UpdateRefused` unless the root is signed by its own keys."""
     with _refusing("the root"):
         return TrustedMetadataSet(root, EnvelopeType.METADATA).root.version
 
 
 class TufClient:
-    """Reads one publication. It writes only newer roots into `trust`; the caller keeps `files`."""
+    """Reads and verifies one publication.
+
+    It writes only newer roots into `trust`. The caller must store the other verified `files`.
+    """
 
     def __init__(self, source: Source, trust: Path, root: bytes, *, now_ms: int) -> None:
         self._source = source
@@ -76,47 +80,50 @@ class TufClient:
         self._newest_date_ms = 0
         with _refusing(f"the trusted root in {trust}"):
             self._trusted = TrustedMetadataSet(root, EnvelopeType.METADATA)
-        # Nothing expires for python-tuf until the signed dates are known. See `_set_time`.
+        # Disable python-tuf's expiry checks until the signed dates are known. See `_set_time`.
         self._trusted.reference_time = _EPOCH
-        self.files: Final[dict[str, bytes]] = {}  # all that was verified but roots, by path
+        self.files: Final[dict[str, bytes]] = {}  # all verified files except roots, by path
 
     @property
     def publication(self) -> int:
-        """The version of the timestamp."""
+        """The publication number, which is the version of the timestamp role."""
         return self._trusted.timestamp.version
 
     @property
     def published_ms(self) -> int:
-        """The date of the timestamp."""
+        """When the timestamp role was signed."""
         return signed_ms(self._trusted.timestamp)
 
     @property
     def expires_ms(self) -> int:
-        """Of the role that expires first, among those that were read."""
+        """The earliest expiry among the roles that were read."""
         return min(map(expires_ms, self._trusted))
 
     def refresh(self) -> None:
-        """Root, timestamp, snapshot and targets. Raises `UpdateRefused` and `SourceUnavailable`."""
+        """Load and verify root, timestamp, snapshot and targets.
+
+        Raises `UpdateRefused` and `SourceUnavailable`.
+        """
         self._update_root()
-        kept_timestamp = self._read_kept(TIMESTAMP_PATH)
-        self._update_timestamp(kept_timestamp)
+        stored_timestamp = self._read_kept(TIMESTAMP_PATH)
+        self._update_timestamp(stored_timestamp)
         self._set_time()
-        self._update_snapshot(kept_timestamp)
+        self._update_snapshot(stored_timestamp)
         self._targets_of(TARGETS, ROOT)
 
     def find(self, name: str) -> TargetFile | None:
-        """A target as the role that is trusted for it lists it. Delegations are followed one step."""
+        """Look up a target in the role that is trusted for it. Only one level of delegation is followed."""
         top = self._trusted.targets
         if name in top.targets or top.delegations is None:
             return top.targets.get(name)
         for role, is_terminating in top.delegations.get_roles_for_target(name):
-            found = self._targets_of(role, TARGETS).targets.get(name)
-            if found is not None or is_terminating:
-                return found
+            target = self._targets_of(role, TARGETS).targets.get(name)
+            if target is not None or is_terminating:
+                return target
         return None
 
     def read(self, target: TargetFile, bytes_max: int) -> bytes:
-        """The bytes of a target, checked."""
+        """Read a target and verify its length and hashes."""
         if target.length > bytes_max:
             raise UpdateRefused(
                 f"{target.path}: found {target.length:,} bytes, expected at most {bytes_max:,}"
@@ -131,7 +138,7 @@ class TufClient:
         return self._load(target_path(target.path, sha256), target.length, check)
 
     def _update_root(self) -> None:
-        """Step by step. Only the last root must be unexpired (5.3.10)."""
+        """Follow root rotations one version at a time. Only the last root must be unexpired (TUF 5.3.10)."""
         for _ in range(ROOTS_AT_ONCE_MAX):
             path = metadata_path(ROOT, self._trusted.root.version + 1)
             try:
@@ -144,13 +151,14 @@ class TufClient:
         if not self._trusted.root.consistent_snapshot:
             raise UpdateRefused("the root: found a repository without consistent snapshots, expected them")
 
-    def _update_timestamp(self, kept: bytes | None) -> None:
+    def _update_timestamp(self, stored: bytes | None) -> None:
         self._newest_date_ms = signed_ms(self._trusted.root)
-        if kept is not None:
-            # It fails after its key was replaced. That is how a false version or date is forgotten (5.3.11).
+        if stored is not None:
+            # This fails once the timestamp key has been replaced, which is how a false version or date is
+            # discarded (5.3.11).
             with contextlib.suppress(exceptions.RepositoryError):
-                self._note_date(self._trusted.update_timestamp(kept))
-                self.files[TIMESTAMP_PATH] = kept
+                self._note_date(self._trusted.update_timestamp(stored))
+                self.files[TIMESTAMP_PATH] = stored
         data = self._source.read(TIMESTAMP_PATH, TIMESTAMP_BYTES_MAX)
         with _refusing(TIMESTAMP_PATH):
             try:
@@ -162,9 +170,9 @@ class TufClient:
                 if offered.version > self.publication:
                     raise
                 raise UpdateRefused(
-                    f"the repository is older than what this gateway has seen: found publication "
-                    f"{offered.version} of {day(signed_ms(offered))}, expected {self.publication} of "
-                    f"{day(self.published_ms)} or a newer one"
+                    "the repository is older than one that this gateway has already seen: found "
+                    f"publication {offered.version} of {day(signed_ms(offered))}, "
+                    f"expected {self.publication} of {day(self.published_ms)} or newer"
                 ) from error
         self.files[TIMESTAMP_PATH] = data
 
@@ -172,21 +180,23 @@ class TufClient:
         self._newest_date_ms = max(self._newest_date_ms, signed_ms(timestamp))
 
     def _set_time(self) -> None:
-        """It cannot be earlier than the newest date that was signed, whatever the clock says."""
+        """Set the reference time to the later of the clock and the newest signed date, and
+        check for expiry.
+        """
         time_ms = min(max(self._now_ms, self._newest_date_ms), _LAST_MS)
         self._trusted.reference_time = _EPOCH + timedelta(milliseconds=time_ms)
         for role in (ROOT, TIMESTAMP):
             if self._trusted[role].is_expired(self._trusted.reference_time):
                 raise self._expired(role, self._trusted[role])
 
-    def _update_snapshot(self, kept_timestamp: bytes | None) -> None:
-        if kept_timestamp is not None:
-            # No role may be older than in the last snapshot. python-tuf keeps that one for the comparison
-            # even where it raises because it is outdated.
+    def _update_snapshot(self, stored_timestamp: bytes | None) -> None:
+        if stored_timestamp is not None:
+            # No role may be older than in the last snapshot. python-tuf retains that snapshot for the
+            # comparison even if it raises because the snapshot is outdated.
             with contextlib.suppress(exceptions.RepositoryError):
-                version = Metadata[Timestamp].from_bytes(kept_timestamp).signed.snapshot_meta.version
-                if kept := self._read_kept(metadata_path(SNAPSHOT, version)):
-                    self._trusted.update_snapshot(kept, trusted=True)
+                version = Metadata[Timestamp].from_bytes(stored_timestamp).signed.snapshot_meta.version
+                if stored := self._read_kept(metadata_path(SNAPSHOT, version)):
+                    self._trusted.update_snapshot(stored, trusted=True)
         listed = self._trusted.timestamp.snapshot_meta
         self._load_role(SNAPSHOT, listed.version, listed.length, self._trusted.update_snapshot)
 
@@ -215,7 +225,9 @@ class TufClient:
         self._load(metadata_path(role, version), min(length or METADATA_BYTES_MAX, METADATA_BYTES_MAX), check)
 
     def _load(self, path: str, bytes_max: int, check: Callable[[bytes], None]) -> bytes:
-        """From the trust where it is there and passes the same check, else from the source."""
+        """Return a file from the trusted folder if it is there and passes `check`, otherwise
+        from the source.
+        """
         if (data := self._read_kept(path)) is not None:
             with contextlib.suppress(exceptions.RepositoryError):
                 check(data)
@@ -228,7 +240,10 @@ class TufClient:
         return data
 
     def _read_kept(self, path: str) -> bytes | None:
-        """Raises `UpdateRefused` for a path that leads out of the folder."""
+        """Return a file from the trusted folder, or None.
+
+        Raises `UpdateRefused` for a path outside the folder.
+        """
         try:
             return self._kept.read(path, METADATA_BYTES_MAX)
         except NotPublished:
@@ -240,29 +255,30 @@ class TufClient:
         renew = "Run `gateway fleet renew` on the repository"
         if ended_ms <= newest_ms:
             return UpdateRefused(
-                f"{expired}, and this gateway has seen a publication of {day(newest_ms)}. {renew}"
+                f"{expired}, and this gateway has seen a publication dated {day(newest_ms)}. {renew}"
             )
         today = day(min(self._now_ms, _LAST_MS))
         if newest_ms and self._now_ms - newest_ms >= _CLOCK_SUSPECT_MS:
             return UpdateRefused(
-                f"the clock of this gateway says {today}, {(self._now_ms - newest_ms) // _YEAR_MS} years "
-                f"after the newest publication ({day(newest_ms)}). Set the clock. If it is right, {expired}"
+                f"this gateway's clock shows {today}, {(self._now_ms - newest_ms) // _YEAR_MS} years after "
+                f"the newest publication ({day(newest_ms)}). Set the clock. If it is correct, {expired}"
             )
-        return UpdateRefused(f"{expired}, and the clock of this gateway says {today}. {renew}")
+        return UpdateRefused(f"{expired}, and this gateway's clock shows {today}. {renew}")
 
 
 @contextlib.contextmanager
-def _refusing(what: str) -> Iterator[None]:
-    """Says in our words what python-tuf found."""
+def _refusing(subject: str) -> Iterator[None]:
+    """Convert python-tuf's exceptions into `UpdateRefused` with a message for operators."""
     try:
         yield
     except exceptions.UnsignedMetadataError as error:
         raise UpdateRefused(
-            f"{what} has wrong or too few signatures ({error}). It was altered, or is of another fleet"
+            f"{subject} has invalid or too few signatures ({error}). It was altered, or belongs to "
+            "another fleet"
         ) from error
     except exceptions.LengthOrHashMismatchError as error:
-        raise UpdateRefused(f"{what} was altered: it is not the file that was signed ({error})") from error
+        raise UpdateRefused(f"{subject} was altered: it is not the file that was signed ({error})") from error
     except exceptions.BadVersionNumberError as error:
-        raise UpdateRefused(f"{what} is older, or belongs to another publication ({error})") from error
+        raise UpdateRefused(f"{subject} is outdated, or belongs to another publication ({error})") from error
     except (exceptions.RepositoryError, *_MALFORMED) as error:
-        raise UpdateRefused(f"{what} is damaged, or is not what TUF expects there ({error})") from error
+        raise UpdateRefused(f"{subject} is corrupt, or is not valid TUF metadata ({error})") from error

@@ -1,7 +1,7 @@
-"""A configuration as one piece: its files, compressed, and where needed encrypted for one gateway.
+"""Packs a configuration into one piece: its files, compressed and optionally encrypted for one gateway.
 
-Encryption is HPKE (RFC 9180) in base mode with X25519, HKDF-SHA256 and ChaCha20-Poly1305. The name of the
-gateway is part of `info`. Who made the piece is proven by its hash in the signed manifest.
+Encryption is HPKE (RFC 9180) in base mode with X25519, HKDF-SHA256 and ChaCha20-Poly1305. The gateway's name
+is part of `info`. The piece's origin is proven by its hash in the signed manifest.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 
 from gateway.fleet.errors import FleetError, UpdateRefused
 
-CREDENTIALS: Final = "credentials"  # the folder of secrets
+CREDENTIALS: Final = "credentials"  # the folder that contains secrets
 FILES_MAX: Final = 2_000
 UNPACKED_BYTES_MAX: Final = 64_000_000
 PACKED_BYTES_MAX: Final = 1_000_000
@@ -29,7 +29,7 @@ _SUITE: Final = hpke.Suite(hpke.KEM.X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.CHAC
 
 
 def make_decryption_key() -> tuple[bytes, str]:
-    """The private key as PEM, and the public one in hex."""
+    """Generate an X25519 key pair. Return the private key as PEM and the public key in hex."""
     key = X25519PrivateKey.generate()
     private = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -38,9 +38,9 @@ def make_decryption_key() -> tuple[bytes, str]:
 
 
 def pack_configuration(files: Mapping[str, bytes], *, gateway: str = "", public_key: str = "") -> bytes:
-    """With `public_key`, only that gateway can open it. Raises `FleetError`."""
-    if fault := _fault_of(files):
-        raise FleetError(fault)
+    """Pack files into a piece. With `public_key`, only that gateway can decrypt it. Raises `FleetError`."""
+    if problem := _fault_of(files):
+        raise FleetError(problem)
     encoded = msgspec.msgpack.encode(dict(sorted(files.items())))
     packed = zstandard.ZstdCompressor(level=9).compress(encoded)
     if len(encoded) > UNPACKED_BYTES_MAX or len(packed) > PACKED_BYTES_MAX:
@@ -55,36 +55,37 @@ def pack_configuration(files: Mapping[str, bytes], *, gateway: str = "", public_
         return _ENCRYPTED + _SUITE.encrypt(packed, recipient, info=_info(gateway))
     except ValueError as error:
         raise FleetError(
-            f"{gateway}: found the encryption key {public_key[:80]!r}, expected 64 hex digits of X25519"
+            f"{gateway}: found the encryption key {public_key[:80]!r}, expected an X25519 key of 64 "
+            "hex digits"
         ) from error
 
 
 def is_encrypted(data: bytes) -> bool:
-    """Of a piece."""
+    """Return whether a packed configuration is encrypted."""
     return data.startswith(_ENCRYPTED)
 
 
 def open_configuration(data: bytes, key: bytes, gateway: str) -> dict[str, bytes]:
-    """The files by their path below the configuration; `credentials/NAME` are secrets.
+    """Unpack a configuration and return its files by relative path. `credentials/NAME` are secrets.
 
-    `key` is read only where the piece is encrypted. Raises `UpdateRefused`.
+    `key` is used only if the piece is encrypted. Raises `UpdateRefused`.
     """
     if is_encrypted(data):
         packed = _decrypt(data.removeprefix(_ENCRYPTED), key, gateway)
     elif data.startswith(_PLAIN):
         packed = data.removeprefix(_PLAIN)
     else:
-        raise UpdateRefused("the configuration has a format that this release does not know")
+        raise UpdateRefused("the configuration has a format that this release does not support")
     try:
         if not 0 <= zstandard.frame_content_size(packed) <= UNPACKED_BYTES_MAX:
             raise UpdateRefused(
-                f"the configuration does not say that it has at most {UNPACKED_BYTES_MAX:,} bytes"
+                f"the configuration's unpacked size is unknown or exceeds {UNPACKED_BYTES_MAX:,} bytes"
             )
         files = msgspec.msgpack.decode(zstandard.decompress(packed), type=dict[str, bytes])
     except (zstandard.ZstdError, msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise UpdateRefused(f"the configuration is damaged: {error}") from error
-    if fault := _fault_of(files):
-        raise UpdateRefused(fault)
+        raise UpdateRefused(f"the configuration is corrupt: {error}") from error
+    if problem := _fault_of(files):
+        raise UpdateRefused(problem)
     return files
 
 
@@ -94,13 +95,13 @@ def _decrypt(data: bytes, key: bytes, gateway: str) -> bytes:
     except (ValueError, TypeError):
         private = None
     if not isinstance(private, X25519PrivateKey):
-        raise UpdateRefused("the configuration is encrypted, and this gateway has no key for configurations")
+        raise UpdateRefused("the configuration is encrypted, but this gateway has no decryption key")
     try:
         return _SUITE.decrypt(data, private, info=_info(gateway))
     except (InvalidTag, ValueError):
         raise UpdateRefused(
-            f"the configuration is not encrypted for {gateway} with its present key. "
-            "If the gateway has joined anew, add the configuration again"
+            f"the configuration is not encrypted for {gateway} with its current key. If the gateway has "
+            "rejoined the fleet, add the configuration again"
         ) from None
 
 
@@ -116,7 +117,7 @@ def _fault_of(paths: Collection[str]) -> str:
         if not path.isprintable() or any(
             part in {"", ".", ".."} or len(part.encode()) > 255 for part in parts
         ):
-            return f"found the path {path!r} in the configuration, expected one that stays inside of it"
+            return f"found the path {path!r} in the configuration, expected one that stays inside it"
         if any(str(parent) in paths for parent in PurePosixPath(path).parents):
-            return f"found the path {path!r} in the configuration below a file, expected it in a folder"
+            return f"found the path {path!r} under a file in the configuration, expected it in a folder"
     return ""

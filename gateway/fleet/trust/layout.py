@@ -16,8 +16,8 @@ TIMESTAMP: Final = "timestamp"
 GROUP_PREFIX: Final = "group-"
 
 TIMESTAMP_PATH: Final = "metadata/timestamp.json"
-PENDING: Final = "pending"  # the folder of changes that wait for signatures
-DATE_FIELD: Final = "x-signed-ms"  # in the signed part of each role: when it was made
+PENDING: Final = "pending"  # the folder of changes that still need signatures
+DATE_FIELD: Final = "x-signed-ms"  # field in the signed part of each role: when it was signed
 
 ROOT_BYTES_MAX: Final = 512_000
 TIMESTAMP_BYTES_MAX: Final = 16_384
@@ -25,34 +25,37 @@ METADATA_BYTES_MAX: Final = 5_000_000
 
 
 def group_role(group: str) -> str:
-    """The role that signs the plan of a group."""
+    """Return the name of the role that signs a group's plan."""
     return GROUP_PREFIX + group
 
 
 def metadata_path(role: str, version: int) -> str:
-    """Of any role but the timestamp."""
+    """Return the path of a role's metadata file. This does not apply to the timestamp role."""
     return f"metadata/{version}.{role}.json"
 
 
 def target_path(name: str, sha256: str) -> str:
-    """Where a manifest or a plan lies."""
+    """Return the path of a manifest or plan in the repository."""
     folder, slash, file = name.rpartition("/")
     return f"targets/{folder}{slash}{sha256}.{file}"
 
 
 def root_versions(folder: Path) -> list[int]:
-    """Of the roots in a repository or in a gateway's trust, oldest first."""
+    """Return the root versions in a repository or in a gateway's trusted metadata, oldest first."""
     numbers = (path.name.removesuffix(".root.json") for path in folder.glob("metadata/*.root.json"))
     return sorted(int(number) for number in numbers if number.isascii() and number.isdigit())
 
 
 def day(time_ms: int) -> str:
-    """For people: 2026-05-01, in UTC."""
+    """Format a time as a UTC date, such as 2026-05-01."""
     return datetime.fromtimestamp(time_ms // 1000, UTC).date().isoformat()
 
 
 def write_durably(path: Path, data: bytes, *, mode: int = 0o644) -> None:
-    """Replace a file whole, unless it has these bytes already. Makes its folders. Raises `OSError`."""
+    """Replace a file atomically unless it already has this content, creating its folders.
+
+    Raises `OSError`.
+    """
     if path.is_file() and path.stat().st_size == len(data) and path.read_bytes() == data:
         return
     _make_folder(path.parent)

@@ -1,4 +1,4 @@
-"""Reads a group's plan, and finds for each roll-out the manifest that fits a gateway."""
+"""Reads a group's plan, and finds the manifest of each roll-out that matches a gateway."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ Record = TypeVar("Record", GroupPlan, Manifest)
 def read_offers(
     client: TufClient, *, group: str, machine: str, python: str
 ) -> tuple[GroupPlan, tuple[Offer, ...]]:
-    """A file that is not as it was signed raises `UpdateRefused`. A roll-out that does not fit says why."""
+    """Return a group's plan and an offer for each of its roll-outs. An unsuitable offer contains the reason.
+
+    Raises `UpdateRefused` if a file does not match its signed hash.
+    """
     target = client.find(plan_path(group))
     if target is None:
         return GroupPlan(group=group), ()
@@ -32,10 +35,10 @@ def read_offers(
 
 
 def read_fallbacks(client: TufClient, plan: GroupPlan, *, machine: str, python: str) -> tuple[Offer, ...]:
-    """Return the earlier roll-outs of a plan that fit the gateway, and whose versions are still there."""
+    """Return the plan's earlier roll-outs that match the gateway and whose versions still exist."""
     offers = []
     for rollout in plan.fallbacks:
-        with contextlib.suppress(NotPublished):  # sticks, and the inboxes of older agents, do not have them
+        with contextlib.suppress(NotPublished):  # sticks and the inboxes of older agents do not contain them
             offers.append(_offer(client, rollout, plan.group, machine, python))
     return tuple(offer for offer in offers if offer.manifest is not None)
 
@@ -49,34 +52,36 @@ def _offer(client: TufClient, rollout: Rollout, group: str, machine: str, python
         if target.hashes.get("sha256") != reference.sha256:
             return Offer(rollout, None, f"{reference.path} was replaced after it was published to {group}")
         manifest = _decode(client, target, Manifest, MANIFEST_BYTES_MAX)
-        # The path decides which key had to sign: a release must not pass under the key for maps.
+        # The path determines which key must sign, so a release cannot be passed off under the key for maps.
         if manifest.path != reference.path:
-            return Offer(rollout, None, f"{reference.path} holds the manifest of {manifest.path}")
+            return Offer(rollout, None, f"{reference.path} contains the manifest of {manifest.path}")
         if (manifest.kind, manifest.name, manifest.version) != (rollout.kind, rollout.name, rollout.version):
             return Offer(rollout, None, f"found the manifest {manifest.path}, expected {rollout.title}")
         manifests.append(manifest)
-    allowed = tuple(one for one in manifests if not one.groups or group in one.groups)
+    allowed = tuple(candidate for candidate in manifests if not candidate.groups or group in candidate.groups)
     if manifests and not allowed:
         groups = ", ".join(manifests[0].groups)
-        return Offer(rollout, None, f"{rollout.title} is only for {groups}, and this gateway is in {group}")
+        return Offer(rollout, None, f"{rollout.title} is only for {groups}, but this gateway is in {group}")
     fitting = [
-        one for one in allowed if one.needs.machine in {"", machine} and one.needs.python in {"", python}
+        candidate
+        for candidate in allowed
+        if candidate.needs.machine in {"", machine} and candidate.needs.python in {"", python}
     ]
     if not fitting:
         return Offer(
             rollout, None, _why_unfit(rollout, allowed, Needs(machine=machine, python=python)), allowed
         )
-    best = max(fitting, key=lambda one: (bool(one.needs.machine), bool(one.needs.python)))
+    best = max(fitting, key=lambda candidate: (bool(candidate.needs.machine), bool(candidate.needs.python)))
     return Offer(rollout, best, "", allowed)
 
 
 def _why_unfit(rollout: Rollout, manifests: Sequence[Manifest], gateway: Needs) -> str:
-    made_for = " and for ".join(platform(one.needs) for one in manifests) or "nothing"
-    return f"{rollout.title} is made for {made_for}, and this gateway is {platform(gateway)}"
+    platforms = " and for ".join(platform(candidate.needs) for candidate in manifests) or "nothing"
+    return f"{rollout.title} is built for {platforms}, but this gateway is {platform(gateway)}"
 
 
 def platform(needs: Needs) -> str:
-    """For people: `aarch64 with Python 3.11`."""
+    """Describe a platform for users, such as `aarch64 with Python 3.11`."""
     return (needs.machine or "any processor") + (f" with Python {needs.python}" if needs.python else "")
 
 

@@ -1,4 +1,4 @@
-"""What a repository offers to one gateway, after all signatures and hashes were checked."""
+"""The updates that a repository offers to one gateway, after all signatures and hashes are verified."""
 
 from __future__ import annotations
 
@@ -12,18 +12,19 @@ class Offer(msgspec.Struct, frozen=True):
     """One roll-out of the gateway's group."""
 
     rollout: Rollout
-    manifest: Manifest | None  # the one that fits this gateway
-    unfit: str = ""  # why none does
-    manifests: tuple[Manifest, ...] = ()  # for all processors, as a stick for a whole group needs them
+    manifest: Manifest | None  # the manifest that matches this gateway
+    unfit: str = ""  # why no manifest matches
+    manifests: tuple[Manifest, ...] = ()  # for all architectures, as needed on a stick for a whole group
 
 
 class Verified(msgspec.Struct, frozen=True):
-    """One publication, as one group sees it."""
+    """A verified publication, restricted to one group."""
 
     publication: int
     published_ms: int
-    expires_ms: int  # of the signature that expires first
-    plan: GroupPlan  # empty where the repository does not have the group yet
+    expires_ms: int  # expiry of the signature that expires first
+    plan: GroupPlan  # empty if the repository does not have the group yet
     offers: tuple[Offer, ...]  # in the order of the plan
-    files: tuple[str, ...] = ()  # the paths that a mirror got; it needs no other metadata or targets
-    fallbacks: tuple[Offer, ...] = ()  # of `GroupPlan.fallbacks`; installed only when the fleet server asks
+    files: tuple[str, ...] = ()  # the paths written to a mirror; it needs no other metadata or targets
+    # from `GroupPlan.fallbacks`; installed only at the fleet server's request
+    fallbacks: tuple[Offer, ...] = ()

@@ -1,4 +1,4 @@
-"""Verifies a repository against what a gateway trusts. Only `verify` and `begin_trust` import TUF."""
+"""Verifies a repository against a gateway's trusted metadata. Only `verify` and `begin_trust` import TUF."""
 
 from __future__ import annotations
 
@@ -31,13 +31,14 @@ def verify(
     mirror: Path | None = None,
     with_fallbacks: bool = True,
 ) -> Verified:
-    """What `source` offers to a gateway of this group, processor and series of Python. Blocks.
+    """Verify `source` and return what it offers to a gateway of this group, architecture and Python version.
 
-    `trust` keeps what was verified: nothing older is taken afterwards, and nothing is fetched twice. After a
-    refusal it is as before, except for newer roots. `mirror` gets every file that somebody with an older
-    root needs to verify the same, the timestamp last.
+    The folder `trust` stores the verified metadata, so that nothing older is accepted later and nothing is
+    downloaded twice. After a rejection it is unchanged, except for newer roots. `mirror` receives every file
+    that a client with an older root needs to verify the same publication, the timestamp last.
 
-    Raises `UpdateRefused`, `SourceUnavailable`, and `FleetError` where the gateway has not joined.
+    Blocks. Raises `UpdateRefused`, `SourceUnavailable`, or `FleetError` if the gateway has not joined a
+    fleet.
     """
     require_tuf()
     from gateway.fleet.trust.client import TufClient
@@ -62,7 +63,10 @@ def verify(
 
 
 def begin_trust(trust: Path, root: bytes) -> None:
-    """Trust this root from now on, and forget all that was trusted. Raises `UpdateRefused` for no root."""
+    """Discard all trusted metadata and trust only `root`.
+
+    Raises `UpdateRefused` if it is not a valid root.
+    """
     require_tuf()
     from gateway.fleet.trust.client import version_of_root
 
@@ -77,28 +81,30 @@ def begin_trust(trust: Path, root: bytes) -> None:
 
 
 def trusted_root(trust: Path) -> bytes:
-    """The newest root that was verified. Raises `FleetError` where there is none."""
+    """Return the newest verified root. Raises `FleetError` if there is none."""
     versions = root_versions(trust)
     if not versions:
         raise FleetError(
-            f"{trust} has no trusted root: this gateway is in no fleet. "
-            "Run `sudo gateway fleet pair` or `sudo gateway fleet join`"
+            f"{trust} has no trusted root: this gateway is not in a fleet. Run `sudo gateway fleet pair` or "
+            "`sudo gateway fleet join`"
         )
     path = trust / metadata_path(ROOT, versions[-1])
     try:
         return path.read_bytes()
     except OSError as error:
-        raise FleetError(f"{path} cannot be read: {error.strerror}") from error
+        raise FleetError(f"cannot read {path}: {error.strerror}") from error
 
 
 def root_fingerprint(root: bytes) -> str:
-    """For people to compare: the first 128 bits of what `sha256sum` prints for the file, in groups."""
+    """Return a root's fingerprint for users: the first 128 bits of the file's SHA-256, in groups of four
+    digits.
+    """
     digest = hashlib.sha256(root).hexdigest()
     return "-".join(digest[start : start + 4] for start in range(0, 32, 4))
 
 
 def require_tuf() -> None:
-    """Raises `FleetError` where the extra is not installed."""
+    """Raise `FleetError` if the optional TUF dependency is not installed."""
     if advice := what_to_install("tuf"):
         raise FleetError(advice)
 
@@ -108,12 +114,15 @@ def _writing(folder: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise UpdateRefused(f"{folder} cannot be written: {error.strerror or error}") from error
+        raise UpdateRefused(f"cannot write {folder}: {error.strerror or error}") from error
 
 
 @contextlib.contextmanager
 def _locked(trust: Path) -> Iterator[None]:
-    """Only the owner can open the lock, so no other user can hold it."""
+    """Lock the trusted metadata folder.
+
+    Only the owner can open the lock file, so no other user can hold it.
+    """
     descriptor = os.open(trust / _LOCK, os.O_RDWR | os.O_CREAT, 0o600)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
