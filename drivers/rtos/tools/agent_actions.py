@@ -103,10 +103,10 @@ async def _locks(agent: AgentClient, _args: Sequence[str]) -> Iterable[str]:
     names = {task.number: task.name for task in await agent.listed_tasks()}
     rows = [
         (
-            lock.name, "" if lock.owner is None else names.get(lock.owner, f"#{lock.owner}"), str(lock.waiting),
-            str(lock.inversions), _ms(lock.longest_wait_us),
+            row.name, "" if row.owner is None else names.get(row.owner, f"#{row.owner}"), str(row.waiting),
+            str(row.inversions), _ms(row.longest_wait_us),
         )
-        for lock in await agent.locks()
+        for row in await agent.locks()
     ]  # fmt: skip
     return table([("lock", "held by", "waiting", "inversions", "longest wait ms"), *rows])
 
