@@ -123,12 +123,12 @@ class Etcd:
         peers = [free_port() for _ in members.numbers]
         cert, key = members.authority.issue("etcd", dns="etcd")
         ca = members.authority.file
-        initial_cluster = ",".join(f"m{n}=https://{LOOPBACK}:{port}" for n, port in enumerate(peers))
+        peer_urls = ",".join(f"m{n}=https://{LOOPBACK}:{port}" for n, port in enumerate(peers))
         self._procs: list[Proc] = []
         for number, (client, peer) in enumerate(zip(self._clients, peers, strict=True)):
             options = {
                 "name": f"m{number}", "data-dir": folder / f"m{number}", "log-level": "error",
-                "initial-cluster": initial_cluster, "initial-cluster-token": NAME, "initial-cluster-state": "new",
+                "initial-cluster": peer_urls, "initial-cluster-token": NAME, "initial-cluster-state": "new",
                 "listen-client-urls": f"https://{LOOPBACK}:{client}",
                 "advertise-client-urls": f"https://{LOOPBACK}:{client}",
                 "listen-peer-urls": f"https://{LOOPBACK}:{peer}",

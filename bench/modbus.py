@@ -44,25 +44,17 @@ def client(programs: Programs, folder: Path, plan: Plan) -> Figures:
     reads = 20_000 if plan.window_s > 10 else 4_000
     used: dict[str, float] = {}
     figures = Figures(row="modbus client")
-    for client_name in ("raw", "gateway", "gateway-8", "pymodbus", "pymodbus-asyncio") * ROUNDS:
-        with plant(programs, _fresh(folder / client_name), mode=Mode.ALL, units=8, registers=REGISTERS, ports=1,
+    for variant in ("raw", "gateway", "gateway-8", "pymodbus", "pymodbus-asyncio") * ROUNDS:
+        with plant(programs, _fresh(folder / variant), mode=Mode.ALL, units=8, registers=REGISTERS, ports=1,
                    logs_reads=False) as load:  # fmt: skip
-            command = [
-                sys.executable,
-                "-m",
-                "bench.modbus_client",
-                client_name,
-                load.ports[0],
-                reads,
-                REGISTERS,
-            ]
+            command = [sys.executable, "-m", "bench.modbus_client", variant, load.ports[0], reads, REGISTERS]
             done = subprocess.run(
                 list(map(str, command)), capture_output=True, text=True, check=False, cwd=ROOT, timeout=300
             )
         if done.returncode:
-            raise RigError(f"client {client_name}: {done.stderr[-2000:]}")
+            raise RigError(f"client {variant}: {done.stderr[-2000:]}")
         result = msgspec.json.decode(done.stdout)
-        used[client_name] = min(result["us"], used.get(client_name, result["us"]))
+        used[variant] = min(result["us"], used.get(variant, result["us"]))
         figures.wrong += result["wrong"]
     figures.extra = {
         "client us": used["gateway"],

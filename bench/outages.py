@@ -104,8 +104,7 @@ def _mirror(folder: Path, background: Background) -> int:
             ]
             with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as mirror:
                 try:
-                    # a default
-                    _wait(lambda target=target: _count(program, target) == KEYS)  # type: ignore[misc]
+                    _wait(lambda target=target: _count(program, target) == KEYS)  # type: ignore[misc]  # bind
                 finally:
                     mirror.kill()
             byte_counts.append(relay.passed)
@@ -183,8 +182,7 @@ class _Site:
     async def listen(self) -> int:
         """Start listening and return the port."""
         listener = Listener(
-            "sites", LOOPBACK, 0, accept=lambda connection: self.lines.accept(connection) if self.lines else "it "
-            "starts",
+            "sites", LOOPBACK, 0, accept=lambda tcp: self.lines.accept(tcp) if self.lines else "it starts",
             clock=SystemClock(), over=Medium.TLS, tls=self.server,
         )  # fmt: skip
         asyncio.create_task(self.copy.run())  # noqa: RUF006 - runs until the loop ends

@@ -93,12 +93,12 @@ def beside_release(programs: Programs, folder: Path, plan: Plan) -> Figures:
         for index, (metric, unit) in enumerate(
             (("memory", "MB"), ("start", "s of CPU"), ("CPU", "% of a core"))
         ):
-            now, released = ([sample[index] for sample in samples[name]] for name in codes)
-            ratio = statistics.median(current / other for current, other in zip(now, released, strict=True))
+            now, old = ([sample[index] for sample in samples[name]] for name in codes)
+            ratio = statistics.median(current / other for current, other in zip(now, old, strict=True))
             figures.extra[f"{metric} x"] = max(ratio, figures.extra.get(f"{metric} x", 0))
             figures.lines.append(
-                f"{tags:,} tags per "
-                f"second, {metric}: {statistics.median(now):.3g} {unit}, {RELEASE} {statistics.median(released):.3g}; {ratio:.2f} "
+                f"{tags:,} "
+                f"tags/s, {metric}: {statistics.median(now):.3g} {unit}, {RELEASE} {statistics.median(old):.3g}; {ratio:.2f} "
                 "x"
             )
     return figures

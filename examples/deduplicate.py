@@ -1,9 +1,8 @@
-r"""Drop duplicate messages from a gateway and report missing ones. Python 3.8+, standard library only.
+"""Drop duplicate messages from a gateway and report missing ones. Python 3.8+, standard library only.
 
 A gateway resends unacknowledged messages after a broken connection, a restart or a power cut. Each message
-identifies itself by the gateway's run `e` (epoch), the record's sequence number `n` within that run, and `p`
-(part) if one record became several messages on one topic. The identity of a message is (gateway, e, n, topic,
-p).
+carries the gateway's run `e` (epoch), the record's sequence number `n` within that run, and `p` (part) if one
+record became several messages on one topic. A message is identified by (gateway, e, n, topic, p).
 
     from deduplicate import Deduplicator
 
@@ -22,8 +21,8 @@ even that must not happen, store `known.to_json()` in the same transaction as th
 
 It also works as a filter after any subscriber that prints lines of `retained topic payload`:
 
-    mosquitto_sub -t 'plant/#' -t 'gateway/+/status' -q 1 -F '%r %t %p' \n        | python3 deduplicate.py
-    --gateway gw --state known.json
+    mosquitto_sub -t 'plant/#' -t 'gateway/+/status' -q 1 -F '%r %t %p' |
+        python3 deduplicate.py --gateway gw --state known.json
 """
 
 from __future__ import annotations
