@@ -37,7 +37,7 @@ AFTER_S = 0.3  # virtual time for the consequences of an input
 async def _ask(send: Any, site: str, request: SiteRequest, **options: Any) -> Any:
     """Reject an unknown site, as the real site connections do."""
     if site not in SITES:
-        raise SiteSilent(f"there is no site {site}", may_have_happened=False)
+        raise SiteSilent(f"unknown site {site}", may_have_happened=False)
     return await send(site, request, **options)
 
 

@@ -80,6 +80,6 @@ def test_select_operate_and_cancel_go_to_the_tag() -> None:
                 == "a/x: found 'ten', for which its expression cannot be evaluated (no number)"
             )
         assert len(commands.seen) == 5
-        assert commands.refused == [("a/x", rejected.reason, "hmi")] * 2, "each is in the audit file"
+        assert commands.refused == [("a/x", rejected.reason, "hmi")] * 2, "each rejection is in the audit log"
 
     run(script())

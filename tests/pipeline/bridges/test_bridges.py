@@ -297,8 +297,8 @@ def test_only_commands_that_were_never_sent_are_retried(caplog: pytest.LogCaptur
     with caplog.at_level(logging.INFO, "gateway.bridge"):
         played(script, to("b/t"))
     assert [record.message for record in caplog.records] == [
-        "a bridge does not reach its target",
-        "a bridge reaches its target again",
+        "bridge cannot write to its target",
+        "bridge can write to its target again",
     ]
 
 
@@ -335,7 +335,7 @@ def test_read_back_decides_on_retry_after_an_unknown_outcome() -> None:
         await asyncio.sleep(1)
         rig.scan("b/t", 2)
         await asyncio.sleep(20)
-        assert rig.commands.written[2:] == [("b/t", 2)], "it was"
+        assert rig.commands.written[2:] == [("b/t", 2)], "it was executed"
         assert rig.state() == ["verified"]
         assert all(task.done() for task in rig.tasks)
 
@@ -446,7 +446,7 @@ def test_feedback_loop_stops_its_bridge(
         assert rig.commands.written[-1] == ("b/t", 7), "a reload gives it another chance"
 
     played(script, to("b/t"))
-    assert "comes back to its source" in caplog.text
+    assert "feedback loop from its target to its source" in caplog.text
 
 
 @pytest.mark.parametrize(

@@ -37,9 +37,8 @@ def test_excess_commands_are_rejected_and_audited_and_a_flood_is_counted() -> No
     gate = Gate()
     launched: list[Coroutine[Any, Any, None]] = []
     dispatcher = CommandDispatcher(
-        gatekeeper=gate,  # type: ignore[arg-type]  # a test double
-        # a stand-in
-        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]
+        gatekeeper=gate,  # type: ignore[arg-type]  # a fake
+        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]  # a fake
         launch=lambda _name, work: launched.append(work),
         target_of=lambda _device: None,
         hold=lambda: None,
@@ -82,9 +81,8 @@ def test_reading_continues_while_a_server_command_waits_for_a_slow_device() -> N
             return CommandResult(id="a", outcome=Outcome.SENT)
 
     dispatcher = CommandDispatcher(
-        gatekeeper=Slow(),  # type: ignore[arg-type]  # a test double
-        # a stand-in
-        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]
+        gatekeeper=Slow(),  # type: ignore[arg-type]  # a fake
+        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]  # a fake
         launch=lambda _name, work: work.close(),
         target_of=lambda _device: None,
         hold=lambda: holds.append(1),
@@ -109,9 +107,8 @@ def test_selection_by_a_server_client_is_watched_for_expiry() -> None:
     holds: list[int] = []
     launched: list[Coroutine[Any, Any, None]] = []
     dispatcher = CommandDispatcher(
-        gatekeeper=Selecting(),  # type: ignore[arg-type]  # a test double
-        # a stand-in
-        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]
+        gatekeeper=Selecting(),  # type: ignore[arg-type]  # a fake
+        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]  # a fake
         launch=lambda _name, work: launched.append(work),
         target_of=lambda _device: None,
         hold=lambda: holds.append(1),
@@ -144,9 +141,8 @@ def test_user_with_too_low_a_role_is_rejected_unless_the_id_was_executed() -> No
 
     gate = Judge()
     service = CommandDispatcher(
-        gatekeeper=gate,  # type: ignore[arg-type]  # a test double
-        # a stand-in
-        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]
+        gatekeeper=gate,  # type: ignore[arg-type]  # a fake
+        clock=SimpleNamespace(wall_ns=lambda: 0, monotonic_ns=lambda: 0),  # type: ignore[arg-type]  # a fake
         launch=lambda _name, _work: None,
         target_of=lambda _device: None,
         hold=lambda: None,

@@ -112,9 +112,16 @@ def test_a_redelivery_without_an_id_is_rejected() -> None:
     [
         (-4, True, TTL, Arrival(), Outcome.VERIFIED, ""),
         (-5, True, TTL, Arrival(), Outcome.VERIFIED, ""),
-        (-6, True, TTL, Arrival(), Outcome.EXPIRED, "issued 6 s ago, may be 5 s old at most"),
+        (-6, True, TTL, Arrival(), Outcome.EXPIRED, "issued 6 s ago, but the maximum age is 5 s"),
         (1, True, TTL, Arrival(), Outcome.VERIFIED, ""),
-        (3, True, TTL, Arrival(), Outcome.REJECTED, "issued 3 s in the future by our synchronised clock"),
+        (
+            3,
+            True,
+            TTL,
+            Arrival(),
+            Outcome.REJECTED,
+            "issued 3 s in the future, according to the gateway's synchronised clock",
+        ),
         (
             0,
             False,
@@ -171,7 +178,7 @@ def test_command_past_its_deadline_expires() -> None:
     site = Site()
     site.clock.now_ns = 10 * SECOND
     result = site.do(site.command(deadline_monotonic_ns=9 * SECOND))
-    assert (result.outcome, result.reason) == (Outcome.EXPIRED, "its time ran out 1 s ago")
+    assert (result.outcome, result.reason) == (Outcome.EXPIRED, "expired 1 s ago")
 
 
 def test_a_slow_disk_lets_a_command_expire_before_it_is_sent() -> None:
@@ -323,7 +330,7 @@ def test_command_that_cannot_be_audited_is_not_executed(fault: str) -> None:
         site.disk.sync_error = errno.EIO
     result = site.do(site.command())
     assert result.outcome is Outcome.REJECTED
-    assert "what cannot be audited is not carried out" in result.reason
+    assert "commands that cannot be audited are not executed" in result.reason
     assert site.route.seen == []
     site.disk.room, site.disk.sync_error = None, 0
     assert site.do(site.command()) == result
@@ -339,7 +346,7 @@ def test_disk_failure_after_the_write_does_not_change_the_result(caplog: pytest.
 
     site.route.execute = execute  # type: ignore[method-assign]  # the disk fails during the write
     assert site.do(site.command()).outcome is Outcome.SENT
-    assert "outcome is not in the audit file" in caplog.text
+    assert "cannot write a command's outcome to the audit file" in caplog.text
 
 
 def test_a_route_that_fails_leaves_the_command_unknown(caplog: pytest.LogCaptureFixture) -> None:
@@ -348,7 +355,7 @@ def test_a_route_that_fails_leaves_the_command_unknown(caplog: pytest.LogCapture
     result = site.do(site.command())
     assert result.outcome is Outcome.UNKNOWN
     assert "RuntimeError: boom" in result.reason
-    assert "route failed" in caplog.text
+    assert "driver failed to execute a command" in caplog.text
     assert site.do(site.command()) == result
 
 

@@ -115,14 +115,14 @@ def test_override_requests_work_even_with_a_long_socket_path(tmp_path: Path) -> 
     state.mkdir()
 
     async def talk(setup: Setup, request: Callable[..., Awaitable[list[str]]]) -> None:
-        assert await request("GET", None) == ["nothing is held"]
+        assert await request("GET", None) == ["no manual overrides"]
         [line] = await request("PUT", "d/mode", do="substitute", value="auto", by="anna", why="test")
         assert line.startswith(f"d/mode substituted as 1 by anna ({USER}) since ")
         assert setup.shown("mode") == (1, HELD)
         await request("PUT", "d/t", do="block", by=USER)
         assert setup.shown("t") == (None, BAD | BLOCKED)
         assert len(await request("GET", None)) == 2
-        assert await request("DELETE", "*/*") == ["nothing is held"]
+        assert await request("DELETE", "*/*") == ["no manual overrides"]
         assert (setup.shown("t"), setup.shown("mode")) == ((1.5, 0), (1, 0))
         assert [line["by"] for line in setup.audited()] == [f"anna ({USER})", USER, USER, USER]
 
@@ -135,14 +135,14 @@ def test_override_requests_work_even_with_a_long_socket_path(tmp_path: Path) -> 
         ("PUT", "d/x", {"do": "block"}, "there is no tag d/x"),
         ("PUT", "d/t", {"do": "inhibit"}, "d/t is read-only: there is no control to inhibit"),
         ("PUT", "d/t", {"do": "substitute", "value": "warm"}, "d/t: found 'warm', expected a number"),
-        ("PUT", "d/mode", {"do": "substitute", "value": "1.5"}, "expected a whole number"),
+        ("PUT", "d/mode", {"do": "substitute", "value": "1.5"}, "expected an integer"),
         ("PUT", "d/raw", {"do": "substitute", "value": "x"}, "of type bytes, which cannot be substituted"),
         ("PUT", "d/t", {"do": "block", "for": "soon"}, "for: found 'soon'"),
         ("PUT", "d/t", {"do": "paint"}, "do: found 'paint', expected substitute, block or inhibit"),
         ("PUT", "d/t", {"do": "block", "why": "x" * 201}, "why: found 201 characters, expected 200"),
         ("PUT", "t", {"do": "block"}, "found the tag 't', expected device/tag"),
-        ("DELETE", "d/t", {}, "nobody holds d/t"),
-        ("DELETE", "*/*", {}, "nothing is held"),
+        ("DELETE", "d/t", {}, "d/t has no manual override"),
+        ("DELETE", "*/*", {}, "no manual overrides are active"),
         ("POST", "d/t", {}, "found POST, expected GET of"),
     ],
 )
@@ -222,7 +222,7 @@ def test_override_expires_automatically_even_across_a_restart(tmp_path: Path) ->
         assert (last["by"], last["did"], last["why"]) == (
             "gateway",
             "released from substituted",
-            "its time is over",
+            "expired",
         )
         setup.audit.close()
 
@@ -271,13 +271,13 @@ def test_damaged_override_file_blocks_all_writes(tmp_path: Path) -> None:
         (tmp_path / FILE).write_bytes(b"torn")
         setup = Setup(tmp_path)
         assert "cannot determine whether d/mode is inhibited" in setup.setup.objection("d/mode")
-        assert await fulfilled(setup, wish("release")) == (404, "nobody holds d/t")
+        assert await fulfilled(setup, wish("release")) == (404, "d/t has no manual override")
         rejection = await fulfilled(setup, wish("inhibit", "d/mode"))
         assert isinstance(rejection, tuple)
         assert rejection[0] == 409
         assert await fulfilled(setup, wish("release", "*/*")) == InterventionList(interventions=())
         assert setup.setup.objection("d/mode") == ""
-        assert setup.audited()[-1]["did"] == "released from what was not known"
+        assert setup.audited()[-1]["did"] == "released from unknown overrides"
         setup.audit.close()
 
     asyncio.run(main())

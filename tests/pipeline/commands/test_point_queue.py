@@ -30,8 +30,7 @@ class SlowPlant(Site):
         self.room = 1000.0
         self.configure()
         self.route.execute = self.write  # type: ignore[method-assign]  # a slow device
-        # and knows its limits
-        self.route.value_objection = self.value_objection  # type: ignore[attr-defined]
+        self.route.value_objection = self.value_objection  # type: ignore[attr-defined]  # with a value limit
 
     def configure(self, **changes: Any) -> None:
         queues = {"every": Queue.EVERY, "latest": Queue.LATEST, "switch": Queue.NEVER}

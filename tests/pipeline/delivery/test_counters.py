@@ -153,7 +153,7 @@ def test_repeated_save_failure_is_logged_once(tmp_path: Path, caplog: pytest.Log
         rig.plant.clock.now_ns += SAVE_EVERY_NS
         rig.keeper.maintain(lambda number=number: [Count("hall/n", "", number)])
         asyncio.run(rig.tasks.pop())
-    assert caplog.text.count("not kept for a restart") == 1
+    assert caplog.text.count("cannot save the calculated counters") == 1
 
 
 def test_damaged_file_is_logged_and_counters_restart(
@@ -163,7 +163,7 @@ def test_damaged_file_is_logged_and_counters_restart(
     rig = Restarted(tmp_path)
     rig.read(1)
     assert rig.plant.shown("hall/energy") == (100.0, 0)
-    assert "calculated counters begin anew" in caplog.text
+    assert "cannot read the saved calculated counters: they restart" in caplog.text
 
 
 def test_reload_that_adds_tags_to_a_pattern_keeps_the_count(tmp_path: Path) -> None:

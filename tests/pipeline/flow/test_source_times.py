@@ -215,7 +215,7 @@ def test_a_clock_that_is_far_off_is_reported_until_it_is_set(
     assert ("ahead" if offset > 0 else "behind") in site.warning()
     assert "the clock of d is" in site.warning()
     assert "timestamps: gateway" in site.warning()
-    assert [record.message for record in caplog.records] == ["device clock is far off"]
+    assert [record.message for record in caplog.records] == ["device clock has a large offset"]
     site.event(6, site.now)
     assert (site.shown(), site.warning()) == ((6, 0), "")
 

@@ -142,7 +142,7 @@ class Past:
         while True:
             if not remembers:
                 historian = self.historian()
-            page = drive(historian.ask(Question(**params), self.now))  # type: ignore[arg-type]  # by name
+            page = drive(historian.ask(Question(**params), self.now))  # type: ignore[arg-type]  # keywords
             assert len(page.rows) <= int(str(params.get("limit", 1000)))
             rows += page.rows
             if not page.after:

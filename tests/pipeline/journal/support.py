@@ -150,8 +150,7 @@ def numbers(records: list[Record]) -> list[tuple[int, int]]:
 
 
 def again(bench: Bench, **more: object) -> Bench:
-    # settings under test, mixed by name
-    return Bench(bench.disk, **({"clock": bench.clock} | more))  # type: ignore[arg-type]
+    return Bench(bench.disk, **({"clock": bench.clock} | more))  # type: ignore[arg-type]  # keyword overrides
 
 
 def up_to(epoch: int, count: int, first: int = 1) -> list[tuple[int, int]]:

@@ -544,7 +544,7 @@ def numbers_of(past: Past) -> list[float]:
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        ({"from_ns": 5, "to_ns": 5}, "ends before it begins"),
+        ({"from_ns": 5, "to_ns": 5}, "end of the time range must be after its start"),
         ({"from_ns": 0, "to_ns": 5, "limit": 0}, "limit: found 0"),
         ({"from_ns": 0, "to_ns": 5, "limit": 10_001}, "limit: found 10001"),
         ({"from_ns": 0, "to_ns": 5, "after": "x"}, "after: found 'x'"),
@@ -556,7 +556,7 @@ def numbers_of(past: Past) -> list[float]:
 )
 def test_invalid_query_is_rejected_with_a_reason(words: dict[str, int], said: str) -> None:
     past = Past()
-    query = Question(wanted=lambda _device, _tag: True, **words)  # type: ignore[arg-type]  # by name
+    query = Question(wanted=lambda _device, _tag: True, **words)  # type: ignore[arg-type]  # keywords
     with pytest.raises(HistoryError, match=said):
         drive(past.historian().ask(query, past.now))
 

@@ -95,7 +95,7 @@ def test_lost_epoch_file_never_causes_an_epoch_to_be_reused(damage: str) -> None
     assert after.journal.epoch == 6
     assert again(after).journal.epoch == 7
     if damage != "one slot":
-        assert "the log counts" in after.recovery.messages[0]
+        assert "using the log's epoch" in after.recovery.messages[0]
 
 
 def test_epoch_file_alone_prevents_epoch_reuse_when_the_log_is_lost() -> None:
@@ -261,7 +261,7 @@ def test_append_after_a_disk_failure_raises_with_the_reason() -> None:
     assert isinstance(bench.disk, FaultyFileSystem)
     bench.disk.sync_error = errno.EIO
     bench.put(1)
-    with pytest.raises(StorageError, match="nothing more is written"):
+    with pytest.raises(StorageError, match="writing has stopped"):
         bench.append()
     assert bench.journal.failure is not None
     assert bench.journal.is_blocked()

@@ -85,7 +85,7 @@ def test_missing_records_are_reported_and_counted(
     lost = {(1, seq) for seq in range(1, before.seq + 1, 2)} - set(left)
     assert lost
     assert sum((entry.records or {}).get("a", 0) for entry in missing) == len(lost)
-    missing_files = [entry for entry in missing if entry.reason == "the file is gone"]
+    missing_files = [entry for entry in missing if entry.reason == "the file is missing"]
     assert all(
         entry.values == {stream: 2 * count for stream, count in entry.records.items()}
         for entry in missing_files
@@ -133,7 +133,7 @@ def test_missing_file_with_only_delivered_records_counts_as_no_drop() -> None:
     bench.journal.close()
     remove(1)(disk)
     after, missing = reopened(disk)
-    assert [entry.reason for entry in missing] == ["the file is gone"]
+    assert [entry.reason for entry in missing] == ["the file is missing"]
     assert after.cursor("c", streams="a").dropped == 0
 
 
@@ -208,7 +208,7 @@ def test_inspection_reports_missing_files() -> None:
     fill(disk)
     remove(1)(disk)
     view = next(view for view in look(HERE, disk) if view.priority is Priority.NORMAL)
-    assert [entry.reason for entry in view.missing] == ["the file is gone"]
+    assert [entry.reason for entry in view.missing] == ["the file is missing"]
 
 
 def test_history_reports_a_gap_for_a_missing_file() -> None:

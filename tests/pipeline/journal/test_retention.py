@@ -149,7 +149,7 @@ def test_low_disk_space_deletes_history_first_and_logs_it(caplog: pytest.LogCapt
     assert bench.history.gave_way_bytes > 0
     assert cursor.low == low
     assert len(bench.backlog(cursor)) == 400
-    assert "history is deleted before its time" in caplog.text
+    assert "deleting history before its retention period ends" in caplog.text
 
 
 @pytest.mark.parametrize("is_told", [True, False])

@@ -221,7 +221,7 @@ def test_inconsistent_reads_abort_thinning_without_changes(caplog: pytest.LogCap
     assert cursor.thinned == 0
     assert not rewritten(disk)
     assert not [path for path in disk.entries if path.suffix == ".tmp"]
-    assert "reads differently each time" in str([vars(record) for record in caplog.records])
+    assert "two reads of the file returned different data" in str([vars(record) for record in caplog.records])
 
 
 def test_a_stop_does_not_wait_for_thinning() -> None:
