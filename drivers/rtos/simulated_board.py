@@ -101,10 +101,10 @@ def board_of(
 
 def _jobs(names: Iterable[str], locks: Sequence[str]) -> Iterable[TaskPlan]:
     for number, name in enumerate(names):
-        locking = [(Take(lock), Run(200), Give(lock)) for lock in range(len(locks))] if not number else []
+        locked = [(Take(lock), Run(200), Give(lock)) for lock in range(len(locks))] if not number else []
         yield TaskPlan(
             name=name, priority=max(2, 20 - number), period_us=10_000 * (number + 1),
-            deadline_us=8_000 * (number + 1), steps=(Run(500), *(step for steps in locking for step in steps)),
+            deadline_us=8_000 * (number + 1), steps=(Run(500), *(step for steps in locked for step in steps)),
             is_job=True,
         )  # fmt: skip
 
