@@ -97,8 +97,7 @@ def beside_release(programs: Programs, folder: Path, plan: Plan) -> Figures:
             ratio = statistics.median(current / other for current, other in zip(now, old, strict=True))
             figures.extra[f"{metric} x"] = max(ratio, figures.extra.get(f"{metric} x", 0))
             figures.lines.append(
-                f"{tags:,} "
-                f"tags/s, {metric}: {statistics.median(now):.3g} {unit}, {RELEASE} {statistics.median(old):.3g}; {ratio:.2f} "
-                "x"
+                f"{tags:,} tags per second, {metric}: currently {statistics.median(now):.3g} {unit}, "
+                f"release {RELEASE} used {statistics.median(old):.3g}; ratio {ratio:.2f} x"
             )
     return figures
