@@ -30,14 +30,14 @@ class ModbusWrite(Write):
         1,
         ge=1,
         le=5,
-        description="How often a command may be written, with verify: readback. A write without an answer "
-        "is repeated only if the value reads back as not written.",
+        description="Maximum number of write attempts per command; requires verify: readback. A write that "
+        "gets no response is retried only if the read-back shows that it had no effect.",
     )
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         if self.attempts > 1 and self.verify != "readback":
-            expected = "verify: readback beside it: no write is repeated blindly"
+            expected = "verify: readback as well: a write is never retried without a read-back"
             yield Problem(("attempts",), "attempts without verify", expected)
 
 
@@ -48,7 +48,7 @@ class ModbusTag(Coding, Tag):
         None,
         min_length=1,
         max_length=64,
-        description="Tags with the same name here are read in the same request.",
+        description="Name of an atomic group. Tags in the same group are read in one request.",
     )
     write: ModbusWrite | None = Field(
         None, description="Makes the tag writable; without it the tag is read-only."
@@ -105,4 +105,4 @@ class ModbusTag(Coding, Tag):
                 continue
             if not low <= round(raw) <= high:
                 description = f"{key} {value:g}, which is {round(raw)} in the register"
-                yield Problem(("write", key), description, f"{low} to {high}, as {self.type_name} holds")
+                yield Problem(("write", key), description, f"{low} to {high}, the range of {self.type_name}")

@@ -82,7 +82,7 @@ def write_ti081(text: str) -> bytes:
     moment = _parse(text, needs_zone=False)
     year = moment.year - _TI081_YEAR
     if not 0 <= year < _TI081_YEARS or moment.microsecond % 1000:
-        raise ValueError(f"found {text!r}, expected a time of 2000 to 2127 in whole milliseconds")
+        raise ValueError(f"found {text!r}, expected a time from 2000 to 2127 in whole milliseconds")
     return _TI081.pack(
         year,
         moment.month << 8 | moment.day,
@@ -101,7 +101,9 @@ def write_ymdhms(text: str) -> bytes:
 
 def _parse(text: str, *, needs_zone: bool) -> datetime:
     expected = (
-        "2026-01-31T12:00:00Z" if needs_zone else "2026-01-31T12:00:00, the device's own time without zone"
+        "2026-01-31T12:00:00Z"
+        if needs_zone
+        else "2026-01-31T12:00:00, in the device's local time without a zone"
     )
     match = _MOMENT.fullmatch(text)
     if match is None or (match[2] is not None) != needs_zone:

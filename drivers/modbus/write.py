@@ -84,7 +84,7 @@ class WriteTarget(msgspec.Struct, frozen=True, kw_only=True):
     def steps(self, value: Value) -> Steps:
         """Prepare the steps to write `value`. Raises ValueError with a "found X, expected Y" message."""
         if self.mask and self.bit_write is BitWrite.REFUSE:
-            raise ValueError("found a part of a register, expected bit_write: mask or rmw at its device")
+            raise ValueError("found part of a register, expected bit_write: mask or rmw on the device")
         return Steps(self, b"" if self.by_power is not None else self.encode(value))
 
     def read_pdu(self) -> bytes:
@@ -132,18 +132,16 @@ class Steps:
             if failure.outcome is not Outcome.UNKNOWN or self._target.attempts == 1:
                 if unknown_result is None:
                     return failure
-                return command.result(
-                    Outcome.UNKNOWN, f"{unknown_result.reason}; once more: {failure.reason}"
-                )
+                return command.result(Outcome.UNKNOWN, f"{unknown_result.reason}; on retry: {failure.reason}")
             unknown_result = failure
             event = await send_request(self._step(self._target.read_pdu(), command.deadline_monotonic_ns))
             if not isinstance(event, Answer):
                 return failure
             value = self._target.decode(event.data)
             if self._is_as_written(event.data):
-                return command.result(Outcome.VERIFIED, f"{failure.reason}, but it reads back", value)
+                return command.result(Outcome.VERIFIED, f"{failure.reason}, but the read-back matches", value)
             if not attempts:
-                return command.result(Outcome.UNKNOWN, f"{failure.reason}; it reads back {value!r}", value)
+                return command.result(Outcome.UNKNOWN, f"{failure.reason}; the read-back is {value!r}", value)
         if not self._target.verify_within_ns:
             return command.result(Outcome.SENT, "")
         on_sent()
@@ -156,17 +154,17 @@ class Steps:
         if not isinstance(event, Answer):
             outcome = meaning(event)[0]
             outcome = Outcome.EXPIRED if outcome is Outcome.EXPIRED else Outcome.REJECTED
-            return command.result(outcome, f"reading its scale factor: {meaning(event)[1]}")
+            return command.result(outcome, f"cannot read the scale factor: {meaning(event)[1]}")
         power = by.read(event.data)
         if power is None:
             raw_factor = int.from_bytes(event.data, "big")
-            reason = f"its scale factor is {raw_factor:#06x}, which is no power of ten from -10 to 10"
+            reason = f"the scale factor is {raw_factor:#06x}, which is not an exponent from -10 to 10"
             return command.result(Outcome.REJECTED, reason)
         try:
             self._target = by.target(power)
             self._data = self._target.encode(command.value)
         except ValueError as error:
-            reason = f"at its scale factor of 10^{power}: {error}"
+            reason = f"with a scale factor of 10^{power}: {error}"
             return command.result(Outcome.REJECTED, reason, cause=RefusalCause.VALUE)
         return None
 
@@ -180,7 +178,7 @@ class Steps:
                 outcome, reason = meaning(event)
                 if outcome is Outcome.UNKNOWN:
                     outcome = Outcome.REJECTED  # only the read is in doubt, nothing was written
-                return command.result(outcome, f"reading the register before changing it: {reason}")
+                return command.result(outcome, f"cannot read the register before changing it: {reason}")
             request = self._modified_pdu(event.data)
         event = await send_request(self._step(request, deadline_ns))
         return None if isinstance(event, Answer) else _failure(command, event, request)
@@ -223,10 +221,12 @@ class Steps:
                 value = target.decode(event.data)
                 if self._is_as_written(event.data):
                     return command.result(Outcome.VERIFIED, "", value)
-                reason = f"confirmed by the device, but it reads back {value!r}, expected {command.value!r}"
+                reason = (
+                    f"confirmed by the device, but the read-back is {value!r}, expected {command.value!r}"
+                )
             else:
                 value = None
-                reason = f"confirmed by the device, but it cannot be read back: {meaning(event)[1]}"
+                reason = f"confirmed by the device, but the read-back failed: {meaning(event)[1]}"
             if clock.monotonic_ns() + _VERIFY_WAIT_S * 1e9 >= deadline_ns:
                 return command.result(Outcome.UNKNOWN, reason, value)
             await asyncio.sleep(_VERIFY_WAIT_S)
@@ -261,19 +261,19 @@ _CAUSES: Final[Mapping[int, RefusalCause]] = MappingProxyType(
 def meaning(event: Event | None) -> tuple[Outcome, str]:
     """Return the command outcome and reason for a failed request."""
     if event is None:
-        return Outcome.EXPIRED, "its time ran out while it waited for the link"
+        return Outcome.EXPIRED, "the command expired while queued for the link"
     if isinstance(event, Refused):
         outcome = Outcome.UNKNOWN if event.code in _MAYBE_DONE else Outcome.REJECTED
         return outcome, pdu.meaning(event.code)
     if isinstance(event, TimedOut):
         if event.was_sent:
-            return Outcome.UNKNOWN, "sent, no answer in time"
-        return Outcome.EXPIRED, "not sent in time"
+            return Outcome.UNKNOWN, "sent, but the response timed out"
+        return Outcome.EXPIRED, "timed out before it was sent"
     if isinstance(event, Lost):
         if event.was_sent:
-            return Outcome.UNKNOWN, "sent, the link went down before the answer"
-        return Outcome.REJECTED, "the link went down before it was sent"
+            return Outcome.UNKNOWN, "sent, but the link went down before the response arrived"
+        return Outcome.REJECTED, "the link went down before the command was sent"
     if isinstance(event, Broadcast):
-        return Outcome.UNKNOWN, "sent to all slaves, and none of them confirms it"
+        return Outcome.UNKNOWN, "sent as a broadcast, which no device confirms"
     assert isinstance(event, Mismatched)
-    return Outcome.UNKNOWN, f"wrong answer: found {event.found}, expected {event.expected}"
+    return Outcome.UNKNOWN, f"unexpected response: found {event.found}, expected {event.expected}"

@@ -1,4 +1,4 @@
-"""What a simulator has seen, counted by unit, and drawn."""
+"""The simulator's dashboard: request counts per unit and recent activity."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from drivers.modbus.wire.describe import exchange_words, request_words
 from drivers.modbus.wire.pdu import EXCEPTION_FLAG, meaning
 from gateway.core.figures import count, duration, rate
 
-LATEST_SHOWN: Final = 6  # exchanges and faults
-LATEST_ROUGH_MAX: Final = 2000  # characters of one that are kept
+LATEST_SHOWN: Final = 6  # number of recent exchanges and faults that are shown
+LATEST_ROUGH_MAX: Final = 2000  # maximum characters of one description
 _UNITS_SHOWN_MAX: Final = 40
 _READS: Final = frozenset({1, 2, 3, 4})
 
 
 class Tally(msgspec.Struct):
-    """What came for one unit."""
+    """The request counters of one unit."""
 
     name: str
     link: str
@@ -35,7 +35,7 @@ class Tally(msgspec.Struct):
 
 
 class Latest(msgspec.Struct):
-    """One thing that happened, put into words when it is drawn."""
+    """A recent exchange or injected fault. It is formatted only when it is drawn."""
 
     at_s: float
     unit: int
@@ -44,80 +44,83 @@ class Latest(msgspec.Struct):
     fault: str = ""
 
     def words(self) -> str:
-        """In one line."""
+        """Return a one-line description."""
         if self.fault:
             return f"fault on unit {self.unit}: {self.fault}"
         if self.answer is not None and self.answer[0] & EXCEPTION_FLAG and len(self.answer) == 2:
-            return f"unit {self.unit} {request_words(self.request)} → refused: {meaning(self.answer[1])}"
+            return f"unit {self.unit} {request_words(self.request)} → rejected: {meaning(self.answer[1])}"
         return exchange_words(self.unit, self.request, self.answer)
 
 
 class Board:
-    """Counts by link and unit; `faults` of all links together."""
+    """The simulator's dashboard.
+
+    It counts requests by link and unit, and shows the injected faults of all links.
+    """
 
     def __init__(self, addresses: dict[str, str], *, began_s: float) -> None:
-        """`addresses`: link → where it is served; filled as they come up."""
+        """`addresses` maps each link to its listening address, and is filled in as the links start."""
         self.units: Final[dict[tuple[str, int], Tally]] = {}
         self.latest: Final[deque[Latest]] = deque(maxlen=LATEST_SHOWN)
         self.addresses: Final = addresses
         self.requests = 0
-        self.said = ""  # the last word to whoever types
+        self.said = ""  # the last reply to a typed command
         self._began_s: Final = began_s
         self._rate = 0.0
         self._rated = (began_s, 0)
 
     def add_unit(self, link: str, unit: int, name: str) -> None:
-        """One that is served."""
+        """Register a simulated unit."""
         self.units[link, unit] = Tally(name=name, link=link)
 
-    def seen(self, link: str, unit: int, request: bytes, answer: bytes | None, *, at_s: float) -> None:
-        """One exchange."""
+    def seen(self, link: str, unit: int, request: bytes, response: bytes | None, *, at_s: float) -> None:
+        """Record one request and its response."""
         self.requests += 1
-        self.latest.append(Latest(at_s, unit, request, answer))
-        tally = self.units.get((link, unit))
-        if tally is None:
+        self.latest.append(Latest(at_s, unit, request, response))
+        counters = self.units.get((link, unit))
+        if counters is None:
             return
         if request[0] in _READS:
-            tally.reads += 1
+            counters.reads += 1
         elif request[0] in {5, 6, 15, 16, 21, 22, 23}:
-            tally.writes += 1
+            counters.writes += 1
         else:
-            tally.others += 1
-        if answer is None:
-            tally.unanswered += 1
-        elif answer[0] & EXCEPTION_FLAG:
-            tally.refused += 1
+            counters.others += 1
+        if response is None:
+            counters.unanswered += 1
+        elif response[0] & EXCEPTION_FLAG:
+            counters.refused += 1
 
     def struck(self, link: str, fault: Fault, unit: int, *, at_s: float) -> None:
-        """One injected fault."""
+        """Record one injected fault."""
         self.latest.append(Latest(at_s, unit, b"", None, str(fault)))
-        tally = self.units.get((link, unit))
-        if tally is not None:
-            tally.faults += 1
+        counters = self.units.get((link, unit))
+        if counters is not None:
+            counters.faults += 1
 
     def draw(self, faults: Faults, *, now_s: float, typed: str | None) -> RenderableType:
-        """All of it. `typed`: what is being typed; None where nothing can be."""
+        """Render the dashboard. `typed` is the command being typed, or None if input is not available."""
         table = Table(box=None, pad_edge=False, header_style="dim", expand=False)
         table.add_column(" unit", justify="right")
         table.add_column("device", overflow="ellipsis", no_wrap=True, min_width=12)
         table.add_column("at", overflow="ellipsis", no_wrap=True, style="dim")
         for name in ("reads", "writes", "refused", "silent", "faults"):
             table.add_column(name, justify="right", no_wrap=True)
-        for (_link, unit), tally in list(self.units.items())[:_UNITS_SHOWN_MAX]:
+        for (_link, unit), counters in list(self.units.items())[:_UNITS_SHOWN_MAX]:
             table.add_row(
-                f" {unit}", tally.name, self.addresses.get(tally.link, ""),
-                count(tally.reads), count(tally.writes), _or_nothing(tally.refused, "yellow"),
-                _or_nothing(tally.unanswered, "yellow"), _or_nothing(tally.faults, "red"),
+                f" {unit}", counters.name, self.addresses.get(counters.link, ""),
+                count(counters.reads), count(counters.writes), _or_nothing(counters.refused, "yellow"),
+                _or_nothing(counters.unanswered, "yellow"), _or_nothing(counters.faults, "red"),
             )  # fmt: skip
         parts: list[RenderableType] = [self._head(faults, now_s), Text(""), table]
         hidden = len(self.units) - _UNITS_SHOWN_MAX
         if hidden > 0:
             parts.append(Text(f" … {hidden} more units", style="dim"))
-        parts += [Text(""), *(self._line(one) for one in self.latest)]
+        parts += [Text(""), *(self._line(activity) for activity in self.latest)]
         if faults.rules:
             parts.append(Text(""))
             parts += [
-                Text(f" fault {rule.number}  {rule.fault}  struck {rule.struck}", style="red")
+                Text(f" fault {rule.number}  {rule.fault}  injected {rule.struck}", style="red")
                 for rule in faults.rules
             ]
         if typed is not None:
@@ -139,17 +142,22 @@ class Board:
             f"({rate(self._rate)}/s) · {count(faults.total)} faults",
         )
 
-    def _line(self, one: Latest) -> Text:
-        at = f" {duration(max(0.0, one.at_s - self._began_s)):>7}  "
-        return Text.assemble((at, "dim"), (one.words()[:LATEST_ROUGH_MAX], "red" if one.fault else ""))
+    def _line(self, activity: Latest) -> Text:
+        at = f" {duration(max(0.0, activity.at_s - self._began_s)):>7}  "
+        return Text.assemble(
+            (at, "dim"), (activity.words()[:LATEST_ROUGH_MAX], "red" if activity.fault else "")
+        )
 
     def summary(self, faults: Faults, *, now_s: float) -> str:
-        """One line for the end of a run."""
-        tallies = self.units.values()
-        refused, silent = sum(one.refused for one in tallies), sum(one.unanswered for one in tallies)
+        """Return a one-line summary for the end of a run."""
+        all_counters = self.units.values()
+        rejected, unanswered = (
+            sum(counters.refused for counters in all_counters),
+            sum(counters.unanswered for counters in all_counters),
+        )
         return (
-            f"{self.requests} requests in {duration(now_s - self._began_s)}: {refused} refused, "
-            f"{silent} not answered, {faults.total} faults injected"
+            f"{self.requests} requests in {duration(now_s - self._began_s)}: {rejected} "
+            f"rejected, {unanswered} unanswered, {faults.total} faults injected"
         )
 
 

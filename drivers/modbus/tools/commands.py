@@ -1,4 +1,4 @@
-"""The commands for people who commission devices: `gateway simulate modbus`, `scan modbus`, `probe`."""
+"""The Modbus commissioning commands: `gateway simulate modbus`, `scan modbus` and `probe`."""
 
 from __future__ import annotations
 
@@ -21,11 +21,12 @@ def _read_line(text: str) -> Any:
 
 
 _LINE: Final = Read("LINE", _read_line)
-_PORT: Final = 5020  # of the first simulated link
+_PORT: Final = 5020  # default port of the first simulated link
 
 
-def _list_faults(context: click.Context, _parameter: click.Parameter, is_asked: bool) -> None:  # noqa: FBT001 - as click calls it
-    if is_asked:
+# as click calls it
+def _list_faults(context: click.Context, _parameter: click.Parameter, is_set: bool) -> None:  # noqa: FBT001
+    if is_set:
         from drivers.modbus.tools.simulate import faults_help
 
         echo(faults_help())
@@ -39,26 +40,29 @@ def _list_faults(context: click.Context, _parameter: click.Parameter, is_asked: 
     "map_file",
     type=click.Path(path_type=Path),
     metavar="FILE",
-    help="A device map (its file or its name), a file of templates, or a configuration.",
+    help="A device map (by file or name), a template file, or a configuration.",
 )
 @click.option(
-    "--config", type=click.Path(path_type=Path), metavar="DIR", help="A configuration: the same as DIR."
+    "--config",
+    type=click.Path(path_type=Path),
+    metavar="DIR",
+    help="A configuration directory; the same as DIR.",
 )
-@click.option("--link", metavar="NAME", help="Only the devices of this link.")
+@click.option("--link", metavar="NAME", help="Simulate only the devices of this link.")
 @click.option(
     "--listen",
     type=address(_PORT),
-    help="Address of the first link; the others follow. Default: the address in "
-    "the configuration if it is on this machine, otherwise 127.0.0.1:5020.",
+    help="Address of the first link; further links use the following ports. Default: the address in the "
+    "configuration if it is local, otherwise 127.0.0.1:5020.",
 )
-@click.option("--transport", type=click.Choice(_TRANSPORTS), help="Default: that of the link.")
+@click.option("--transport", type=click.Choice(_TRANSPORTS), help="Default: the link's transport.")
 @click.option("--serial", metavar="PORT", help="A serial port, such as /dev/ttyUSB0.")
-@click.option("--line", type=_LINE, help="Settings of the port. Default: those of the link, or 19200-8E1.")
+@click.option("--line", type=_LINE, help="Serial port settings. Default: the link's settings, or 19200-8E1.")
 @click.option("--pty", "is_pty", is_flag=True, help="Use a pseudo-terminal, and print its name.")
 @click.option(
     "--cert", type=FILE, metavar="FILE", help="Certificate of the simulator (PEM), with --transport tls."
 )
-@click.option("--key", type=FILE, metavar="FILE", help="Its private key.")
+@click.option("--key", type=FILE, metavar="FILE", help="Private key of the certificate.")
 @click.option("--ca", type=FILE, metavar="FILE", help="CA certificates that verify clients (PEM).")
 @click.option(
     "--fault",
@@ -76,16 +80,14 @@ def _list_faults(context: click.Context, _parameter: click.Parameter, is_asked: 
     callback=_list_faults,
     help="List the kinds of faults.",
 )
-@click.option(
-    "--seed", type=int, default=0, show_default=True, help="Another number gives other values and faults."
-)
+@click.option("--seed", type=int, default=0, show_default=True, help="Random seed for values and faults.")
 @click.option(
     "--fill",
     "fills_holes",
     is_flag=True,
-    help="Answer 0 for addresses between values, instead of refusing them.",
+    help="Return 0 for unused addresses between values, instead of an exception.",
 )
-@click.option("--for", "for_ns", type=DURATION, help="End after this time, such as 20s.")
+@click.option("--for", "for_ns", type=DURATION, help="Stop after this time, such as 20s.")
 def simulate(directory: Path | None, map_file: Path | None, config: Path | None, **options: Any) -> None:
     """Simulate the devices of the configuration in DIR or of a map, with changing values. Writes take effect.
 
@@ -109,14 +111,14 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def _on_wire(command: F) -> F:
-    """The options that say where a device is, where no configuration does."""
+    """Add the options that specify a device's connection without a configuration."""
     for option in reversed(
         (
             click.option(
                 "--host",
                 cls=PlaceOption,
                 metavar="HOST[:PORT]",
-                help="Address of a device that is on no link: 10.0.0.12:502.",
+                help="Address of a device that is not configured: 10.0.0.12:502.",
             ),
             click.option(
                 "--port", cls=PlaceOption, metavar="PORT", help="A serial port, such as /dev/ttyUSB0."
@@ -131,7 +133,7 @@ def _on_wire(command: F) -> F:
                 "--transport",
                 cls=PlaceOption,
                 type=click.Choice(_TRANSPORTS),
-                help="Default: tcp, rtu on a port.",
+                help="Default: tcp, or rtu with --port.",
             ),
             click.option(
                 "--ca",
@@ -140,7 +142,9 @@ def _on_wire(command: F) -> F:
                 help="With tls: CA certificates that verify the device (PEM).",
             ),
             click.option("--cert", type=FILE, metavar="FILE", help="With tls: client certificate (PEM)."),
-            click.option("--key", type=FILE, metavar="FILE", help="With tls: its private key."),
+            click.option(
+                "--key", type=FILE, metavar="FILE", help="With tls: private key of the client certificate."
+            ),
         )
     ):
         command = option(command)
@@ -152,12 +156,12 @@ _WIRE_KEYS: Final = {"line": "serial", "key": "key_file"}
 
 
 def _wire(arguments: tuple[str, ...], options: dict[str, Any], rest: str) -> tuple[Any, tuple[str, ...]]:
-    """The wire, and the arguments behind those that name it. Takes its options out of `options`."""
+    """Return the link to use and the remaining arguments. The link options are removed from `options`."""
     from drivers.modbus.tools.links import wire_of_config, wire_of_options
 
-    given = {_WIRE_KEYS.get(key, key): options.pop(key) for key in _WIRE_OPTIONS}
-    if any(value is not None for value in given.values()):
-        return wire_of_options(given), arguments
+    link_options = {_WIRE_KEYS.get(key, key): options.pop(key) for key in _WIRE_OPTIONS}
+    if any(value is not None for value in link_options.values()):
+        return wire_of_options(link_options), arguments
     if len(arguments) < 2:
         raise click.UsageError(
             f"expected DIR LINK{rest} (a link of the configuration in DIR), or --host, or --port"
@@ -168,24 +172,27 @@ def _wire(arguments: tuple[str, ...], options: dict[str, Any], rest: str) -> tup
 @click.command()
 @click.argument("arguments", metavar="[DIR LINK] UNIT [ADDRESS]", nargs=-1)
 @_on_wire
-@click.option("--type", "kind", metavar="TYPE", help="As in a configuration: int16, float32, string …")
 @click.option(
-    "--order", default="ABCD", show_default=True, help="Byte order of values with several registers: CDAB …"
+    "--type", "kind", metavar="TYPE", help="Data type, as in a configuration: int16, float32, string …"
 )
 @click.option(
-    "--count", type=click.IntRange(1, 2000), help="How many values, or without --type registers or bits."
+    "--order", default="ABCD", show_default=True, help="Byte order of multi-register values: CDAB …"
+)
+@click.option(
+    "--count", type=click.IntRange(1, 2000), help="Number of values or, without --type, of registers or bits."
 )
 @click.option(
     "--length", type=click.IntRange(1, 246), help="Length of a string in characters, or number of bits."
 )
 @click.option("--write", metavar="VALUE", help="Write this value, then read it back.")
 @click.option(
-    "--multiple", "is_multiple", is_flag=True, help="Use function 15 or 16 also for a single value."
+    "--multiple", "is_multiple", is_flag=True, help="Use function 15 or 16 even for a single value."
 )
-@click.option("--pdu", metavar="HEX", help='Send any request: function code and data, such as "2b0e0100".')
-@click.option("--timeout", "timeout_ns", type=DURATION, help="Longest wait. Default: the link's, or 1s.")
-@click.option("--yes", "is_sure", is_flag=True, help="Do not ask before writing.")
-def probe(arguments: tuple[str, ...], timeout_ns: int | None, is_sure: bool, **options: Any) -> None:  # noqa: FBT001 - click hands flags over as they are
+@click.option("--pdu", metavar="HEX", help='Send a raw request: function code and data, such as "2b0e0100".')
+@click.option("--timeout", "timeout_ns", type=DURATION, help="Response timeout. Default: the link's, or 1s.")
+@click.option("--yes", "is_sure", is_flag=True, help="Do not ask for confirmation before writing.")
+# click hands flags over as they are
+def probe(arguments: tuple[str, ...], timeout_ns: int | None, is_sure: bool, **options: Any) -> None:  # noqa: FBT001
     """Read or write one address by hand, over a connection of its own.
 
     \b
@@ -198,46 +205,57 @@ def probe(arguments: tuple[str, ...], timeout_ns: int | None, is_sure: bool, **o
 
     wire, rest = _wire(arguments, options, " UNIT [ADDRESS]")
     if not 1 <= len(rest) <= 2:
-        raise click.UsageError(f"found {len(rest)} arguments behind the link, expected UNIT [ADDRESS]")
-    question = question_of(rest[0], rest[1] if len(rest) == 2 else None, **options)
-    raise SystemExit(run_probe(wire, question, timeout_ns=timeout_ns, is_sure=is_sure))
+        raise click.UsageError(f"found {len(rest)} arguments after the link, expected UNIT [ADDRESS]")
+    request = question_of(rest[0], rest[1] if len(rest) == 2 else None, **options)
+    raise SystemExit(run_probe(wire, request, timeout_ns=timeout_ns, is_sure=is_sure))
 
 
-@click.command(short_help="Find units that answer, and their readable addresses.")
+@click.command(short_help="Find responding units and their readable addresses.")
 @click.argument("arguments", metavar="[DIR LINK]", nargs=-1)
 @_on_wire
-@click.option("--units", metavar="RANGES", help="Which units to ask, such as 1-32,100. Default: 1-247.")
+@click.option("--units", metavar="RANGES", help="Units to query, such as 1-32,100. Default: 1-247.")
 @click.option(
-    "--range", "ranges", metavar="RANGE", multiple=True, help="Addresses, such as hr:0-65535 or 40001-40500."
+    "--range",
+    "ranges",
+    metavar="RANGE",
+    multiple=True,
+    help="Address range to scan, such as hr:0-65535 or 40001-40500.",
 )
 @click.option(
-    "--step", type=click.IntRange(1, 125), default=8, show_default=True, help="1 also finds single registers."
+    "--step",
+    type=click.IntRange(1, 125),
+    default=8,
+    show_default=True,
+    help="Distance between probed addresses; 1 also finds isolated registers.",
 )
-@click.option("--timeout", "timeout_ns", type=DURATION, help="Longest wait for an answer. Default: 300ms.")
+@click.option("--timeout", "timeout_ns", type=DURATION, help="Response timeout. Default: 300ms.")
 @click.option(
-    "--pause", "pause_ns", type=DURATION, help="Pause between two requests. Default: 20ms on a serial port."
+    "--pause", "pause_ns", type=DURATION, help="Delay between requests. Default: 20ms on a serial port."
 )
 @click.option(
     "--requests",
     type=click.IntRange(1, 10**6),
     default=3000,
     show_default=True,
-    help="Most requests for each unit.",
+    help="Maximum number of requests per unit.",
 )
 @click.option(
-    "--for", "for_ns", type=DURATION, default="60s", show_default=True, help="Longest time for each unit."
+    "--for", "for_ns", type=DURATION, default="60s", show_default=True, help="Maximum time per unit."
 )
 @click.option(
-    "--out", type=click.Path(path_type=Path, dir_okay=False), help="File for the draft. Default: print it."
+    "--out",
+    type=click.Path(path_type=Path, dir_okay=False),
+    help="Output file for the draft. Default: standard output.",
 )
 def scan(arguments: tuple[str, ...], **options: Any) -> None:
-    """Find units that answer and their readable addresses, and print a draft of a configuration.
+    """Find responding units and their readable addresses, and print a draft configuration.
 
-    It never writes to a device: only functions 1 to 4, 17 and 43/14 are sent. Progress is on standard error.
+    The scan never writes to a device: it sends only functions 1 to 4, 17 and 43/14. Progress is reported on
+    standard error.
     """
     from drivers.modbus.tools.scan import scan as run_scan
 
     wire, rest = _wire(arguments, options, "")
     if rest:
-        raise click.UsageError(f"found {rest[0]!r} behind the link, expected nothing")
+        raise click.UsageError(f"found {rest[0]!r} after the link, expected no more arguments")
     raise SystemExit(run_scan(wire, **options))

@@ -1,4 +1,4 @@
-"""What `gateway import` can read of Modbus devices; each reader is imported when it is used."""
+"""The Modbus formats that `gateway import` can read. Each reader is imported on demand."""
 
 from __future__ import annotations
 
@@ -16,28 +16,30 @@ if TYPE_CHECKING:
 
 def _reader(module: str) -> Callable[..., Draft]:
     def read(data: bytes, file: str, **options: str) -> Draft:
-        found: Draft = import_module(f"drivers.modbus.tools.importing.{module}").read(data, file, **options)
-        return found
+        draft: Draft = import_module(f"drivers.modbus.tools.importing.{module}").read(data, file, **options)
+        return draft
 
     return read
 
 
 _TABLE_OPTIONS: Final = (
-    click.Option(["--sheet"], metavar="NAME", help="csv: only this sheet of a workbook. Default: all."),
+    click.Option(
+        ["--sheet"], metavar="NAME", help="csv: import only this sheet of a workbook. Default: all sheets."
+    ),
     click.Option(
         ["--addresses"],
         type=click.Choice(["from-0", "from-1", "modicon"]),
-        help="csv: how addresses count. Default: as the table suggests, with a remark.",
+        help="csv: the address numbering. Default: guessed from the table, with a remark.",
     ),
     click.Option(
         ["--scale"],
         type=click.Choice(["multiply", "divide"]),
-        help="csv: what factors do to raw values. Default: as the name of the column suggests.",
+        help="csv: how scale factors are applied to raw values. Default: guessed from the column name.",
     ),
     click.Option(
         ["--default-type"],
         metavar="TYPE",
-        help="csv: type of the registers whose row names none, such as uint16. Default: they are left out.",
+        help="csv: type for rows that specify none, such as uint16. Default: such rows are skipped.",
     ),
     click.Option(
         ["--encoding"],

@@ -1,4 +1,4 @@
-"""Which wire a tool works on: a link of a configuration, or one made of options."""
+"""Select the link that a tool uses: one from a configuration, or one built from command-line options."""
 
 from __future__ import annotations
 
@@ -16,39 +16,39 @@ from gateway.core.errors import LinkError
 
 
 class Wire(msgspec.Struct, frozen=True):
-    """One link, as its model has it. `name`: the configuration's, or "device"."""
+    """The link that a tool uses. `name` is its name in the configuration, or "device"."""
 
     name: str
     model: ModbusLink
     tls: ssl.SSLContext | None = None
 
     def client(self) -> OneShotClient:
-        """A connection of its own."""
+        """Return a client with a dedicated connection to this link."""
         return OneShotClient(self.model, clock=SystemClock(), tls=self.tls)
 
     @property
     def is_serial(self) -> bool:
-        """A port that only one process can have."""
+        """Whether the link uses a serial port, which only one process can open."""
         return self.model.transport in SERIAL
 
 
 def wire_of_config(directory: str, name: str) -> Wire:
-    """A Modbus link of the configuration in a directory. Raises `ConfigError`."""
+    """Load a Modbus link from the configuration in a directory. Raises `ConfigError`."""
     return Wire(name, *link_of_config(directory, name, ModbusLink, open_tls, what="Modbus link"))
 
 
 def wire_of_options(options: dict[str, Any]) -> Wire:
-    """A link made of what would stand in YAML; None is not there. Raises `click.UsageError`."""
+    """Build a link from options named like its YAML keys; None means unset. Raises `click.UsageError`."""
     if options.get("transport") is None and options.get("port") is not None:
         options = {**options, "transport": "rtu"}
     return Wire("device", *link_of_options("modbus", options, ModbusLink, open_tls))
 
 
 def explained(error: LinkError, wire: Wire) -> LinkError:
-    """The same, with what to do about a port that a gateway holds."""
+    """Return `error`, with advice added if the serial port is in use, possibly by a running gateway."""
     if wire.is_serial and "in use" in str(error):
         return LinkError(
-            f"{error}\nA serial port has one owner. If that is a running gateway, stop it first "
-            f"(systemctl stop edge-gateway), or look at what it says and hears: gateway frames {wire.name}"
+            f"{error}\nOnly one process can open a serial port. If a running gateway has it, stop the "
+            f"gateway first (systemctl stop edge-gateway), or view its traffic: gateway frames {wire.name}"
         )
     return error

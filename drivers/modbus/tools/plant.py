@@ -1,7 +1,8 @@
-"""The plant of `gateway demo` as Modbus sees it: its state to registers, writable set-points back to it.
+"""The Modbus interface of the `gateway demo` plant: its state is mapped to registers, and written set-points
+are applied to it.
 
-The register map is the one of `configs/demo/README.md`. Values carry measurement noise here and not in the
-dynamics: the sensor is noisy, the water is not.
+The register map is documented in `configs/demo/README.md`. Noise is added here and not in the plant's
+dynamics, because it models the sensors rather than the process.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from gateway.aio.clock import SystemClock
 from gateway.client.plant import Noise, Plant
 
 BITS_PER_TABLE: Final = 32
-# Unused addresses below these limits answer 0, as real devices do in the holes of their map.
+# Unused addresses below these limits read as 0, as they do in the gaps of many real devices.
 REGISTERS_PER_TABLE: Final = 64
 LEVEL_RAW_MAX: Final = 27648
 SERIAL: Final = "EM340-07"
@@ -27,29 +28,29 @@ CONNECTIONS_MAX: Final = 32
 
 
 def float_abcd(value: float) -> list[int]:
-    """float32, high word first."""
+    """Encode a float32 as two registers, high word first."""
     return list(struct.unpack(">HH", struct.pack(">f", value)))
 
 
 def float_cdab(value: float) -> list[int]:
-    """float32, low word first."""
+    """Encode a float32 as two registers, low word first."""
     return float_abcd(value)[::-1]
 
 
 def uint32_cdab(value: int) -> list[int]:
-    """uint32, low word first; wraps like the counter of a meter."""
+    """Encode a uint32 as two registers, low word first. It wraps around like a meter's counter."""
     value &= 0xFFFFFFFF
     return [value & 0xFFFF, value >> 16]
 
 
 def bcd32(value: int) -> list[int]:
-    """Eight decimal digits, most significant first; wraps like a mechanical counter."""
+    """Encode eight BCD digits, most significant first. The value wraps around like a mechanical counter."""
     digits = f"{value % 100_000_000:08d}"
     return [int(digits[:4], 16), int(digits[4:], 16)]
 
 
 def int16(value: float) -> int:
-    """Two's complement, limited to what a register holds."""
+    """Encode a value as a two's complement register, clamped to its range."""
     return min(max(round(value), -0x8000), 0x7FFF) & 0xFFFF
 
 
@@ -59,7 +60,7 @@ def _text(text: str) -> list[int]:
 
 
 class Knob(msgspec.Struct, frozen=True):
-    """One writable coil or holding register: what it takes, and what it does."""
+    """A writable coil or holding register: its valid range and the function that applies a value."""
 
     low: int
     high: int
@@ -67,7 +68,7 @@ class Knob(msgspec.Struct, frozen=True):
 
 
 class Unit:
-    """One unit id: four tables of plain integers, and the knobs in them."""
+    """One unit: four tables of integers and the writable items in them."""
 
     def __init__(self, knobs: dict[tuple[Table, int], Knob]) -> None:
         self._knobs: Final = knobs
@@ -76,18 +77,18 @@ class Unit:
         }
 
     def show(self, table: Table, address: int, *values: int) -> None:
-        """Make these values readable from `address` on."""
+        """Store `values` in consecutive addresses from `address`."""
         self._cells[table][address : address + len(values)] = values
 
     def read(self, table: Table, start: int, count: int) -> Sequence[int] | ExceptionCode:
-        """`count` items from `start`."""
+        """Return `count` items from `start`, or an exception code."""
         cells = self._cells[table]
         if start + count > len(cells):
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
         return cells[start : start + count]
 
     def write(self, table: Table, start: int, values: Sequence[int]) -> ExceptionCode | None:
-        """Turn knobs: all of them, or none and say why."""
+        """Apply all the values, or none of them and return an exception code."""
         knobs = [self._knobs.get((table, start + offset)) for offset in range(len(values))]
         for knob, value in zip(knobs, values, strict=True):
             if knob is None:
@@ -102,9 +103,10 @@ class Unit:
 
 
 class PlantRegisters:
-    """The three units over one plant, as the data model of a Modbus server.
+    """The Modbus server data model of the plant, with three units.
 
-    `refresh` measures the plant into the registers; a write reaches the plant at once.
+    `refresh` copies measurements of the plant into the registers. A write is applied to the plant
+    immediately.
     """
 
     def __init__(self, plant: Plant) -> None:
@@ -122,11 +124,11 @@ class PlantRegisters:
     # drivers.modbus.wire.model.DataModel
 
     def has_unit(self, unit: int) -> bool:
-        """Units 1, 2 and 3."""
+        """Return whether `unit` is 1, 2 or 3."""
         return unit in self.units
 
     def read_bits(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        """Packed from the least significant bit."""
+        """Return bits packed from the least significant bit, or an exception code."""
         bits = self.units[unit].read(table, start, count)
         if isinstance(bits, ExceptionCode):
             return bits
@@ -134,26 +136,26 @@ class PlantRegisters:
         return packed.to_bytes((count + 7) // 8, "little")
 
     def read_registers(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        """Two bytes each, high byte first."""
+        """Return big-endian register bytes, or an exception code."""
         registers = self.units[unit].read(table, start, count)
         if isinstance(registers, ExceptionCode):
             return registers
         return struct.pack(f">{count}H", *registers)
 
     def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | None:
-        """Coils, packed from the least significant bit."""
+        """Write coils that are packed from the least significant bit."""
         packed = int.from_bytes(data, "little")
         return self.units[unit].write(Table.COILS, start, [packed >> bit & 1 for bit in range(count)])
 
     def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | None:
-        """Holding registers."""
+        """Write holding registers."""
         values = struct.unpack(f">{len(data) // 2}H", data)
         return self.units[unit].write(Table.HOLDING_REGISTERS, start, values)
 
-    # The plant's side
+    # Plant interface
 
     def refresh(self, noise: Noise) -> None:
-        """Measure the plant: its state into the registers, with the noise of the sensors."""
+        """Update the registers from the plant's state, adding sensor noise."""
         self._measure_boiler(noise)
         self._measure_tank(noise)
         self._measure_meter(noise)
@@ -176,7 +178,7 @@ class PlantRegisters:
         tank, unit = self._plant.tank, self._tank
         unit.show(Table.COILS, 0, int(tank.pump_enabled))
         unit.show(Table.DISCRETE_INPUTS, 0, int(tank.pump_running), int(tank.high_level))
-        level = min(max(tank.level + noise(0.0008), 0.0), 1.0)  # waves
+        level = min(max(tank.level + noise(0.0008), 0.0), 1.0)  # waves on the surface
         unit.show(
             Table.INPUT_REGISTERS,
             0,
@@ -213,7 +215,7 @@ class PlantRegisters:
 
 
 class PlantServer:
-    """As `gateway.core.plugin.ServedPlant`."""
+    """The Modbus server of the demo plant; implements `gateway.core.plugin.ServedPlant`."""
 
     def __init__(self, plant: Plant, port: int) -> None:
         self._registers: Final = PlantRegisters(plant)
@@ -229,13 +231,13 @@ class PlantServer:
 
     @property
     def address(self) -> str:
-        """Where it listens."""
+        """The address on which the server listens."""
         return self._server.address
 
     def refresh(self, noise: Noise) -> None:
-        """The plant into its registers."""
+        """Update the registers from the plant's state."""
         self._registers.refresh(noise)
 
     async def serve(self, ready: Callable[[], None]) -> None:
-        """Until cancelled."""
+        """Serve until cancelled."""
         await self._server.serve(ready)

@@ -1,4 +1,4 @@
-"""`gateway probe`: one question by hand, over a connection of its own."""
+"""`gateway probe`: send one manual request over a dedicated connection."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _UNIT_MAX: Final = 255
 
 
 class Question(msgspec.Struct, frozen=True, kw_only=True):
-    """What is asked, in order; `span` says what the values of a read are."""
+    """A probe request. `span` describes how to interpret the values that are read."""
 
     unit: int
     request: bytes
@@ -46,13 +46,13 @@ def question_of(
     is_multiple: bool,
     pdu: str | None,
 ) -> Question:
-    """From what was typed. Raises `click.UsageError`."""
+    """Build the request from the command-line arguments. Raises `click.UsageError`."""
     if not unit.isdecimal() or int(unit) > _UNIT_MAX:
         raise click.UsageError(f"UNIT: found {unit!r}, expected 0 to {_UNIT_MAX}")
     try:
         if pdu is not None:
             if address is not None or write is not None:
-                raise BadQuestion("--pdu: found an address or --write beside it, expected the PDU alone")
+                raise BadQuestion("--pdu: found an address or --write as well, expected only the PDU")
             return Question(unit=int(unit), request=raw_pdu(pdu))
         if address is None:
             raise BadQuestion("found no ADDRESS, expected one such as hr:100 or 40101, or --pdu")
@@ -68,41 +68,51 @@ def question_of(
 
 
 def probe(
-    wire: Wire, question: Question, *, timeout_ns: int | None, is_sure: bool, console: Console | None = None
+    wire: Wire,
+    probe_request: Question,
+    *,
+    timeout_ns: int | None,
+    is_sure: bool,
+    console: Console | None = None,
 ) -> int:
-    """Ask and print; 0 for an answer, 1 for a refusal or none. Raises `LinkError`, `click.UsageError`."""
+    """Send the request and print the result.
+
+    Return 0 on success and 1 on an exception response or timeout. Raises `LinkError` or `click.UsageError`.
+    """
     console = console or Console(highlight=False)
-    if changes_something(question.request):
-        words = f"unit {question.unit} at {wire.model.peer()}: {request_words(question.request)}"
-        if not is_meant(words, is_sure=is_sure, effect="this may change something"):
+    if changes_something(probe_request.request):
+        description = (
+            f"unit {probe_request.unit} at {wire.model.peer()}: {request_words(probe_request.request)}"
+        )
+        if not is_meant(description, is_sure=is_sure, effect="this may change the device's state"):
             return 1
     try:
-        return run_loop(_Probe(wire, question, timeout_ns or wire.model.timeout_ns, console).run())
+        return run_loop(_Probe(wire, probe_request, timeout_ns or wire.model.timeout_ns, console).run())
     except LinkError as error:
         raise explained(error, wire) from None
 
 
 class _Probe:
-    def __init__(self, wire: Wire, question: Question, timeout_ns: int, console: Console) -> None:
+    def __init__(self, wire: Wire, probe_request: Question, timeout_ns: int, console: Console) -> None:
         self._wire: Final = wire
-        self._question: Final = question
+        self._question: Final = probe_request
         self._timeout_ns: Final = timeout_ns
         self._console: Final = console
 
     async def run(self) -> int:
-        question, span = self._question, self._question.span
+        probe_request, span = self._question, self._question.span
         client = self._wire.client()
-        head = f"{client.address}, unit {question.unit}"
-        note = "" if self._wire.is_serial else "  a connection of its own, beside that of any gateway"
+        head = f"{client.address}, unit {probe_request.unit}"
+        note = "" if self._wire.is_serial else "  separate connection, independent of any running gateway"
         self._print(Text.assemble((head, "bold"), (note, "dim")))
         async with client:
-            exchange = await self._ask(client, question.request)
+            exchange = await self._ask(client, probe_request.request)
             event = exchange.event
             if not isinstance(event, Answer):
                 return 0 if isinstance(event, Broadcast) else 1
             if span is None:
                 return 0
-            if not question.is_write:
+            if not probe_request.is_write:
                 self._show(span, event.data)
                 return 0
             return await self._read_back(client, span)
@@ -110,17 +120,17 @@ class _Probe:
     async def _read_back(self, client: OneShotClient, span: Span) -> int:
         event = (await self._ask(client, span.request())).event
         if not isinstance(event, Answer):
-            self._print(Text("  written; it cannot be read back", style="yellow"))
+            self._print(Text("  written, but the read-back failed", style="yellow"))
             return 0
         self._show(span, event.data)
-        wanted, found = self._sent_value(span), _raw(span, event.data)
-        if found != wanted:
-            self._print(Text("  the device shows another value than the one written", style="yellow"))
+        expected, actual = self._sent_value(span), _raw(span, event.data)
+        if actual != expected:
+            self._print(Text("  the value read back differs from the value written", style="yellow"))
             return 1
         return 0
 
     def _sent_value(self, span: Span) -> Value:
-        """What the write carried, as a read shows it."""
+        """Return the written value in the form that a read returns."""
         request = self._question.request
         if span.at.table.has_bits:
             return request[3] == 0xFF if request[0] == 5 else bool(request[6] & 1)

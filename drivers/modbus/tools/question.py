@@ -1,4 +1,4 @@
-"""What is asked by hand: an address and a type become a request, and its answer values."""
+"""Convert a probe's address and type to a request, and decode the response to values."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ _WORDS: Final = {"true": True, "on": True, "1": True, "false": False, "off": Fal
 
 
 class BadQuestion(ValueError):
-    """What was asked for makes no sense; for people."""
+    """The probe's arguments are invalid. The message is shown to the user."""
 
 
 class Span(msgspec.Struct, frozen=True, kw_only=True):
-    """Some items of a table, and what they are; `field` None: nobody said."""
+    """A range of items in a table. `field` is their type, or None if the user gave none."""
 
     at: Address
     count: int  # registers or bits
@@ -47,14 +47,14 @@ class Span(msgspec.Struct, frozen=True, kw_only=True):
     order: str = "ABCD"
 
     def request(self) -> bytes:
-        """To read them. Raises `BadQuestion`."""
+        """Return the request that reads the range. Raises `BadQuestion`."""
         try:
             return p.read(self.at.table, start=self.at.offset, count=self.count)
         except LocalProtocolError as error:
             raise BadQuestion(str(error)) from None
 
     def decoded(self, data: bytes) -> list[Value]:
-        """The values in an answer; None for what is none."""
+        """Return the values in a response, with None for each invalid one."""
         assert self.field is not None
         size = self.field.count
         fields = [
@@ -65,15 +65,15 @@ class Span(msgspec.Struct, frozen=True, kw_only=True):
         return list(decode(data)[0])
 
     def write(self, text: str, *, is_multiple: bool) -> bytes:
-        """The request that writes a value. Raises `BadQuestion`."""
+        """Return the request that writes a value. Raises `BadQuestion`."""
         if not self.at.table.is_writable:
-            raise BadQuestion(f"{self.at}: found a table that nothing writes, expected hr: or co:")
+            raise BadQuestion(f"{self.at}: found a read-only table, expected hr: or co:")
         field = self.field
         if field is None:
             kind = DataType.BOOL if self.at.table.has_bits else DataType.UINT16
             field = Field(type=kind, start=self.at.offset)
         if field.mask:
-            raise BadQuestion("--write: found a part of a register, expected a whole one")
+            raise BadQuestion("--write: found part of a register, expected a whole register")
         try:
             data = encode(field, _value(text, field))
             if self.at.table.has_bits:
@@ -88,7 +88,10 @@ class Span(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def span_of(at: Address, *, kind: str | None, order: str, count: int | None, length: int | None) -> Span:
-    """`count`: values where there is a type, else registers or bits. Raises `BadQuestion`."""
+    """Build a `Span`.
+
+    `count` is the number of values if a type is given, otherwise of registers or bits. Raises `BadQuestion`.
+    """
     values = 1 if count is None else count
     if kind is None:
         return Span(at=at, count=values, order=order)
@@ -108,7 +111,7 @@ def span_of(at: Address, *, kind: str | None, order: str, count: int | None, len
 
 
 def raw_pdu(text: str) -> bytes:
-    """`2b0e0100`, `2b 0e 01 00`. Raises `BadQuestion`."""
+    """Parse a hex PDU such as `2b0e0100` or `2b 0e 01 00`. Raises `BadQuestion`."""
     try:
         data = bytes.fromhex(text.replace(":", " "))
     except ValueError:
@@ -122,7 +125,7 @@ def raw_pdu(text: str) -> bytes:
 
 
 def changes_something(request: bytes) -> bool:
-    """Whether a request may: everything that is not known to only read."""
+    """Return whether a request may change the device, which is assumed unless it is known to be read-only."""
     function = request[0]
     if function == FunctionCode.DIAGNOSTICS:
         return request[1] << 8 | request[2] not in _HARMLESS_DIAGNOSTICS

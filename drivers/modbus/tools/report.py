@@ -1,4 +1,4 @@
-"""What a probe prints: the question, its answer, the values; for terminals of 80 columns and up."""
+"""Format a probe's request, response and values for terminals of at least 80 columns."""
 
 from __future__ import annotations
 
@@ -26,39 +26,42 @@ _WIDE: Final = {
 
 
 def asked(request: bytes, exchange: Exchange) -> list[Text]:
-    """The request in words and as it went over the wire."""
-    words = Text.assemble(("> ", "bold"), request_words(request))
-    return [words, *(_hex(exchange.sent) or [Text("  not sent", style="dim")])]
+    """Return lines that describe the request and show the bytes sent."""
+    description = Text.assemble(("> ", "bold"), request_words(request))
+    return [description, *(_hex(exchange.sent) or [Text("  not sent", style="dim")])]
 
 
 def answered(request: bytes, exchange: Exchange, *, timeout_ns: int) -> list[Text]:
-    """What came of it."""
-    took = f"  {exchange.took_ns / 1e6:.1f} ms"
+    """Return lines that describe the outcome and show the bytes received."""
+    elapsed = f"  {exchange.took_ns / 1e6:.1f} ms"
     event = exchange.event
     match event:
         case Answer():
-            words, style = response_words(response_head(request)[0] + event.data, request), "green"
+            description, style = response_words(response_head(request)[0] + event.data, request), "green"
         case Refused():
-            words, style = f"refused: {meaning(event.code)}", "yellow"
+            description, style = f"rejected: {meaning(event.code)}", "yellow"
         case TimedOut():
-            words, style = f"no answer within {timeout_ns / 1e6:g} ms", "red"
-            took = ""
+            description, style = f"no response within {timeout_ns / 1e6:g} ms", "red"
+            elapsed = ""
         case Mismatched():
-            words, style = f"a wrong answer: found {event.found}, expected {event.expected}", "red"
+            description, style = f"unexpected response: found {event.found}, expected {event.expected}", "red"
         case Lost():
-            words, style = "the connection was lost: the device closed it, or does not speak this here", "red"
+            description, style = (
+                "connection lost: the device closed it, or does not use this protocol on this port",
+                "red",
+            )
         case _:
-            words, style = "sent to all: nobody answers", "green"
-    lines = [Text.assemble(("< ", "bold"), (words, style), (took, "dim"))]
+            description, style = "broadcast: no response expected", "green"
+    lines = [Text.assemble(("< ", "bold"), (description, style), (elapsed, "dim"))]
     if exchange.received:
         if not isinstance(event, Answer | Refused):
-            lines.append(Text("  what was heard:", style="dim"))
+            lines.append(Text("  bytes received:", style="dim"))
         lines += _hex(exchange.received)
     return lines
 
 
 def values(span: Span, data: bytes) -> Iterable[Table]:
-    """The items of an answer, as what they are or could be."""
+    """Yield tables with the values of a response, decoded as the given type or as likely types."""
     if span.field is not None:
         yield _typed(span, data)
     elif span.at.table.has_bits:
@@ -91,8 +94,8 @@ def _typed(span: Span, data: bytes) -> Table:
     for number, value in enumerate(span.decoded(data)):
         at = Address(span.at.table, span.at.offset + number * field.count)
         raw = "" if span.at.table.has_bits else data[number * size : (number + 1) * size].hex(" ", 2)
-        shown = Text("no value", style="red") if value is None else Text(_shown(value))
-        table.add_row(f"  {at}", at.modicon, kind, raw[:40], shown)
+        cell = Text("no value", style="red") if value is None else Text(_shown(value))
+        table.add_row(f"  {at}", at.modicon, kind, raw[:40], cell)
     return table
 
 
@@ -118,8 +121,10 @@ def _registers(span: Span, data: bytes) -> Table:
 
 
 def _guesses(span: Span, data: bytes) -> Table:
-    """Two or four registers as one value, in every order: people see which one is meant."""
-    table = _table("as one", *ORDERS)
+    """Return a table that decodes two or four registers as one value in every byte order, so that the user
+    can spot the right one.
+    """
+    table = _table("combined", *ORDERS)
     for column in table.columns[1:]:
         column.justify = "right"
     for kind in _WIDE[span.count]:

@@ -1,4 +1,4 @@
-"""`gateway scan modbus`: a survey of a wire, its progress, and the draft that comes of it."""
+"""`gateway scan modbus`: survey a link, report progress, and produce a draft configuration."""
 
 from __future__ import annotations
 
@@ -29,17 +29,17 @@ from gateway.terminal.console import Console
 
 TIMEOUT_NS: Final = 300_000_000
 SAY_EVERY_S: Final = 3.0
-SERIAL_PAUSE_NS: Final = 20_000_000  # others may use the line, too
-_BITS: Final = 8  # for each register of a step
-_FAR: Final = 4  # how much coarser the far ones are
+SERIAL_PAUSE_NS: Final = 20_000_000  # other devices may share the line
+_BITS: Final = 8  # bits per register when converting the step for bit tables
+_FAR: Final = 4  # step multiplier for the less likely ranges
 _NEAR: Final = (
     Span(Table.HOLDING_REGISTERS, 0, 999),
     Span(Table.INPUT_REGISTERS, 0, 999),
     Span(Table.COILS, 0, 1999),
     Span(Table.DISCRETE_INPUTS, 0, 1999),
-    Span(Table.HOLDING_REGISTERS, 40_000, 40_249),  # where SunSpec begins
+    Span(Table.HOLDING_REGISTERS, 40_000, 40_249),  # the usual SunSpec base address
 )
-"""Where things usually are; searched first, and finely."""
+"""The ranges in which data is usually found. They are searched first, with the finest step."""
 _ELSEWHERE: Final = (
     *(Span(Table.HOLDING_REGISTERS, 10_000 * number, 10_000 * number + 249) for number in (1, 2, 3, 5)),
     Span(Table.HOLDING_REGISTERS, 1000, 9999),
@@ -63,12 +63,12 @@ def scan(
     for_ns: int,
     out: Path | None,
 ) -> int:
-    """Survey, print the draft (or write it to `out`); 0 where a unit answered, 1 where none did.
+    """Run the survey and print the draft, or write it to `out`. Return 0 if a unit responded, otherwise 1.
 
-    Raises `LinkError`, `click.UsageError`, `GatewayError` where `out` cannot be written.
+    Raises `LinkError`, `click.UsageError`, or `GatewayError` if `out` cannot be written.
     """
     is_line = wire.model.transport in LINES
-    asked = _units(units) if units else list(range(1, ADDRESS_MAX + 1))
+    unit_ids = _units(units) if units else list(range(1, ADDRESS_MAX + 1))
     spans = [_wanted(_span(text), step) for text in ranges]
     if not spans:
         spans = [_wanted(span, step) for span in _NEAR]
@@ -81,11 +81,11 @@ def scan(
     )
     console = Console(stderr=True, highlight=False)
     try:
-        found, notes = run_loop(_Scan(wire, limits, console).run(asked, spans, is_line=is_line))
+        responding, notes = run_loop(_Scan(wire, limits, console).run(unit_ids, spans, is_line=is_line))
     except LinkError as error:
         raise explained(error, wire) from None
-    made = datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC")
-    text = draft(wire.model, wire.name, found, notes, made=made)
+    created = datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC")
+    text = draft(wire.model, wire.name, responding, notes, made=created)
     if out is None:
         click.echo(text, nl=False)
     else:
@@ -94,7 +94,7 @@ def scan(
         except OSError as error:
             raise GatewayError(f"{out}: {error.strerror or error}") from error
         console.print(f"wrote {out}")
-    return 0 if found else 1
+    return 0 if responding else 1
 
 
 class _Scan:
@@ -105,45 +105,46 @@ class _Scan:
         self._said = time.monotonic()
 
     async def run(
-        self, asked: Sequence[int], spans: Sequence[SearchRange], *, is_line: bool
+        self, unit_ids: Sequence[int], spans: Sequence[SearchRange], *, is_line: bool
     ) -> tuple[list[UnitFound], list[str]]:
         client = self._wire.client()
-        patience = f"{self._limits.timeout_ns / 1e6:g} ms for each that is silent"
-        self._say(f"{client.address}: asking {counted(len(asked), 'unit')}, {patience}")
+        timeout_text = f"{self._limits.timeout_ns / 1e6:g} ms timeout for each"
+        self._say(f"{client.address}: querying {counted(len(unit_ids), 'unit')}, {timeout_text}")
         async with client:
             if not self._console.is_terminal:
-                return await self._look(client, asked, spans, None, is_line=is_line)
+                return await self._look(client, unit_ids, spans, None, is_line=is_line)
             with self._console.status("…") as status:
-                return await self._look(client, asked, spans, status, is_line=is_line)
+                return await self._look(client, unit_ids, spans, status, is_line=is_line)
 
     async def _look(
         self,
         client: OneShotClient,
-        asked: Sequence[int],
+        unit_ids: Sequence[int],
         spans: Sequence[SearchRange],
         status: Status | None,
         *,
         is_line: bool,
     ) -> tuple[list[UnitFound], list[str]]:
-        tell = self._say_now_and_then if status is None else status.update
-        survey = Survey(client, self._limits, clock=SystemClock(), tell=tell)
-        found = await survey.units(asked, has_any=not is_line)
+        report_progress = self._say_now_and_then if status is None else status.update
+        survey = Survey(client, self._limits, clock=SystemClock(), tell=report_progress)
+        responding = await survey.units(unit_ids, has_any=not is_line)
         self._say(
-            f"{len(found)} of them answer{': ' if found else ''}{', '.join(str(one.unit) for one in found)}"
+            f"{len(responding)} of them "
+            f"responded{': ' if responding else ''}{', '.join(str(result.unit) for result in responding)}"
         )
-        for unit in found:
+        for unit in responding:
             await survey.identify(unit)
             await survey.tables(unit, spans)
             self._say(_summary(unit))
-        if len(found) == 1 and not is_line:
-            await survey.parallel(found[0])
-            self._say(f"it takes {counted(found[0].at_once, 'request')} at once")
+        if len(responding) == 1 and not is_line:
+            await survey.parallel(responding[0])
+            self._say(f"the device accepts {counted(responding[0].at_once, 'request')} at a time")
         for note in survey.notes:
             self._say(note)
-        return found, survey.notes
+        return responding, survey.notes
 
     def _say_now_and_then(self, text: str) -> None:
-        """Where no line can be written over."""
+        """Print progress at intervals, for output that is not a terminal."""
         now = time.monotonic()
         if now - self._said >= SAY_EVERY_S:
             self._said = now
@@ -154,30 +155,30 @@ class _Scan:
 
 
 def _item_of(table: Table) -> str:
-    """`coil`, `holding register`."""
+    """Return the name of one item of a table, such as `coil` or `holding register`."""
     return table.name.lower().replace("_", " ").removesuffix("s")
 
 
 def _summary(unit: UnitFound) -> str:
     parts = [
-        counted(sum(one.size for one in table.ranges), _item_of(table.table))
+        counted(sum(address_range.size for address_range in table.ranges), _item_of(table.table))
         for table in unit.tables
         if table.ranges
     ]
     name = " ".join(value for _key, value in unit.identity[:2])
-    what = ", ".join(parts) or "nothing that can be read where it was looked for"
-    return f"unit {unit.unit}{f' ({name})' if name else ''}: {what}; {counted(unit.requests, 'request')}"
+    contents = ", ".join(parts) or "no readable addresses in the scanned ranges"
+    return f"unit {unit.unit}{f' ({name})' if name else ''}: {contents}; {counted(unit.requests, 'request')}"
 
 
 def _units(text: str) -> list[int]:
-    found: dict[int, None] = {}
+    unit_ids: dict[int, None] = {}
     for part in text.split(","):
         match = _UNITS.fullmatch(part.strip())
         first, last = (int(match[1]), int(match[2] or match[1])) if match else (0, -1)
         if not match or not first <= last <= 255:
             raise click.UsageError(f"--units: found {part!r}, expected units from 0 to 255 such as 1-32,100")
-        found.update(dict.fromkeys(range(first, last + 1)))
-    return list(found)
+        unit_ids.update(dict.fromkeys(range(first, last + 1)))
+    return list(unit_ids)
 
 
 def _wanted(span: Span, step: int) -> SearchRange:

@@ -1,4 +1,4 @@
-"""The options of `gateway simulate modbus`, and what they come to."""
+"""Interpret the options of `gateway simulate modbus` and start the simulation."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _LINE: Final = SerialLine(19_200, 8, "E", 1)
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True):
-    """What was asked for."""
+    """The command-line options that determine where links are served."""
 
     transport: TransportName | None = None
     listen: HostPort | None = None
@@ -39,11 +39,13 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_on_line(self) -> bool:
-        """A port or a pseudo-terminal was asked for."""
+        """Whether a serial port or a pseudo-terminal was requested."""
         return self.is_pty or bool(self.serial)
 
     def place(self, link: ModbusLink, number: int) -> Place:
-        """Where the `number`th link is served: as it says, unless the options say otherwise."""
+        """Return where to serve the link with index `number`: as configured, unless the
+        options override it.
+        """
         transport = self.transport or _fitting(
             link.transport, on_line=self.is_on_line, listens=self.listen is not None
         )
@@ -51,24 +53,24 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
         if transport in SERIAL:
             if self.listen is not None:
                 raise click.UsageError(
-                    f"--listen with --transport {transport}: {transport}_over_tcp is the one that listens"
+                    f"--listen cannot be used with --transport {transport}: use {transport}_over_tcp"
                 )
             return Place(transport=transport, serial_port=self.serial, line=line)
         if self.is_on_line:
             raise click.UsageError(
-                f"--serial or --pty with --transport {transport}: on a line it is rtu or ascii"
+                f"--serial or --pty cannot be used with --transport {transport}: use rtu or ascii"
             )
         at = self.listen or near(link.host) or HostPort("127.0.0.1", PORT + number)
         port = at.port + number if self.listen is not None and at.port else at.port
         try:
             context = server_context(self.tls) if transport == "tls" else None
-        except TlsFault as fault:
-            raise click.UsageError(f"--transport tls: {fault}") from None
+        except TlsFault as error:
+            raise click.UsageError(f"--transport tls: {error}") from None
         return Place(transport=transport, host=at.host, port=port, tls=context)
 
 
 def _fitting(transport: TransportName, *, on_line: bool, listens: bool) -> TransportName:
-    """What a link's transport becomes on a line, or on a network."""
+    """Return the equivalent of a link's transport on a serial line or on a network."""
     if on_line and transport not in SERIAL:
         return "ascii" if transport == "ascii_over_tcp" else "rtu"
     if listens and transport in SERIAL:
@@ -77,18 +79,20 @@ def _fitting(transport: TransportName, *, on_line: bool, listens: bool) -> Trans
 
 
 def simulated(links: Sequence[tuple[LinkSpec, list[DeviceSpec]]], options: Options) -> list[Simulated]:
-    """What is served where. Raises `click.UsageError`, `ConfigError`."""
-    found: list[Simulated] = []
+    """Return the links to simulate and where each is served. Raises `click.UsageError` or `ConfigError`."""
+    result: list[Simulated] = []
     networks = 0
     for spec, devices in links:
         assert isinstance(spec.model, ModbusLink)
-        place = options.place(spec.model, networks)
-        networks += place.is_network
-        found.append(Simulated(name=spec.name, place=place, devices=tuple(devices)))
-    if options.serial and len(found) > 1:
-        names = ", ".join(one.name for one in found)
-        raise ConfigError(f"--serial: found links {names}, expected one on a port: choose it with --link")
-    return found
+        endpoint = options.place(spec.model, networks)
+        networks += endpoint.is_network
+        result.append(Simulated(name=spec.name, place=endpoint, devices=tuple(devices)))
+    if options.serial and len(result) > 1:
+        names = ", ".join(link.name for link in result)
+        raise ConfigError(
+            f"--serial: found links {names}, expected only one link on a port: select it with --link"
+        )
+    return result
 
 
 def run_modbus(
@@ -108,9 +112,9 @@ def run_modbus(
     fills_holes: bool,
     for_ns: int | None,
 ) -> int:
-    """Serve; returns the exit code. Raises `ConfigError`, `LinkError`, `click.UsageError`."""
+    """Run the simulator and return the exit code. Raises `ConfigError`, `LinkError` or `click.UsageError`."""
     if sum(map(bool, (listen, serial, is_pty))) > 1:
-        raise click.UsageError("--listen, --serial and --pty exclude each other")
+        raise click.UsageError("--listen, --serial and --pty are mutually exclusive")
     options = Options(
         transport=transport,
         listen=listen,
@@ -121,13 +125,13 @@ def run_modbus(
     )
     links = simulated(modbus_links(load_map(source), link), options)
     rules = [read_fault(text) for text in faults]
-    logging.getLogger("gateway").addHandler(logging.NullHandler())  # what matters is on the screen
+    logging.getLogger("gateway").addHandler(logging.NullHandler())  # the dashboard shows everything relevant
     for_s = None if for_ns is None else for_ns / 1e9
     return run_loop(simulate(links, faults=rules, seed=seed, fills_holes=fills_holes, for_s=for_s))
 
 
 def read_fault(text: str) -> Fault:
-    """A rule from an option. Raises `click.BadParameter`."""
+    """Parse the rule of a --fault option. Raises `click.BadParameter`."""
     try:
         return parse(text)
     except ValueError as error:
@@ -135,11 +139,12 @@ def read_fault(text: str) -> Fault:
 
 
 def faults_help() -> str:
-    """All kinds of faults, a line each, and the keys of a rule."""
+    """Return help text that lists every kind of fault and the keys of a rule."""
     width = max(len(kind.value) for kind in Kind)
     lines = [f"  {kind.value:<{width}}  {MEANINGS[kind].replace('`', '')}" for kind in Kind]
     keys = (
-        "link=NAME unit=N function=N probability=0.1 count=N for=10s; time, code, bytes, pieces where named"
+        "link=NAME unit=N function=N probability=0.1 count=N for=10s; time, code, bytes, pieces where "
+        "mentioned above"
     )
     return "\n".join(
         ["kind=…", *lines, "", f"and {keys}", "for example --fault unit=3,kind=drop,probability=0.1"]

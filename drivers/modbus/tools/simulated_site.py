@@ -15,7 +15,7 @@ from gateway.config.site import LinkSpec
 
 
 async def simulate_site(plant: SimulatedSite) -> None:
-    """A `SiteSimulator`, for links over TCP."""
+    """Simulate the site's Modbus TCP links; implements `SiteSimulator`."""
     async with asyncio.TaskGroup() as group:
         for link, _ in plant.links(ModbusLink):
             group.create_task(_server(plant, link).serve(lambda: None))
@@ -27,8 +27,10 @@ def _server(plant: SimulatedSite, link: LinkSpec) -> Server:
         plant.site.devices_of(link.name), seed=0, start_ns=clock.wall_ns(), second=plant.second
     )
 
-    def tell(unit: int, _request: bytes, _answer: bytes | None) -> None:
-        """Values move when they are read."""
+    def on_exchange(unit: int, _request: bytes, _response: bytes | None) -> None:
+        """Report the unit's values to the witness after each request, because they change when
+        they are read.
+        """
         registers = units.units[unit]
         for name, item in registers.items.items():
             if item.moved < 0 and not item.is_held:
@@ -37,6 +39,6 @@ def _server(plant: SimulatedSite, link: LinkSpec) -> Server:
             resolution = abs(scale.numerator / scale.denominator) if isinstance(scale, Scale) else 0.0
             plant.witness.shows(name, registers.shown(name), resolution=resolution)
 
-    place = Place(transport="tcp", host=address.host, port=address.port)
+    endpoint = Place(transport="tcp", host=address.host, port=address.port)
     faults = Faults((), seed=0, now_ns=clock.monotonic_ns)
-    return Server(link.name, units, place, faults=faults, clock=clock, seen=tell)
+    return Server(link.name, units, endpoint, faults=faults, clock=clock, seen=on_exchange)

@@ -1,4 +1,4 @@
-"""`gateway simulate modbus`: the devices of a map, served until told to stop."""
+"""`gateway simulate modbus`: serve the devices of a map until stopped."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from gateway.config.site import DeviceSpec
 from gateway.core.errors import GatewayError, LinkError
 from gateway.terminal.console import Console
 
-STEP_NS: Final = 100_000_000  # values move once in so long, so that what is read together fits together
+STEP_NS: Final = 100_000_000  # values change at this interval, so that values read together are consistent
 
 
 class Simulated(msgspec.Struct, frozen=True, kw_only=True):
@@ -42,9 +42,10 @@ async def simulate(
     for_s: float | None = None,
     console: Console | None = None,
 ) -> int:
-    """Serve all links until SIGINT, SIGTERM, `quit` or for `for_s` seconds; returns 0.
+    """Serve all links until SIGINT, SIGTERM or `quit`, or for `for_s` seconds. Return 0.
 
-    Prints `listening on …` for each link once clients can come. Raises `LinkError` where it cannot.
+    Prints `listening on …` for each link once clients can connect. Raises `LinkError` if a link cannot be
+    served.
     """
     return await _Run(
         links, faults=faults, seed=seed, fills_holes=fills_holes, console=console or Console()
@@ -84,8 +85,8 @@ class _Run:
         self._words: Final = Words(self._faults, self._units)
 
     def _server(self, link: Simulated, units: Units) -> Server:
-        def seen(unit: int, request: bytes, answer: bytes | None) -> None:
-            self._board.seen(link.name, unit, request, answer, at_s=time.monotonic())
+        def seen(unit: int, request: bytes, response: bytes | None) -> None:
+            self._board.seen(link.name, unit, request, response, at_s=time.monotonic())
 
         return Server(link.name, units, link.place, faults=self._faults, clock=self._clock, seen=seen)
 
@@ -107,7 +108,7 @@ class _Run:
                     task.cancel()
         except* GatewayError as errors:
             failure = _first(errors)
-        if failure is not None:  # raised in there, it would come out in a group
+        if failure is not None:  # raised here so that it is not wrapped in an exception group
             raise failure
         say(self._board.summary(self._faults, now_s=time.monotonic()))
         return 0
@@ -132,13 +133,13 @@ class _Run:
 
     def _take(self, line: str) -> None:
         try:
-            answer = self._words.execute(line)
+            reply = self._words.execute(line)
         except Quit:
             self._stop.set()
             return
-        self._board.said = answer
-        if answer and not self._console.is_terminal:
-            say(answer)
+        self._board.said = reply
+        if reply and not self._console.is_terminal:
+            say(reply)
 
 
 def _first(errors: BaseExceptionGroup[GatewayError]) -> GatewayError:

@@ -1,4 +1,4 @@
-"""What is simulated: a whole configuration, one link of it, or a file with nothing but a map of a device."""
+"""Load the devices to simulate from a configuration, one of its links, or a file with only a device map."""
 
 from __future__ import annotations
 
@@ -22,10 +22,9 @@ _UNITS_MAX: Final = 247
 
 
 def load_map(source: Path) -> Site:
-    """A configuration as it is; of a device map, or of templates alone, devices with units 1, 2, 3 …
+    """Load a configuration, or build a site with units 1, 2, 3 … from a device map or a file of templates.
 
-    `source`: a file or directory, or the name of a map that comes with the gateway. Raises `ConfigError` with
-    every fault of it.
+    `source` is a file, a directory, or the name of a bundled map. Raises `ConfigError` with all its problems.
     """
     if not source.exists():
         maps = Maps(installed_maps())
@@ -45,9 +44,12 @@ def load_map(source: Path) -> Site:
 
 
 def _outline(file: Path) -> tuple[set[str], list[str]]:
-    """The sections of a file and the names of its templates; nothing where it cannot be read."""
+    """Return the top-level keys of a file and the names of its templates.
+
+    Both are empty if it cannot be read.
+    """
     try:
-        node, _faults = read(read_whole(file), str(file))
+        node, _problems = read(read_whole(file), str(file))
     except OSError:
         return set(), []
     if not isinstance(node, Mapping):
@@ -58,7 +60,7 @@ def _outline(file: Path) -> tuple[set[str], list[str]]:
 
 
 def _of_templates(names: list[str], *, own_map: Path | None = None, include: Path | None = None) -> Site:
-    """A site with a device for each template."""
+    """Build a site with one device for each template."""
     lines = ["version: 1", "gateway: {name: simulator}"]
     if include is not None:
         lines.append(f"include: [{_quoted(str(include.resolve()))}]")
@@ -71,9 +73,9 @@ def _of_templates(names: list[str], *, own_map: Path | None = None, include: Pat
         if own_map is not None:
             Path(folder, OWN_DIRECTORY).mkdir()
             Path(folder, OWN_DIRECTORY, own_map.name).symlink_to(own_map.resolve())
-        made = Path(folder, MAIN_FILE)
-        made.write_text("\n".join(lines) + "\n")
-        return load(made, kinds())
+        site_file = Path(folder, MAIN_FILE)
+        site_file.write_text("\n".join(lines) + "\n")
+        return load(site_file, kinds())
 
 
 def _quoted(text: str) -> str:
@@ -81,17 +83,20 @@ def _quoted(text: str) -> str:
 
 
 def modbus_links(site: Site, only: str | None) -> list[tuple[LinkSpec, list[DeviceSpec]]]:
-    """The Modbus links with their devices. Raises `ConfigError` where there is none, or not that one."""
-    known = {
+    """Return the Modbus client links with their devices.
+
+    Raises `ConfigError` if there are none or `only` is unknown.
+    """
+    links = {
         name: spec for name, spec in site.links.items() if spec.driver == "modbus" and not spec.is_server
     }
-    if only is not None and only not in known:
-        raise ConfigError(f"--link: found {only!r}, expected {choice(only, known)}")
-    found: list[tuple[LinkSpec, list[DeviceSpec]]] = []
-    for name, spec in known.items():
+    if only is not None and only not in links:
+        raise ConfigError(f"--link: found {only!r}, expected {choice(only, links)}")
+    result: list[tuple[LinkSpec, list[DeviceSpec]]] = []
+    for name, spec in links.items():
         devices = site.devices_of(name)
         if devices and only in (None, name):
-            found.append((spec, devices))
-    if not found:
+            result.append((spec, devices))
+    if not result:
         raise ConfigError(f"{site.directory}: found no Modbus device, expected at least one to simulate")
-    return found
+    return result

@@ -1,4 +1,6 @@
-"""What people type to a running simulator: `fault unit=3,kind=drop`, `clear 1`, `set pump-07/speed 12`."""
+"""The interactive commands of a running simulator: `fault unit=3,kind=drop`, `clear 1`, `set pump-07/speed
+12`.
+"""
 
 from __future__ import annotations
 
@@ -14,18 +16,21 @@ HELP: Final = "fault RULE · clear [NUMBER] · faults · set DEVICE/TAG VALUE ·
 
 
 class Quit(Exception):
-    """Somebody wants the end."""
+    """Raised when the user asks the simulator to quit."""
 
 
 class Words:
-    """Carries out one line after another; every line gets an answer."""
+    """Executes interactive commands line by line and returns a reply for each."""
 
     def __init__(self, faults: Faults, units: Iterable[Units]) -> None:
         self._faults: Final = faults
         self._units: Final = tuple(units)
 
     def execute(self, line: str) -> str:
-        """What was done, or what is wrong with the line; "" for an empty one. Raises `Quit`."""
+        """Execute a line and return the result or an error message, or "" for an empty line.
+
+        Raises `Quit`.
+        """
         verb, _, rest = line.strip().partition(" ")
         rest = rest.strip()
         try:
@@ -36,10 +41,10 @@ class Words:
                     number = self._faults.add(parse(rest))
                     return f"fault {number}: {self._faults.rules[-1].fault}"
                 case "clear":
-                    return f"{self._faults.clear(_number(rest))} gone"
+                    return f"{self._faults.clear(_number(rest))} cleared"
                 case "faults":
                     listed = [
-                        f"{rule.number}: {rule.fault} (struck {rule.struck})" for rule in self._faults.rules
+                        f"{rule.number}: {rule.fault} (injected {rule.struck})" for rule in self._faults.rules
                     ]
                     return "; ".join(listed) or "no faults"
                 case "set":
@@ -49,7 +54,7 @@ class Words:
                     return f"{name} = {value!r}, until `release {name}`"
                 case "release":
                     self._of(rest).release(rest)
-                    return f"{rest} moves again"
+                    return f"{rest} released"
                 case "help" | "?":
                     return HELP
                 case "quit" | "exit":
@@ -57,24 +62,27 @@ class Words:
                 case _ if "=" in line:
                     return self.execute(f"fault {line}")
                 case _:
-                    known = ("fault", "clear", "faults", "set", "release", "quit")
-                    return f"found {verb!r}, expected {choice(verb, known)}"
+                    verbs = ("fault", "clear", "faults", "set", "release", "quit")
+                    return f"found {verb!r}, expected {choice(verb, verbs)}"
         except ValueError as error:
             return str(error)
 
     def _of(self, name: str) -> Units:
-        known = [
-            found for units in self._units for registers in units.units.values() for found in registers.items
+        names = [
+            item_name
+            for units in self._units
+            for registers in units.units.values()
+            for item_name in registers.items
         ]
         for units in self._units:
             if any(name in registers.items for registers in units.units.values()):
                 return units
-        raise ValueError(f"found no {name!r}, expected {choice(name, known)}")
+        raise ValueError(f"found no {name!r}, expected {choice(name, names)}")
 
 
 def _number(text: str) -> int | None:
     if not text or text == "all":
         return None
     if not text.isdecimal():
-        raise ValueError(f"found {text!r}, expected the number of a fault, or nothing for all")
+        raise ValueError(f"found {text!r}, expected a fault number, or no argument to clear all")
     return int(text)

@@ -127,8 +127,8 @@ class Expected(NamedTuple):
         """Return whether a response's unit, head and size are consistent with the request."""
         if unit != self.unit:
             return False
-        is_refusal = len(pdu) == 2 and pdu[0] == self.head[0] | EXCEPTION_FLAG
-        return is_refusal or (pdu.startswith(self.head) and len(pdu) == (self.size or len(pdu)))
+        is_exception = len(pdu) == 2 and pdu[0] == self.head[0] | EXCEPTION_FLAG
+        return is_exception or (pdu.startswith(self.head) and len(pdu) == (self.size or len(pdu)))
 
     def judge(self, token: object, unit: int, pdu: bytes, now_ns: int, counters: Counters) -> Event:
         """Validate a response, update `counters`, and return an `Answer`, `Refused` or `Mismatched` event."""
@@ -148,7 +148,7 @@ class Expected(NamedTuple):
                     counters.answers += 1
                     return Answer(token, pdu[len(head) :], now_ns)
         counters.mismatched += 1
-        expected = error or f"unit {expected_unit}, {size or 'some'} bytes beginning with {_shown(head)}"
+        expected = error or f"unit {expected_unit}, {size or 'some'} bytes starting with {_shown(head)}"
         actual = f"unit {unit}, {len(pdu)} bytes {_shown(pdu)}"
         return Mismatched(token, actual, expected, now_ns, is_misshapen=unit == expected_unit)
 
@@ -185,7 +185,9 @@ class ClientSession:
         request at a time; see also `is_doubtful`.
         """
         if ignores_transaction and max_in_flight > 1:
-            raise LocalProtocolError(f"max_in_flight: found {max_in_flight}, expected 1 without identifiers")
+            raise LocalProtocolError(
+                f"max_in_flight: found {max_in_flight}, expected 1 when transaction identifiers are ignored"
+            )
         if not 1 <= max_in_flight <= IN_FLIGHT_MAX:
             raise LocalProtocolError(f"max_in_flight: found {max_in_flight}, expected 1..{IN_FLIGHT_MAX}")
         self.counters: Final = Counters()
@@ -225,7 +227,9 @@ class ClientSession:
         or the PDU is not a valid request.
         """
         if len(self._pending) >= self.in_flight_max:
-            raise LocalProtocolError(f"request: {self.in_flight_max} are in flight already; ask capacity()")
+            raise LocalProtocolError(
+                f"request: {self.in_flight_max} requests are already in flight; check capacity() first"
+            )
         if not 0 <= unit <= 0xFF:
             raise LocalProtocolError(f"unit: found {unit}, expected 0..255")
         expected = self._expected.get((unit, pdu))
@@ -319,7 +323,7 @@ class ClientSession:
             self.is_doubtful = self._ignores_transaction
             self._forget(number)
             if self.frames.until_ns:
-                self.frames.add(now_ns, "fault", expected.unit, expected.request, None, "no answer in time")
+                self.frames.add(now_ns, "fault", expected.unit, expected.request, None, "response timed out")
         if not self._pending:
             self.counters.rest(now_ns)
         self.counters.timeouts += len(due)
@@ -338,7 +342,7 @@ class ClientSession:
                 self._note_number(number, unit, pdu)
                 counters.late += 1
                 if self.frames.until_ns:
-                    self.frames.add(now_ns, "received", unit, pdu, b"", "too late, or never asked for")
+                    self.frames.add(now_ns, "received", unit, pdu, b"", "late or unsolicited response")
                 continue
             event = request.expected.judge(request.token, unit, pdu, now_ns, counters)
             if event.__class__ is Mismatched:
@@ -348,7 +352,7 @@ class ClientSession:
             self._is_misnumbered = False
             events.append(event)
             if self.frames.until_ns:
-                remark = "" if event.__class__ is not Mismatched else "does not fit the request"
+                remark = "" if event.__class__ is not Mismatched else "does not match the request"
                 self.frames.add(now_ns, "received", unit, pdu, request.expected.request, remark)
         if not self._pending and counters.busy_since_ns:
             counters.busy_ns += now_ns - counters.busy_since_ns  # `rest`, inlined
@@ -361,7 +365,12 @@ class ClientSession:
         Some devices send 0, the previous one or a constant.
         """
         request_id = next(
-            (asked for asked, pending in self._pending.items() if pending.expected.fits(unit, pdu)), None
+            (
+                transaction
+                for transaction, pending in self._pending.items()
+                if pending.expected.fits(unit, pdu)
+            ),
+            None,
         )
         if request_id is None:
             return
@@ -386,7 +395,9 @@ class ClientSession:
 
 
 def _same_id(number: int) -> str:
-    return f"{number} as in the request; `ignore_transaction_id: true` at the link takes such answers"
+    return (
+        f"{number} as in the request; set `ignore_transaction_id: true` on the link to accept such responses"
+    )
 
 
 def _transaction_of(frame: bytes) -> int:

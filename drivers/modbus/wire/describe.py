@@ -65,14 +65,14 @@ def response_words(pdu: bytes, request: bytes = b"") -> str:
     if not pdu:
         return "nothing"
     if pdu[0] & EXCEPTION_FLAG:
-        summary = f"{_name(pdu[0] & ~EXCEPTION_FLAG)} refused"
+        summary = f"{_name(pdu[0] & ~EXCEPTION_FLAG)} rejected"
         return (
             f"{summary}: {meaning(pdu[1])}"
             if len(pdu) == 2
             else f"{summary}, but malformed: {_bytes(pdu[1:])}"
         )
     if request and pdu[0] != request[0]:
-        return f"an answer of another function, {_name(pdu[0])}: {_bytes(pdu[1:])}"
+        return f"response with a different function, {_name(pdu[0])}: {_bytes(pdu[1:])}"
     describe = _RESPONSES.get(pdu[0])
     try:
         if describe is not None:
@@ -86,7 +86,7 @@ def exchange_words(unit: int, request: bytes, response: bytes | None) -> str:
     """Describe a request and its response, if any: `unit 1 read holding registers
     100..109 → 10 registers …`.
     """
-    response_text = "no answer" if response is None else response_words(response, request)
+    response_text = "no response" if response is None else response_words(response, request)
     return f"unit {unit} {request_words(request)} → {response_text}"
 
 
@@ -132,7 +132,7 @@ def _words(data: bytes) -> str:
 
 def _bits(data: bytes, count: int) -> str:
     if len(data) != (count + 7) // 8:
-        raise ValueError("bits and bytes differ")
+        raise ValueError("bit count does not match the byte count")
     text = "".join("01"[bit] for bit in unpack_bits(data, min(count, BITS_SHOWN_MAX)))
     groups = " ".join(text[at : at + 8] for at in range(0, len(text), 8))
     return f"{groups} … {count - BITS_SHOWN_MAX} more" if count > BITS_SHOWN_MAX else groups
@@ -153,7 +153,7 @@ def _text(data: bytes) -> str:
 
 def _exactly(pdu: bytes, size: int) -> None:
     if len(pdu) != size:
-        raise ValueError("another length")
+        raise ValueError("wrong length")
 
 
 # --- requests ----------------------------------------------------------------------------------------------
@@ -266,7 +266,7 @@ def _registers(data: bytes) -> str:
 def _read_answer(pdu: bytes, request: bytes) -> str:
     _exactly(pdu, 2 + pdu[1])
     if request and len(pdu) != response_head(request)[1]:
-        raise ValueError("another count than asked for")
+        raise ValueError("count differs from the request")
     data = pdu[2:]
     if pdu[0] > Table.DISCRETE_INPUTS:
         return _registers(data)
@@ -278,7 +278,10 @@ def _echo(pdu: bytes, request: bytes) -> str:
     if request:
         head, size = response_head(request)
         if len(pdu) != size or not pdu.startswith(head):
-            return f"not what was asked: {request_words(pdu) if size == len(request) else _bytes(pdu[1:])}"
+            return (
+                "does not match the "
+                f"request: {request_words(pdu) if size == len(request) else _bytes(pdu[1:])}"
+            )
     return "done"
 
 

@@ -125,15 +125,17 @@ class LineClientSession:
         is not a valid request.
         """
         if self._pending is not None:
-            raise LocalProtocolError("request: one is in flight already; ask capacity()")
+            raise LocalProtocolError("request: a request is already in flight; check capacity() first")
         if not 0 <= unit <= 0xFF:
             raise LocalProtocolError(f"unit: found {unit}, expected 0..255")
         expected = Expected(unit, *response_head(pdu), pdu)
         if unit == BROADCAST and pdu[0] not in _WRITES:
-            raise LocalProtocolError(f"function {pdu[0]} to all slaves: expected a write, as none answers")
-        owed = self._owed.get(unit)
-        if owed is not None and owed.looks_like(expected):
-            self._clear_ns = max(self._clear_ns, owed.until_ns)
+            raise LocalProtocolError(
+                f"function {pdu[0]} as a broadcast: expected a write, because no slave responds"
+            )
+        outstanding = self._owed.get(unit)
+        if outstanding is not None and outstanding.looks_like(expected):
+            self._clear_ns = max(self._clear_ns, outstanding.until_ns)
         self._pending = _Pending(
             token=token,
             expected=expected,
@@ -159,7 +161,9 @@ class LineClientSession:
             errors = self.counters.check_errors
             self._framer.feed(data, frames)
             if self.frames.until_ns and self.counters.check_errors > errors:
-                self.frames.add(now_ns, "fault", 0, b"", None, f"wrong checksum, or a part: {data.hex(' ')}")
+                self.frames.add(
+                    now_ns, "fault", 0, b"", None, f"wrong checksum or incomplete frame: {data.hex(' ')}"
+                )
         return self._match(frames, now_ns)
 
     def to_send(self, now_ns: int) -> list[bytes]:
@@ -215,10 +219,10 @@ class LineClientSession:
         pending = self._pending
         if pending is None:
             return deadline_ns
-        mine_ns = pending.deadline_ns
+        request_ns = pending.deadline_ns
         if not pending.was_sent and not self._is_ripe:
-            mine_ns = min(mine_ns, self._clear_ns)
-        return mine_ns if deadline_ns is None else min(mine_ns, deadline_ns)
+            request_ns = min(request_ns, self._clear_ns)
+        return request_ns if deadline_ns is None else min(request_ns, deadline_ns)
 
     def on_deadline(self, now_ns: int) -> list[Event]:
         """Discard an expired partial frame and time out an expired request. Call `to_send` afterwards."""
@@ -246,7 +250,7 @@ class LineClientSession:
             return Broadcast(pending.token, pending.sent_ns)
         self.counters.timeouts += 1
         if self.frames.until_ns:
-            remark = "no answer in time" if pending.was_sent else "not sent: the line was never silent"
+            remark = "response timed out" if pending.was_sent else "not sent: the line was never idle"
             self.frames.add(now_ns, "fault", pending.expected.unit, pending.expected.request, None, remark)
         if pending.was_sent:
             self._owed[pending.expected.unit] = _Owed(pending.expected, now_ns + pending.timeout_ns)
@@ -276,12 +280,12 @@ class LineClientSession:
 
     def _judge(self, unit: int, pdu: bytes, now_ns: int) -> Event | None:
         """Return the event for a received frame, or None if it is not a response to the pending request."""
-        pending, owed = self._pending, self._owed.get(unit)
+        pending, outstanding = self._pending, self._owed.get(unit)
         if pending is None or not pending.was_sent or pending.is_broadcast or unit != pending.expected.unit:
             self._owed.pop(unit, None)
             self._note_late(unit, pdu, now_ns)
             return None
-        if owed is not None and now_ns < owed.until_ns and not _fits(pending.expected, pdu):
+        if outstanding is not None and now_ns < outstanding.until_ns and not _fits(pending.expected, pdu):
             del self._owed[unit]
             self._note_late(unit, pdu, now_ns)
             return None
@@ -289,20 +293,20 @@ class LineClientSession:
         self._pending = None
         self.counters.rest(now_ns)
         if self.frames.until_ns:
-            remark = "" if event.__class__ is not Mismatched else "does not fit the request"
+            remark = "" if event.__class__ is not Mismatched else "does not match the request"
             self.frames.add(now_ns, "received", unit, pdu, pending.expected.request, remark)
         if event.__class__ is Mismatched:
             self._drain(now_ns)
-        elif owed is not None:
-            if now_ns >= owed.until_ns:
+        elif outstanding is not None:
+            if now_ns >= outstanding.until_ns:
                 del self._owed[unit]
             # this may have been the late response, so expect another
-            elif owed.has_look_of(pending.expected):
-                until_ns = max(owed.until_ns, pending.sent_ns + 2 * pending.timeout_ns)
+            elif outstanding.has_look_of(pending.expected):
+                until_ns = max(outstanding.until_ns, pending.sent_ns + 2 * pending.timeout_ns)
                 self._owed[unit] = _Owed(pending.expected, until_ns)
         return event
 
     def _note_late(self, unit: int, pdu: bytes, now_ns: int) -> None:
         self.counters.late += 1
         if self.frames.until_ns:
-            self.frames.add(now_ns, "received", unit, pdu, b"", "too late, or never asked for")
+            self.frames.add(now_ns, "received", unit, pdu, b"", "late or unsolicited response")

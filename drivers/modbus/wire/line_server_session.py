@@ -198,12 +198,12 @@ class LineServerSession:
     def _serve(self, unit: int, pdu: bytes) -> Indication:
         counters = self.counters
         counters.requests += 1
-        is_open = sum(slot.conclude is not None for slot in self._slots)
+        deferred_count = sum(slot.conclude is not None for slot in self._slots)
         # without transaction identifiers, only dropping the request preserves the order
         if len(self._slots) >= QUEUED_MAX:
             counters.late += 1
             return Indication(unit, pdu[0], ExceptionCode.SERVER_DEVICE_FAILURE)
-        if is_open >= OPEN_MAX:  # not "busy", which would invite the client to repeat the write later
+        if deferred_count >= OPEN_MAX:  # not "busy", which would invite the client to repeat the write later
             reply: Reply | None = bytes((pdu[0] | EXCEPTION_FLAG, ExceptionCode.SERVER_DEVICE_FAILURE))
         else:
             reply = self._station.answer(unit, pdu)

@@ -90,5 +90,7 @@ class Framer:
             offset, detail = 4, f"found length {length}, expected {LENGTH_MIN}..{LENGTH_MAX}"
         offset += self._consumed + position
         self._rest = b""
-        self._error = f"Modbus TCP stream, byte {offset}: {detail}; the peer does not speak Modbus TCP here"
+        self._error = (
+            f"Modbus TCP stream, byte {offset}: {detail}; the peer is not using Modbus TCP on this port"
+        )
         raise RemoteProtocolError(self._error)

@@ -98,13 +98,14 @@ _MEANINGS: Final = {
     ExceptionCode.ILLEGAL_FUNCTION: "illegal function: the device does not support this function code",
     ExceptionCode.ILLEGAL_DATA_ADDRESS: "illegal data address: the device has no such register or bit",
     ExceptionCode.ILLEGAL_DATA_VALUE: "illegal data value: the device does not accept the count or the value",
-    ExceptionCode.SERVER_DEVICE_FAILURE: "server device failure: the device failed while it did this",
-    ExceptionCode.ACKNOWLEDGE: "acknowledge: the device has begun, and needs more time",
+    ExceptionCode.SERVER_DEVICE_FAILURE: "server device failure: an error occurred while the device executed "
+    "the request",
+    ExceptionCode.ACKNOWLEDGE: "acknowledge: the device accepted the request and needs more time",
     ExceptionCode.SERVER_DEVICE_BUSY: "server device busy: try again later",
-    ExceptionCode.MEMORY_PARITY_ERROR: "memory parity error: the device's memory is damaged",
-    ExceptionCode.GATEWAY_PATH_UNAVAILABLE: "gateway path unavailable: the gateway has no way to the unit",
+    ExceptionCode.MEMORY_PARITY_ERROR: "memory parity error: the device detected a memory error",
+    ExceptionCode.GATEWAY_PATH_UNAVAILABLE: "gateway path unavailable: the gateway has no route to the unit",
     ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND: (
-        "gateway target device failed to respond: the unit behind the gateway is silent"
+        "gateway target device failed to respond: no response from the unit behind the gateway"
     ),
 }
 
@@ -152,7 +153,7 @@ def write_multiple_registers(start: int, data: bytes) -> bytes:
     """Build a request to write 1..123 registers, given as bytes in wire order: clause 6.12."""
     count, odd = divmod(len(data), 2)
     if odd:
-        raise LocalProtocolError(f"registers to write: found {len(data)} bytes, expected two for each")
+        raise LocalProtocolError(f"registers to write: found {len(data)} bytes, expected two per register")
     check_span(start, count, WRITE_REGISTERS_MAX)
     return WRITE_MULTIPLE.pack(FunctionCode.WRITE_MULTIPLE_REGISTERS, start, count, len(data)) + data
 
@@ -173,7 +174,7 @@ def read_write_multiple_registers(
     """Build a request to write 1..121 holding registers, given as bytes, then read 1..125: clause 6.17."""
     count, odd = divmod(len(data), 2)
     if odd:
-        raise LocalProtocolError(f"registers to write: found {len(data)} bytes, expected two for each")
+        raise LocalProtocolError(f"registers to write: found {len(data)} bytes, expected two per register")
     check_span(read_start, read_count, READ_WRITE_READ_MAX)
     check_span(write_start, count, READ_WRITE_WRITE_MAX)
     function = FunctionCode.READ_WRITE_MULTIPLE_REGISTERS

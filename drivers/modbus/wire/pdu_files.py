@@ -48,8 +48,8 @@ def read_file_record(spans: Sequence[FileSpan]) -> bytes:
     size = len(spans) * _SUB_REQUEST.size
     if not spans or size > READ_BYTES_MAX or response_size > _DATA_SIZE_MAX:
         raise LocalProtocolError(
-            f"file spans: found {len(spans)} with an answer of {response_size} bytes, "
-            f"expected 1..35 with {_DATA_SIZE_MAX} bytes at most: 2 for each and 2 for each register"
+            f"file spans: found {len(spans)} with a response of {response_size} bytes, expected 1..35 with "
+            f"at most {_DATA_SIZE_MAX} bytes: 2 per span and 2 per register"
         )
     parts = [_SUB_REQUEST.pack(REFERENCE_TYPE, *span) for span in spans]
     return bytes((FunctionCode.READ_FILE_RECORD, size)) + b"".join(parts)
@@ -60,13 +60,16 @@ def write_file_record(records: Sequence[FileRecord]) -> bytes:
     parts: list[bytes] = []
     for file, record, data in records:
         if len(data) % 2:
-            raise LocalProtocolError(f"file {file} record {record}: found {len(data)} bytes, expected pairs")
+            raise LocalProtocolError(
+                f"file {file} record {record}: found {len(data)} bytes, expected an even number"
+            )
         _check_file(file, record, len(data) // 2)
         parts += (_SUB_REQUEST.pack(REFERENCE_TYPE, file, record, len(data) // 2), data)
     body = b"".join(parts)
     if not body or len(body) > WRITE_BYTES_MAX:
         raise LocalProtocolError(
-            f"file records: found {len(body)} bytes, expected 9..{WRITE_BYTES_MAX}: 7 for each and their data"
+            f"file records: found {len(body)} bytes, expected 9..{WRITE_BYTES_MAX}: 7 per record plus "
+            "its data"
         )
     return bytes((FunctionCode.WRITE_FILE_RECORD, len(body))) + body
 
@@ -87,7 +90,7 @@ def _check_file(file: int, record: int, count: int) -> None:
         )
 
 
-# --- answers -----------------------------------------------------------------------------------------------
+# --- responses ---------------------------------------------------------------------------------------------
 
 
 def file_records(request: bytes, data: bytes) -> tuple[bytes, ...]:

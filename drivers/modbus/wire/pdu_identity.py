@@ -81,7 +81,8 @@ def server_id(data: bytes) -> ServerId:
     if len(data) < 2 or data[0] != len(data) - 1:
         count = data[0] if data else "no"
         raise RemoteProtocolError(
-            f"server id: found byte count {count} before {max(0, len(data) - 1)} bytes, expected the same"
+            f"server id: found byte count {count} followed by {max(0, len(data) - 1)} bytes, expected them "
+            "to match"
         )
     return ServerId(data[1:])
 
@@ -106,7 +107,7 @@ def device_identification(data: bytes) -> Identification:
     while at < len(data):
         value = data[at + 2 : at + 2 + data[at + 1]] if at + 1 < len(data) else b""
         if at + 1 >= len(data) or len(value) != data[at + 1]:
-            raise RemoteProtocolError(f"device identification: object 0x{data[at]:02x} is cut off")
+            raise RemoteProtocolError(f"device identification: object 0x{data[at]:02x} is truncated")
         objects.append((data[at], value))
         at += 2 + len(value)
     if len(objects) > count or (count and not objects):
@@ -138,8 +139,8 @@ class IdentityReader:
         parsed = device_identification(data)
         if parsed.next_object is not None and (not parsed.objects or parsed.next_object <= (self._next or 0)):
             raise RemoteProtocolError(
-                f"device identification: after object {self._next} the device goes on with "
-                f"{parsed.next_object}, expected a higher one"
+                f"device identification: after object {self._next} the device continues "
+                f"with {parsed.next_object}, expected a higher object id"
             )
         self.conformity = parsed.conformity
         self.objects.update(parsed.objects)
@@ -157,7 +158,7 @@ class Identity:
 
     def __init__(self, objects: Mapping[int, bytes], *, server_id: bytes = b"") -> None:
         for name, missing in ((OBJECT_NAMES[key], key) for key in (0, 1, 2) if key not in objects):
-            raise LocalProtocolError(f"identity: object {missing} ({name}) is missing, which is mandatory")
+            raise LocalProtocolError(f"identity: mandatory object {missing} ({name}) is missing")
         for key, value in objects.items():
             if not 0 <= key <= 0xFF or len(value) > OBJECT_SIZE_MAX:
                 raise LocalProtocolError(

@@ -64,7 +64,7 @@ def read_exception_status() -> bytes:
 def return_query_data(data: bytes) -> bytes:
     """Build a loopback request: clause 6.8.1. `data` must be an even number of bytes, 2..250."""
     if not 2 <= len(data) <= PDU_SIZE_MAX - 3 or len(data) % 2:
-        raise LocalProtocolError(f"query data: found {len(data)} bytes, expected 2..250, an even number")
+        raise LocalProtocolError(f"query data: found {len(data)} bytes, expected an even number in 2..250")
     return bytes((FunctionCode.DIAGNOSTICS, 0, 0)) + data
 
 
@@ -100,7 +100,8 @@ def event_log(data: bytes) -> EventLog:
     if len(data) < _LOG.size or not len(data) - 1 == data[0] <= _LOG_HEAD_SIZE + EVENTS_MAX:
         count = data[0] if data else "no"
         raise RemoteProtocolError(
-            f"event log: found byte count {count} before {max(0, len(data) - 1)} bytes, expected the same"
+            f"event log: found byte count {count} followed by {max(0, len(data) - 1)} bytes, expected them "
+            "to match"
         )
     _, status, events, messages = _LOG.unpack_from(data)
     return EventLog(status, events, messages, data[_LOG.size :])

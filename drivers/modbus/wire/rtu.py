@@ -233,15 +233,15 @@ class Framer:
     def _size_at(self, buffer: bytes, position: int, end: int, *, is_silent: bool) -> int:
         """Return the size of the valid frame at `position`, `_WAIT` if more data is needed, or `_NONE`."""
         available = end - position
-        is_open = False
+        is_incomplete = False
         for size in self._sizes_at(buffer, position, available):
             if size > available or size == _WAIT:
-                is_open = True
+                is_incomplete = True
             elif size > self._failed:
                 if not crc16(buffer, position, size):
                     return size
                 self._failed = size
-        if is_open and not is_silent:
+        if is_incomplete and not is_silent:
             return _WAIT
         if is_silent and OVERHEAD < available <= ADU_SIZE_MAX and buffer.startswith(self._awaited, position):
             return _NONE if crc16(buffer, position, available) else available

@@ -92,7 +92,10 @@ class ServerSession:
             self.malformed += frame is None
             return [self._serve(*frame)] if frame is not None else []
         if self._queued > QUEUED_BYTES_MAX:
-            raise RemoteProtocolError(f"{self._queued} bytes of answers wait: the peer asks, and takes none")
+            raise RemoteProtocolError(
+                f"{self._queued} bytes of responses are queued: the peer sends requests but does not read "
+                "the responses"
+            )
         frames: list[mbap.Frame] = []
         try:
             self._framer.feed(data, frames)

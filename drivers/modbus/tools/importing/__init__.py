@@ -1,4 +1,4 @@
-"""Imports Modbus configurations of other programs, and register tables.
+"""Importers for register tables and for the Modbus configurations of other programs.
 
 Start with `telegraf`, a typical importer; `draft_builder` collects the result.
 """

@@ -1,4 +1,4 @@
-"""One mapping of a foreign file: what is asked for is read, what nobody asked for gets a remark."""
+"""Access to one mapping of an imported file. Keys that the importer never reads get a remark."""
 
 from __future__ import annotations
 
@@ -10,29 +10,29 @@ from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, p
 
 
 class Fields:
-    """Keys of one mapping. `what` names it in remarks."""
+    """The keys of one mapping. `what` names the mapping in remarks."""
 
-    def __init__(self, node: Mapping, builder: DraftBuilder, what: str) -> None:
+    def __init__(self, node: Mapping, builder: DraftBuilder, label: str) -> None:
         self.node = node
         self._builder = builder
-        self._what = what
+        self._what = label
         self._asked: set[str] = set()
 
     @property
     def where(self) -> FilePosition:
-        """Where the mapping begins."""
+        """The position at which the mapping starts."""
         return self.node.place
 
     def place(self, key: str) -> FilePosition:
-        """Where a key stands, else where the mapping begins."""
+        """Return the position of a key, or of the mapping if the key is absent."""
         return self.node.places.get(key, self.node.place)
 
     def has(self, key: str) -> bool:
-        """Whether the key is there."""
+        """Return whether the key is present."""
         return key in self.node.items
 
     def value(self, *keys: str) -> object:
-        """The first of the keys that is there, without its place; None where none is."""
+        """Return the plain value of the first key that is present, or None."""
         self._asked.update(keys)
         for key in keys:
             child = self.node.items.get(key)
@@ -41,7 +41,7 @@ class Fields:
         return None
 
     def text(self, *keys: str, default: str = "") -> str:
-        """Text; numbers count as text."""
+        """Return a value as text. Numbers are converted."""
         value = self.value(*keys)
         if value is None:
             return default
@@ -51,7 +51,7 @@ class Fields:
         return default
 
     def number(self, *keys: str) -> float | int | None:
-        """A number, also one in quotes, also hexadecimal."""
+        """Return a value as a number. Quoted and hexadecimal numbers are accepted."""
         value = self.value(*keys)
         if value is None or value == "":
             return None
@@ -61,20 +61,20 @@ class Fields:
         return number
 
     def whole(self, *keys: str) -> int | None:
-        """A whole number."""
+        """Return a value as an integer."""
         number = self.number(*keys)
         if number is None or number == int(number):
             return None if number is None else int(number)
-        self._wrong(keys, number, "a whole number")
+        self._wrong(keys, number, "an integer")
         return None
 
     def flag(self, key: str, *, default: bool) -> bool:
-        """true or false."""
+        """Return a value as a boolean."""
         value = self.value(key)
         return default if value is None else value is True or value in ("true", 1)
 
     def lists(self, key: str) -> list[Fields]:
-        """The mappings in a list, each for itself."""
+        """Return a `Fields` for each mapping in the list under `key`."""
         self._asked.add(key)
         child = self.node.items.get(key)
         if child is None:
@@ -92,7 +92,7 @@ class Fields:
                 self._builder.remark(item.place, f"{key}: found {shown(plain(item))}, expected a mapping")
 
     def inner(self, key: str) -> Fields | None:
-        """The mapping under a key."""
+        """Return the nested mapping under `key`, or None."""
         self._asked.add(key)
         child = self.node.items.get(key)
         if isinstance(child, Mapping):
@@ -102,25 +102,28 @@ class Fields:
         return None
 
     def node_of(self, key: str) -> Node | None:
-        """Whatever is under a key."""
+        """Return the raw node under `key`, or None."""
         self._asked.add(key)
         return self.node.items.get(key)
 
     def ignore(self, *keys: str) -> None:
-        """Keys that mean nothing here: how the other program shows a value, or does what we do anyway."""
+        """Mark keys as irrelevant, such as display settings or behaviour that the gateway has anyway."""
         self._asked.update(keys)
 
     def close(self) -> None:
-        """A remark for each key that nobody asked for."""
+        """Add a remark for each key that was not read."""
         self._builder.unknown_keys(self.node, self._asked, self._what)
 
     def _wrong(self, keys: tuple[str, ...], value: object, expected: str) -> None:
-        key = next((one for one in keys if one in self.node.items), keys[0])
+        key = next((candidate for candidate in keys if candidate in self.node.items), keys[0])
         self._builder.remark(self.place(key), f"{self._what}: {key} is {shown(value)}, expected {expected}")
 
 
 def number_of(value: object) -> float | int | None:
-    """A number, or text that is one; None for anything else, infinity and what is too long."""
+    """Convert a number or numeric text to a number.
+
+    Return None for anything else, including infinity and overlong text.
+    """
     if isinstance(value, bool) or not isinstance(value, int | float | str):
         return None
     try:
@@ -142,8 +145,8 @@ def _parsed(text: str) -> float | int:
 
 
 def _name(node: Mapping, key: str) -> str:
-    for word in ("name", "tag", "title", "deviceName", "id"):
-        child = node.items.get(word)
+    for name_key in ("name", "tag", "title", "deviceName", "id"):
+        child = node.items.get(name_key)
         if isinstance(child, Scalar) and isinstance(child.value, str):
             return f"'{child.value}'"
     return key

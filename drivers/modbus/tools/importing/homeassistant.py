@@ -1,8 +1,9 @@
-"""Home Assistant: its Modbus integration, a `configuration.yaml` with `modbus:` or the list alone.
+"""Import Home Assistant's Modbus integration, from a `configuration.yaml` with `modbus:` or from the hub list
+alone.
 
-Read for it: source/_integrations/modbus.markdown of home-assistant/home-assistant.io. A hub becomes a link,
-each slave on it a device, an entity one tag or several: a switch with its own state, a climate with target
-and mode.
+Based on source/_integrations/modbus.markdown in home-assistant/home-assistant.io. A hub becomes a link and
+each of its slaves a device. An entity becomes one or more tags: a switch may have a separate state, and a
+climate entity has a target and a mode.
 """
 
 from __future__ import annotations
@@ -32,7 +33,8 @@ _BY_COUNT: Final = {
     "float": {1: "float16", 2: "float32", 4: "float64"},
 }  # fmt: skip
 _ORDERS: Final = {"": "ABCD", "none": "ABCD", "word": "CDAB", "byte": "BADC", "word_byte": "DCBA"}
-_REGISTERS: Final = {"8": 1, "6": 1, "2": 2, "4": 4}  # by the last digit of a type: int8, int16, int32, int64
+# register count by the last digit of a type: int8, int16, int32, int64
+_REGISTERS: Final = {"8": 1, "6": 1, "2": 2, "4": 4}
 _INPUTS: Final = TABLES | {
     "discrete_input": Table.DISCRETE_INPUTS, "coils": Table.COILS, "holdings": Table.HOLDING_REGISTERS,
 }  # fmt: skip
@@ -41,18 +43,18 @@ _SHOWN: Final = (
     "temperature_unit", "state_opening", "state_closing", "count",
 )  # fmt: skip
 _STATE_CLASSES: Final = frozenset({"measurement", "total", "total_increasing"})
-_NAN_BITS: Final = 0x7F800000  # from here on the bits of a float32 are no number
+_NAN_BITS: Final = 0x7F800000  # float32 bit patterns from this value upwards are not finite
 _SLAVE: Final = ("slave", "device_address", "unit")
 _OURS: Final = (
     "close_comm_on_error",
     "retries",
     "retry_on_empty",
-)  # the gateway reconnects and asks again by itself
+)  # the gateway reconnects and retries automatically
 _TARGET: Final = ("target_temp_register", "max_temp", "min_temp", "target_temp_write_registers")
 
 
 def read(data: bytes, file: str) -> Draft:
-    """The draft of one YAML file and what it includes. Raises `ConfigError` for what is no YAML."""
+    """Import a YAML file and its includes as a draft. Raises `ConfigError` if it is not valid YAML."""
     builder = DraftBuilder("the Home Assistant configuration", file)
     files = HomeAssistantFiles(file, builder)
     node = files.read(data, file)
@@ -64,31 +66,31 @@ def read(data: bytes, file: str) -> Draft:
 
 
 def _hubs(node: Node, files: HomeAssistantFiles, builder: DraftBuilder) -> Iterator[Mapping]:
-    """The hubs of a file: under `modbus:`, in packages, or a list of them alone."""
+    """Yield the hubs of a file: those under `modbus:` or in packages, or a bare list of hubs."""
     if not isinstance(node, Mapping):
         yield from _listed(files.follow(node), builder)
         return
-    found = False
+    has_modbus = False
     for key, child in node.items.items():
-        if str(key).split(" ")[0] == "modbus":  # "modbus solar:" is one, too
-            found = True
+        if str(key).split(" ")[0] == "modbus":  # a labelled key such as "modbus solar:" also counts
+            has_modbus = True
             yield from _listed(files.follow(child), builder)
-        elif key == "homeassistant" and isinstance(own := files.open(child), Mapping):
-            packages = files.open(own.items.get("packages", Scalar(None, own.place)))
+        elif key == "homeassistant" and isinstance(core := files.open(child), Mapping):
+            packages = files.open(core.items.get("packages", Scalar(None, core.place)))
             for package in packages.items.values() if isinstance(packages, Mapping) else ():
                 content = files.open(package)
                 if isinstance(content, Mapping) and any(
-                    str(one).startswith("modbus") for one in content.items
+                    str(content_key).startswith("modbus") for content_key in content.items
                 ):
-                    found = True
+                    has_modbus = True
                     yield from _hubs(content, files, builder)
-    if found:
+    if has_modbus:
         return
     if set(node.items) & {*_PLATFORMS, "host", "port"}:
         yield from _listed(files.follow(node), builder)
     else:
-        said = "found no 'modbus:' here or in packages: import the file that has it"
-        builder.remark(node.place, said)
+        message = "found no 'modbus:' in this file or its packages: import the file that contains it"
+        builder.remark(node.place, message)
 
 
 def _listed(node: Node, builder: DraftBuilder) -> Iterator[Mapping]:
@@ -97,9 +99,10 @@ def _listed(node: Node, builder: DraftBuilder) -> Iterator[Mapping]:
             continue
         if "address" in hub.items:
             name = hub.items.get("name", hub)
-            shown = name.value if isinstance(name, Scalar) else "an entity"
+            label = name.value if isinstance(name, Scalar) else "an entity"
             builder.remark(
-                hub.place, f"'{shown}' is left out: its hub is in the file with 'modbus:': import that"
+                hub.place,
+                f"'{label}' is skipped: its hub is defined in the file with 'modbus:'; import that file",
             )
         else:
             yield hub
@@ -111,12 +114,15 @@ def _hub(hub: Fields, builder: DraftBuilder) -> None:
     for platform, read_entity in _PLATFORMS.items():
         for entity in hub.lists(platform):
             unit = entity.whole(*_SLAVE)
-            if unit is None and any(map(entity.has, _SLAVE)):  # said already; the usual unit would be a guess
-                builder.remark(entity.where, f"'{entity.text('name')}' is left out: its slave is not known")
+            # already reported; using the default unit would be a guess
+            if unit is None and any(map(entity.has, _SLAVE)):
+                builder.remark(entity.where, f"'{entity.text('name')}' is skipped: its slave is unknown")
                 continue
             if unit is None:
-                said = "entities without a slave are read from unit 0; if the device does not respond, try 1"
-                builder.guess_for_all(entity.where, "slave", said)
+                message = (
+                    "entities without a slave are read from unit 0; if the device does not respond, try 1"
+                )
+                builder.guess_for_all(entity.where, "slave", message)
             device = builder.device(
                 name if unit in {None, 0, 1} else f"{name}-{unit}", link=link, unit=unit or 0
             )
@@ -147,7 +153,7 @@ def _link(hub: Fields) -> dict[str, Any]:
 
 
 class _Entity:
-    """One entity on its way to tags."""
+    """Converts one entity to tags."""
 
     def __init__(self, fields: Fields, device: DraftDevice, builder: DraftBuilder) -> None:
         self.fields = fields
@@ -156,42 +162,43 @@ class _Entity:
         self.name = fields.text("name", default="entity")
         every_s = fields.number("scan_interval")
         if every_s == 0:
-            said = f"'{self.name}': scan_interval 0, only when asked, is not carried over"
-            builder.remark(fields.place("scan_interval"), said)
+            message = f"'{self.name}': scan_interval 0 (on demand only) is not imported"
+            builder.remark(fields.place("scan_interval"), message)
         self.scan = builder.scan(int((every_s or 15) * 10**9)) if every_s != 0 else None
 
     def convert(self, read_entity: Callable[[_Entity], None]) -> None:
-        """Carry it over; what it says and nobody read gets a remark."""
-        known = len(self.device.tags)
+        """Import the entity, and add a remark for each key that was not used."""
+        tags_before = len(self.device.tags)
         read_entity(self)
         self.fields.ignore("address", *_SHOWN)
-        if len(self.device.tags) > known:
+        if len(self.device.tags) > tags_before:
             self.fields.close()
 
     def table(self, key: str, otherwise: str) -> Table | None:
-        """The table that a key names."""
+        """Return the table that `key` names, or None with a remark if it is unknown."""
         name = self.fields.text(key, default=otherwise)
         table = _INPUTS.get(name)
         if table is None:
-            self.builder.remark(
-                self.fields.place(key), f"'{self.name}' is left out: no table is called '{name}'"
-            )
+            self.builder.remark(self.fields.place(key), f"'{self.name}' is skipped: unknown table '{name}'")
         return table
 
     def add(self, suffix: str, table: Table | None, address: int | None, keys: dict[str, Any]) -> None:
-        """One tag of it."""
+        """Add one tag for the entity."""
         if table is None:
             return
         try:
-            where = at(table, -1 if address is None else address)
+            address_text = at(table, -1 if address is None else address)
         except ValueError as error:
-            self.builder.remark(self.fields.where, f"'{self.name}' is left out: {error}")
+            self.builder.remark(self.fields.where, f"'{self.name}' is skipped: {error}")
             return
-        given = {"at": where, **keys, "scan": self.scan}
-        self.builder.tag(self.device, self.name + suffix, given, self.fields.where)
+        settings = {"at": address_text, **keys, "scan": self.scan}
+        self.builder.tag(self.device, self.name + suffix, settings, self.fields.where)
 
     def members(self) -> list[Member]:
-        """Return the values in its registers, with type, order and scale. Empty if it is left out."""
+        """Return the values in the entity's registers, with type, order and scale.
+
+        The list is empty if the entity is skipped.
+        """
         fields = self.fields
         kind, structure, swap = (
             fields.text("data_type", default="int16"),
@@ -203,21 +210,21 @@ class _Entity:
             order = "ABCD"
             self.builder.mark_guessed(fields.where, "byte order")
             self.builder.remark(
-                fields.place("swap"), f"'{self.name}': swap '{swap}' is not known; none is taken"
+                fields.place("swap"), f"'{self.name}': unknown swap '{swap}'; assuming no swap"
             )
         if structure and not fields.has("data_type"):
             kind = "custom"
-            said = f"'{self.name}' has a structure without data_type: custom is taken"
-            self.builder.guess(fields.where, "type", said)
+            message = f"'{self.name}' has a structure without data_type: assuming custom"
+            self.builder.guess(fields.where, "type", message)
         try:
             members = parse_structure(structure, order) if kind == "custom" else [self._single(kind, order)]
         except ValueError as error:
-            what = f"structure '{structure}'" if kind == "custom" else f"data_type '{kind}'"
-            self.builder.remark(fields.place("data_type"), f"'{self.name}' is left out: {what} {error}")
+            setting = f"structure '{structure}'" if kind == "custom" else f"data_type '{kind}'"
+            self.builder.remark(fields.place("data_type"), f"'{self.name}' is skipped: {setting} {error}")
             return []
         if kind == "custom" and is_native(structure):
-            said = f"'{self.name}': structure '{structure}' has no > or <: little-endian is taken"
-            self.builder.guess(fields.where, "byte order", said)
+            message = f"'{self.name}': structure '{structure}' has no > or <: assuming little-endian"
+            self.builder.guess(fields.where, "byte order", message)
         for _, keys in members:
             if keys["type"] != "string":
                 keys["scale"] = scale_of(fields.number("scale") or 1, fields.number("offset") or 0)
@@ -227,29 +234,31 @@ class _Entity:
 
     def _single(self, kind: str, order: str) -> Member:
         count = self.fields.whole("count")
-        ours = _BY_COUNT.get(kind, {}).get(count or 0) or _TYPES.get(kind)
-        if ours is None:
-            raise ValueError("has no equal here")
-        if kind != ours and count not in _BY_COUNT.get(kind, {}):
-            said = f"'{self.name}': data_type '{kind}' does not say how wide it is: {ours} is taken"
-            self.builder.guess(self.fields.where, "type", said)
-        if ours == "string":
+        type_name = _BY_COUNT.get(kind, {}).get(count or 0) or _TYPES.get(kind)
+        if type_name is None:
+            raise ValueError("is not supported")
+        if kind != type_name and count not in _BY_COUNT.get(kind, {}):
+            message = f"'{self.name}': data_type '{kind}' does not specify a width: assuming {type_name}"
+            self.builder.guess(self.fields.where, "type", message)
+        if type_name == "string":
             swapped = {"byte": "little"} if order in {"BADC", "DCBA"} else None
-            return Member(0, {"type": ours, "length": 2 * (count or 1), "order": swapped})
-        return Member(0, {"type": ours, "order": order if order != "ABCD" else None})
+            return Member(0, {"type": type_name, "length": 2 * (count or 1), "order": swapped})
+        return Member(0, {"type": type_name, "order": order if order != "ABCD" else None})
 
 
-def _invalid(nan: float | None, ours: str) -> list[float] | None:
-    if nan is None or (ours.startswith("float") and nan >= _NAN_BITS):  # NaN is none anyway
+def _invalid(nan: float | None, type_name: str) -> list[float] | None:
+    if nan is None or (type_name.startswith("float") and nan >= _NAN_BITS):  # NaN is always invalid
         return None
     return [nan]
 
 
 def _told(fields: Fields) -> dict[str, str] | None:
-    """What Home Assistant is to be told again, where the unit alone would tell it something else."""
-    said, unit = fields.text("state_class"), fields.text("unit_of_measurement")
+    """Return the `state_class` to pass on to Home Assistant, if it differs from the one that the unit
+    implies.
+    """
+    state_class, unit = fields.text("state_class"), fields.text("unit_of_measurement")
     usual = "total_increasing" if unit.endswith("Wh") else "measurement"
-    return {"state_class": said} if said in _STATE_CLASSES - {usual} else None
+    return {"state_class": state_class} if state_class in _STATE_CLASSES - {usual} else None
 
 
 def _sensor(entity: _Entity) -> None:
@@ -292,19 +301,22 @@ def _switch(entity: _Entity) -> None:
     read_table, read_address = table, address
     if verify is not None:
         read_table = _INPUTS.get(verify.text("input_type"), table)
-        own = verify.whole("address")
-        read_address = address if own is None else own
+        verify_address = verify.whole("address")
+        read_address = address if verify_address is None else verify_address
         delay = verify.number("delay")
         if delay:
             entity.builder.remark(
                 verify.place("delay"),
-                f"'{entity.name}': the delay before its state is read is not carried over",
+                f"'{entity.name}': the delay before reading its state is not imported",
             )
         states = verify.whole("state_on"), verify.whole("state_off")
         if (read_table, read_address) != (table, address):
             keys = _states(
                 read_table,
-                *(one if one is not None else two for one, two in zip(states, (on, off), strict=True)),
+                *(
+                    state if state is not None else command
+                    for state, command in zip(states, (on, off), strict=True)
+                ),
             )
             entity.add(" state", read_table, read_address, keys)
         verify.close()
@@ -328,7 +340,7 @@ def _climate(entity: _Entity) -> None:
     if len(members) != 1 or members[0].offset:
         if members:
             entity.builder.remark(
-                fields.where, f"'{entity.name}' is left out: its structure is not a single value"
+                fields.where, f"'{entity.name}' is skipped: its structure has more than one value"
             )
         return
     keys = members[0].keys
@@ -340,8 +352,10 @@ def _climate(entity: _Entity) -> None:
     scale, offset = fields.number("target_temp_scale"), fields.number("target_temp_offset")
     fields.ignore(*_TARGET)
     if target is not None:
-        own = {} if scale is None and offset is None else {"scale": scale_of(scale or 1, offset or 0)}
-        entity.add(" target", Table.HOLDING_REGISTERS, target, {**keys, **own, "write": write})
+        target_scale = (
+            {} if scale is None and offset is None else {"scale": scale_of(scale or 1, offset or 0)}
+        )
+        entity.add(" target", Table.HOLDING_REGISTERS, target, {**keys, **target_scale, "write": write})
     mode = fields.inner("hvac_mode_register")
     values = mode.inner("values") if mode is not None else None
     if mode is not None and values is not None:
@@ -355,7 +369,7 @@ def _climate(entity: _Entity) -> None:
 
 
 def _modes(values: Fields) -> dict[str, Any]:
-    """The numbers of a mode; several may mean the same."""
+    """Return the enum settings of a mode register. Several numbers may map to the same mode."""
     names: dict[int, str] = {}
     for key in map(str, values.node.items):
         listed = values.value(key)

@@ -1,8 +1,8 @@
-"""The files of a Home Assistant configuration: merge keys, `!secret` and `!include` followed.
+"""Read the files of a Home Assistant configuration, resolving merge keys, `!secret` and `!include`.
 
-Read for it: source/_docs/configuration (splitting_configuration, secrets, packages) of home-assistant.io.
-Only what belongs to Modbus is opened, and only within the folder with `configuration.yaml`, or beside the
-file where there is none.
+Based on source/_docs/configuration (splitting_configuration, secrets, packages) of home-assistant.io. Only
+files that concern Modbus are opened, and only within the directory of `configuration.yaml` or, if there is
+none, that of the given file.
 """
 
 from __future__ import annotations
@@ -19,45 +19,50 @@ from gateway.config.scalars import clip
 from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence
 from gateway.core.errors import ConfigError
 
-_NODES_MAX: Final = 1_000_000  # with all that aliases repeat
+_NODES_MAX: Final = 1_000_000  # counted with all aliases expanded
 _FILES_MAX: Final = 500
-_LEVELS_MAX: Final = 16  # of files that include each other
-_FOLDERS_MAX: Final = 6  # between a file and the folder with configuration.yaml
+_LEVELS_MAX: Final = 16  # maximum include depth
+_FOLDERS_MAX: Final = 6  # maximum directory levels between a file and configuration.yaml
 _MAIN: Final = "configuration.yaml"
 _SECRETS: Final = "secrets.yaml"
 _MERGE: Final = "<<"
 
 
 class HomeAssistantFiles:
-    """One configuration, from the file that was given."""
+    """The files of one configuration, starting from the file given by the user."""
 
     def __init__(self, file: str, builder: DraftBuilder) -> None:
         self._builder = builder
         folder = Path(file).parent
         above = [folder.resolve(), *folder.resolve().parents][: _FOLDERS_MAX + 1]
-        self._root = next((one for one in above if (one / _MAIN).is_file()), folder.resolve())
+        self._root = next(
+            (directory for directory in above if (directory / _MAIN).is_file()), folder.resolve()
+        )
         self._secrets: dict[Path, Node | None] = {}
         self._file_count = 0
         self._node_count = 0
-        self._level = 0  # of files in files
+        self._level = 0  # current include depth
 
     def read(self, data: bytes, file: str) -> Node | None:
-        """The tree of one file; what it includes is followed by `follow`. Raises `ConfigError`."""
+        """Parse one file without resolving its includes; see `follow`. Raises `ConfigError`."""
         if len(data) > FILE_BYTES_MAX:
             raise ConfigError(f"{file}:1:1: found {len(data)} bytes, expected at most {FILE_BYTES_MAX}")
         try:
             text = data.decode("utf-16" if data[:2] in {b"\xff\xfe", b"\xfe\xff"} else "utf-8-sig")
         except UnicodeDecodeError as error:
             line = data.count(b"\n", 0, error.start) + 1
-            found = f"found the byte 0x{data[error.start]:02x}"
-            raise ConfigError(f"{file}:{line}:1: {found}, expected text in UTF-8") from None
+            problem = f"found byte 0x{data[error.start]:02x}"
+            raise ConfigError(f"{file}:{line}:1: {problem}, expected UTF-8 text") from None
         return read_yaml(text, file)
 
     def follow(self, node: Node) -> Node:
-        """The tree with all in it that stands elsewhere; null, with a remark, for what is not there."""
+        """Return the tree with all includes and secrets resolved.
+
+        A missing file becomes null, with a remark.
+        """
         self._node_count += 1
         if self._node_count > _NODES_MAX:
-            raise ConfigError(f"{node.place}: found aliases that make more than {_NODES_MAX} values")
+            raise ConfigError(f"{node.place}: found aliases that expand to more than {_NODES_MAX} values")
         if isinstance(node, Tagged):
             if self._level >= _LEVELS_MAX:
                 raise ConfigError(f"{node.place}: found '{clip(str(node.value))}', which includes itself")
@@ -67,11 +72,11 @@ class HomeAssistantFiles:
             finally:
                 self._level -= 1
         if isinstance(node, Sequence):
-            return Sequence(node.place, [self.follow(one) for one in node.items])
+            return Sequence(node.place, [self.follow(item) for item in node.items])
         return self._merged(node) if isinstance(node, Mapping) else node
 
     def open(self, node: Node) -> Node:
-        """The node itself, or what its own tag says; what is in it is not followed."""
+        """Resolve the node's own tag, if it has one, without resolving its children."""
         if not isinstance(node, Tagged):
             return node
         value, folder = str(node.value), Path(node.place.file).parent
@@ -82,87 +87,97 @@ class HomeAssistantFiles:
         if node.tag.startswith("!include_dir_"):
             return self._folder(_joined(folder, value), node)
         self._builder.remark(
-            node.place, f"'{node.tag} {clip(value)}' cannot be followed: put the value there"
+            node.place, f"cannot resolve '{node.tag} {clip(value)}': replace it with the value"
         )
         return Scalar(f"{node.tag} {value}", node.place)
 
     def _merged(self, node: Mapping) -> Mapping:
-        made = Mapping(node.place)
+        merged = Mapping(node.place)
         for key, child in node.items.items():
             if key != _MERGE:
-                made.put(key, node.places[key], self.follow(child))
+                merged.put(key, node.places[key], self.follow(child))
         if (merge := node.items.get(_MERGE)) is not None:
             followed = self.follow(merge)
-            for one in followed.items if isinstance(followed, Sequence) else [followed]:
-                if isinstance(one, Mapping):
-                    for key in one.items.keys() - made.items.keys():
-                        made.put(key, one.places[key], one.items[key])
-        return made
+            for source in followed.items if isinstance(followed, Sequence) else [followed]:
+                if isinstance(source, Mapping):
+                    for key in source.items.keys() - merged.items.keys():
+                        merged.put(key, source.places[key], source.items[key])
+        return merged
 
     def _secret(self, node: Tagged, name: str) -> Node:
-        """A secret: of the file's own folder, else of those above, up to that of the configuration."""
+        """Look up a secret in the file's directory and then in its parents, up to the configuration's
+        directory.
+        """
         folder = Path(node.place.file).parent.resolve()
-        for one in (folder, *folder.parents):
-            if one not in self._secrets:
-                path = one / _SECRETS
-                self._secrets[one] = self._tree(path, node.place) if path.is_file() else None
-            secrets = self._secrets[one]
+        for directory in (folder, *folder.parents):
+            if directory not in self._secrets:
+                path = directory / _SECRETS
+                self._secrets[directory] = self._tree(path, node.place) if path.is_file() else None
+            secrets = self._secrets[directory]
             if isinstance(secrets, Mapping) and name in secrets.items:
-                found = secrets.items[name]
-                return Scalar(found.value, node.place) if isinstance(found, Scalar) else found
-            if one == self._root or self._root not in one.parents:
+                secret = secrets.items[name]
+                return Scalar(secret.value, node.place) if isinstance(secret, Scalar) else secret
+            if directory == self._root or self._root not in directory.parents:
                 break
         self._builder.remark_once(
             node.place,
-            f"the secret '{clip(name)}' is in no {_SECRETS} beside the file or above",
+            f"secret '{clip(name)}' not found in any {_SECRETS} in the file's directory or its parents",
         )
         return Scalar(f"!secret {name}", node.place)
 
-    def _included(self, path: Path, place: FilePosition) -> Node | None:
-        """The tree of another file; None, with a remark, where it is not there."""
+    def _included(self, path: Path, position: FilePosition) -> Node | None:
+        """Return the tree of an included file, or None with a remark if it cannot be read."""
         if not self._is_ours(path.resolve()):
-            self._builder.remark(place, f"'{path}' is not read: it is outside of {self._root}")
+            self._builder.remark(position, f"'{path}' is not read: it is outside {self._root}")
             return None
-        return self._tree(path, place)
+        return self._tree(path, position)
 
     def _is_ours(self, real: Path) -> bool:
         return self._root in real.parents or real == self._root
 
-    def _tree(self, path: Path, place: FilePosition) -> Node | None:
+    def _tree(self, path: Path, position: FilePosition) -> Node | None:
         self._file_count += 1
         if self._file_count > _FILES_MAX:
-            raise ConfigError(f"{place}: found more than {_FILES_MAX} included files")
+            raise ConfigError(f"{position}: found more than {_FILES_MAX} included files")
         try:
             return self.read(path.read_bytes(), str(path))
         except (OSError, ValueError) as error:
-            why = getattr(error, "strerror", None) or str(error)
-            self._builder.remark(place, f"'{path}' is not read: {why}. Put it there, or import it by itself")
+            reason = getattr(error, "strerror", None) or str(error)
+            self._builder.remark(
+                position, f"cannot read '{path}': {reason}. Provide the file, or import it separately"
+            )
             return None
 
     def _folder(self, folder: Path, node: Tagged) -> Node:
-        """`list` and `named` have an entry for each file, those that merge have the entries of all."""
+        """Resolve an `!include_dir_*` tag.
+
+        `list` and `named` give one entry per file; the merge variants combine the entries of all files.
+        """
         files = list(self._yaml_files(folder, node.place))
         trees = [(path, tree) for path in files if (tree := self._included(path, node.place)) is not None]
         if node.tag.endswith("_named"):
-            made = Mapping(node.place)
+            merged = Mapping(node.place)
             for path, tree in trees:
                 if node.tag == "!include_dir_named":
-                    made.put(path.stem, tree.place, tree)
+                    merged.put(path.stem, tree.place, tree)
                 elif isinstance(tree, Mapping):
                     for key, child in tree.items.items():
-                        made.put(key, tree.places[key], child)
-            return made
+                        merged.put(key, tree.places[key], child)
+            return merged
         merges = node.tag == "!include_dir_merge_list"
         listed = [
-            one
+            item
             for _, tree in trees
-            for one in (tree.items if merges and isinstance(tree, Sequence) else [tree])
+            for item in (tree.items if merges and isinstance(tree, Sequence) else [tree])
         ]
         return Sequence(node.place, listed)
 
-    def _yaml_files(self, folder: Path, place: FilePosition) -> Iterator[Path]:
+    def _yaml_files(self, folder: Path, position: FilePosition) -> Iterator[Path]:
         if not self._is_ours(folder.resolve()) or not folder.is_dir():
-            self._builder.remark(place, f"the folder '{folder}' is not read: it is not there, or outside")
+            self._builder.remark(
+                position,
+                f"directory '{folder}' is not read: it does not exist or is outside the configuration",
+            )
             return
         for path in sorted(folder.rglob("*.yaml")):
             hidden = any(part.startswith(".") for part in path.relative_to(folder).parts)

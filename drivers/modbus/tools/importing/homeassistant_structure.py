@@ -16,7 +16,7 @@ _TYPES: Final = {
 }  # fmt: skip
 _ORDERS: Final = ("ABCD", "BADC", "CDAB", "DCBA")  # bit 0: bytes are swapped, bit 1: words are swapped
 _FORMAT: Final = re.compile(r"([<>!=@]?)((?:\s*\d{0,3}[a-zA-Z?])+)\s*")
-_BYTES_MAX: Final = 250  # of one Modbus response
+_BYTES_MAX: Final = 250  # maximum data in one Modbus response
 
 
 class Member(NamedTuple):
@@ -71,9 +71,9 @@ def _fields(structure: str) -> tuple[list[tuple[str, int, int]], int]:
             size += count
             continue
         if code not in _TYPES:
-            raise ValueError(f"has '{code}', which has no equal here")
+            raise ValueError(f"has '{code}', which is not supported")
         if is_aligned and code in "lL":
-            raise ValueError(f"has '{code}', whose size depends on the computer: begin it with > or <")
+            raise ValueError(f"has '{code}', whose size is platform-dependent: start the format with > or <")
         length, repeats = (count, 1) if code == "s" else (struct.calcsize(f">{code}"), count)
         if is_aligned and code != "s":
             size += -size % length

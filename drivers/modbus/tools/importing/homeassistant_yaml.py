@@ -1,4 +1,4 @@
-"""YAML as Home Assistant reads it: YAML 1.1 with anchors, aliases and tags of its own."""
+"""Parse YAML as Home Assistant does: YAML 1.1 with anchors, aliases and custom tags."""
 
 from __future__ import annotations
 
@@ -16,28 +16,28 @@ _UNKNOWN: Final = object()
 
 
 class Tagged(Scalar):
-    """A value that stands elsewhere: the tag, such as `!include`, and as value what follows it."""
+    """A reference to a value stored elsewhere: a tag such as `!include`, with its argument as the value."""
 
     tag: str = ""
 
 
 def read_yaml(text: str, file: str) -> Node | None:
-    """The tree of one document; None for an empty one. Aliases are the very node that they name.
+    """Parse one document into a tree, or return None if it is empty. An alias shares the node of its anchor.
 
-    Raises `ConfigError` for what is no YAML.
+    Raises `ConfigError` for invalid YAML.
     """
     reader = _Reader(text, file)
     try:
         return reader.document()
     except yaml.YAMLError as error:
-        line, column, found, expected = mistake_of(error, text)
+        line, column, actual, expected = mistake_of(error, text)
         raise ConfigError(
-            f"{FilePosition(file, line + 1, column + 1)}: found {found}, expected {expected}"
+            f"{FilePosition(file, line + 1, column + 1)}: found {actual}, expected {expected}"
         ) from None
 
 
 class _Reader:
-    """Events → nodes, with a stack of our own: nesting costs no recursion."""
+    """Builds nodes from parser events. It uses an explicit stack, so nesting does not recurse."""
 
     def __init__(self, text: str, file: str) -> None:
         self._text = text
@@ -45,10 +45,10 @@ class _Reader:
         self._plain = yaml.SafeLoader("")
         self._known: dict[str, Any] = {}
         self._anchors: dict[str, Node] = {}
-        self._open: list[tuple[Mapping | Sequence, str | None]] = []  # with the anchor that each gets
+        self._open: list[tuple[Mapping | Sequence, str | None]] = []  # open collections and their anchors
         self._keys: list[
             tuple[str | int, FilePosition] | None
-        ] = []  # of each open mapping: the key that waits
+        ] = []  # for each open mapping, the key that awaits its value
         self._root: Node | None = None
 
     def document(self) -> Node | None:
@@ -59,8 +59,8 @@ class _Reader:
             elif isinstance(event, yaml.AliasEvent):
                 if event.anchor not in self._anchors:
                     raise ConfigError(
-                        f"{self._place(event)}: found the alias '*{clip(str(event.anchor))}', "
-                        "expected '&' with that name above"
+                        f"{self._place(event)}: found the alias '*{clip(str(event.anchor))}', expected an "
+                        "earlier '&' anchor with that name"
                     )
                 self._attach(self._anchors[event.anchor], None)
             elif isinstance(event, yaml.CollectionStartEvent):
@@ -72,27 +72,31 @@ class _Reader:
         return self._root
 
     def _begin(self, event: Any) -> None:
-        place = self._place(event)
+        position = self._place(event)
         if len(self._open) >= _DEPTH_MAX:
-            raise ConfigError(f"{place}: found more than {_DEPTH_MAX} levels, expected a flatter file")
-        node = Mapping(place) if isinstance(event, yaml.MappingStartEvent) else Sequence(place)
+            raise ConfigError(
+                f"{position}: found more than {_DEPTH_MAX} nesting levels, expected a flatter file"
+            )
+        node = Mapping(position) if isinstance(event, yaml.MappingStartEvent) else Sequence(position)
         self._open.append((node, event.anchor))
         self._keys.append(None)
 
     def _scalar(self, event: Any) -> Scalar:
-        place = self._place(event)
+        position = self._place(event)
         if event.tag is not None and event.tag.startswith("!") and event.tag != "!":
-            return Tagged(event.value, place, event.tag)
-        return Scalar(event.value if event.style else self._resolved(event.value), place)
+            return Tagged(event.value, position, event.tag)
+        return Scalar(event.value if event.style else self._resolved(event.value), position)
 
     def _resolved(self, text: str) -> Atom:
-        """Numbers, booleans and null as YAML 1.1 has them: `on` is true, 0x10 is 16."""
+        """Resolve numbers, booleans and null by the rules of YAML 1.1: `on` is true and 0x10 is 16."""
         value = self._known.get(text, _UNKNOWN)
         if value is _UNKNOWN:
-            tag = self._plain.resolve(yaml.ScalarNode, text, (True, False))  # type: ignore[no-untyped-call]  # of PyYAML
+            # of PyYAML
+            tag = self._plain.resolve(yaml.ScalarNode, text, (True, False))  # type: ignore[no-untyped-call]
             try:
                 value = self._plain.construct_object(yaml.ScalarNode(tag, text))
-            except (ValueError, yaml.YAMLError):  # 0b, 99999-99-99: text for everybody else
+            # invalid literals such as 0b or 99999-99-99 are kept as text
+            except (ValueError, yaml.YAMLError):
                 value = text
             self._known[text] = value = value if isinstance(value, str | int | float | None) else text
         return value  # type: ignore[no-any-return]  # _UNKNOWN is gone
@@ -109,7 +113,7 @@ class _Reader:
         elif (waiting := self._keys[-1]) is not None:
             self._keys[-1] = None
             above.put(*waiting, node)
-        else:  # the last one of equal keys counts, as there
+        else:  # the last of duplicate keys wins, as in Home Assistant
             value = node.value if isinstance(node, Scalar) else ""
             self._keys[-1] = (value if isinstance(value, str | int) else str(value), node.place)
 

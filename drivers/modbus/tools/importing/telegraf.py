@@ -1,8 +1,8 @@
-"""Telegraf: `[[inputs.modbus]]` with configuration_type register, request or metric.
+"""Import Telegraf's `[[inputs.modbus]]` with configuration_type register, request or metric.
 
-Read for it: README.md, sample_register.conf, sample_request.conf and sample_metric.conf of
-influxdata/telegraf, plugins/inputs/modbus. A slave becomes a device, a field a tag, `interval` a scan class,
-tags become attributes.
+Based on README.md, sample_register.conf, sample_request.conf and sample_metric.conf in plugins/inputs/modbus
+of influxdata/telegraf. A slave becomes a device, a field a tag, and `interval` a scan class. Telegraf's tags
+become attributes.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _MODES: Final = {
 
 
 def read(data: bytes, file: str) -> Draft:
-    """The draft of one TOML file. Raises `ConfigError` for what is no TOML."""
+    """Import a TOML file as a draft. Raises `ConfigError` if it is not valid TOML."""
     builder = DraftBuilder("the Telegraf configuration", file)
     root = Fields(read_toml(data, file), builder, "the file")
     inputs = root.inner("inputs")
@@ -60,7 +60,7 @@ def read(data: bytes, file: str) -> Draft:
 
 
 class _Plugin:
-    """One `[[inputs.modbus]]`: its link and its devices."""
+    """One `[[inputs.modbus]]` section, with its link and devices."""
 
     def __init__(self, fields: Fields, builder: DraftBuilder, interval: str) -> None:
         self.fields = fields
@@ -71,38 +71,38 @@ class _Plugin:
         self.scan = builder.scan(every_ns) if every_ns else None
 
     def device(self, unit: int, holder: Fields) -> DraftDevice:
-        """The device of a slave; its attributes are the tags of the plugin or request."""
-        known = len(self.builder.draft.devices)
+        """Return the device of a slave. The Telegraf tags of the plugin or request become its attributes."""
+        devices_before = len(self.builder.draft.devices)
         device = self.builder.device(self.name, link=self.link, unit=unit)
         tags = holder.inner("tags")
         if tags is not None:
             attributes = {key: tags.text(key) for key in tags.node.items if isinstance(key, str)}
-            if len(self.builder.draft.devices) > known:
+            if len(self.builder.draft.devices) > devices_before:
                 device.keys["attributes"] = attributes
             elif device.keys.get("attributes", {}) != attributes:
-                self.builder.remark(tags.where, f"other tags for the same slave {unit} are not carried over")
+                self.builder.remark(tags.where, f"different tags for the same slave {unit} are not imported")
         return device
 
     def add(self, device: DraftDevice, field: Fields, table: Table, keys: dict[str, Any]) -> None:
-        """One field as a tag."""
+        """Add one field as a tag."""
         name = field.text("name")
         field.ignore("output", "data_type")
         if not name:
-            self.builder.remark(field.where, "a field without a name is left out")
+            self.builder.remark(field.where, "a field without a name is skipped")
             return
         if name in device.tags and (measurement := field.text("measurement")):
             name = f"{measurement}-{name}"
         address = keys.pop("address")
         if address is None:
-            self.builder.remark(field.where, f"'{name}' is left out: it has no address")
+            self.builder.remark(field.where, f"'{name}' is skipped: it has no address")
             return
         try:
-            where = at(table, address)
+            address_text = at(table, address)
         except ValueError as error:
-            self.builder.remark(field.where, f"'{name}' is left out: {error}")
+            self.builder.remark(field.where, f"'{name}' is skipped: {error}")
             return
         field.ignore("measurement")
-        self.builder.tag(device, name, {"at": where, **keys, "scan": self.scan}, field.where)
+        self.builder.tag(device, name, {"at": address_text, **keys, "scan": self.scan}, field.where)
         field.close()
 
 
@@ -111,7 +111,7 @@ def _plugin(fields: Fields, builder: DraftBuilder, interval: str) -> None:
     kind = fields.text("configuration_type", default="register")
     unit = fields.whole("slave_id")
     if kind == "register" and unit is None:
-        builder.remark(fields.where, f"'{plugin.name}' is left out: it has no slave_id")
+        builder.remark(fields.where, f"'{plugin.name}' is skipped: it has no slave_id")
         return
     if kind == "register":
         device = plugin.device(unit or 0, fields)
@@ -122,18 +122,18 @@ def _plugin(fields: Fields, builder: DraftBuilder, interval: str) -> None:
         for holder in fields.lists(kind):
             _holder(plugin, holder, unit)
     else:
-        builder.remark(fields.place("configuration_type"), f"configuration_type '{kind}' is not known")
+        builder.remark(fields.place("configuration_type"), f"unknown configuration_type '{kind}'")
     fields.ignore("debug_connection", "busy_retries", "busy_retries_wait", "exclude_register_type_tag")
     fields.close()
 
 
 def _register_field(plugin: _Plugin, device: DraftDevice, field: Fields, table: Table) -> None:
     node = field.node_of("address")
-    listed = [one.value for one in getattr(node, "items", ()) if isinstance(one, Scalar)] if node else []
-    addresses = [one for one in listed if isinstance(one, int)]
+    listed = [item.value for item in getattr(node, "items", ()) if isinstance(item, Scalar)] if node else []
+    addresses = [value for value in listed if isinstance(value, int)]
     if not addresses or addresses != list(range(addresses[0], addresses[0] + len(addresses))):
         plugin.builder.remark(
-            field.where, f"'{field.text('name')}' is left out: its registers do not follow each other"
+            field.where, f"'{field.text('name')}' is skipped: its registers are not consecutive"
         )
         return
     keys: dict[str, Any] = {"address": addresses[0]}
@@ -143,7 +143,7 @@ def _register_field(plugin: _Plugin, device: DraftDevice, field: Fields, table: 
             "FIXED",
             "UFIXED",
             "FLOAT32",
-        }:  # whole numbers of as many registers as there are addresses
+        }:  # integers with one register per listed address
             kind = f"{'' if kind == 'FIXED' else 'U'}INT{16 * len(addresses)}"
         keys |= _coding(plugin.builder, field, kind, field.text("byte_order"))
         if kind == "STRING":
@@ -154,11 +154,11 @@ def _register_field(plugin: _Plugin, device: DraftDevice, field: Fields, table: 
 
 
 def _holder(plugin: _Plugin, holder: Fields, unit: int | None) -> None:
-    """One request or metric."""
-    own = holder.whole("slave_id")
-    slave = unit if own is None else own
+    """Import one request or metric section."""
+    slave_id = holder.whole("slave_id")
+    slave = unit if slave_id is None else slave_id
     if slave is None:
-        plugin.builder.remark(holder.where, "a request without slave_id is left out")
+        plugin.builder.remark(holder.where, "a request without slave_id is skipped")
         return
     device = plugin.device(slave, holder)
     order, register = holder.text("byte_order"), holder.text("register")
@@ -169,9 +169,7 @@ def _holder(plugin: _Plugin, holder: Fields, unit: int | None) -> None:
         name = field.text("register", default=register or "holding")
         table = TABLES.get(name)
         if table is None:
-            plugin.builder.remark(
-                field.where, f"'{field.text('name')}' is left out: no table is called '{name}'"
-            )
+            plugin.builder.remark(field.where, f"'{field.text('name')}' is skipped: unknown table '{name}'")
             continue
         if measurement and "measurement" not in field.node.items:
             field.node.put("measurement", holder.place("measurement"), Scalar(measurement, holder.where))
@@ -190,14 +188,14 @@ def _holder(plugin: _Plugin, holder: Fields, unit: int | None) -> None:
 
 
 def _coding(builder: DraftBuilder, field: Fields, kind: str, order: str) -> dict[str, Any]:
-    ours = _ORDERS.get(order.upper())
-    if ours is None:
+    order_name = _ORDERS.get(order.upper())
+    if order_name is None:
         builder.guess(
             field.where,
             "byte order",
-            f"'{field.text('name')}': the byte order '{order}' is not known; ABCD is taken",
+            f"'{field.text('name')}': unknown byte order '{order}'; assuming ABCD",
         )
-        ours = "ABCD"
+        order_name = "ABCD"
     keys: dict[str, Any] = {}
     if kind == "STRING":
         keys["type"] = "string"
@@ -210,16 +208,14 @@ def _coding(builder: DraftBuilder, field: Fields, kind: str, order: str) -> dict
         keys["scale"] = factor(number) if number else None
     else:
         keys["type"] = kind or None
-    return keys | ({"order": ours} if ours != "ABCD" else {})
+    return keys | ({"order": order_name} if order_name != "ABCD" else {})
 
 
 def _link(fields: Fields, builder: DraftBuilder) -> dict[str, Any]:
     controller = fields.text("controller")
     mode = _MODES.get(fields.text("transmission_mode").lower())
     if mode is None:
-        builder.remark(
-            fields.place("transmission_mode"), "transmission_mode is not known; the usual one is taken"
-        )
+        builder.remark(fields.place("transmission_mode"), "unknown transmission_mode; using the default")
     scheme, _, rest = controller.partition("://")
     link: dict[str, Any] = {"driver": "modbus"}
     if scheme in {"tcp", "udp"}:
@@ -233,7 +229,7 @@ def _link(fields: Fields, builder: DraftBuilder) -> dict[str, Any]:
         link["serial"] = serial_of(*(fields.value(key) for key in keys))
         rs485 = fields.node_of("rs485")
         if rs485 is not None:
-            builder.remark(rs485.place, "rs485 is not carried over: see rs485 in docs/configuration.md")
+            builder.remark(rs485.place, "rs485 is not imported: see rs485 in docs/configuration.md")
     fields.ignore("baud_rate", "data_bits", "parity", "stop_bits")
     if timeout := _duration(fields, "timeout", builder):
         link["timeout"] = timeout
@@ -250,20 +246,23 @@ def _link(fields: Fields, builder: DraftBuilder) -> dict[str, Any]:
 
 
 def _duration(fields: Fields, key: str, builder: DraftBuilder) -> str | None:
-    """A duration as we write it; None for none, and for one that cannot be read, with a remark."""
+    """Convert a duration to the gateway's notation.
+
+    Return None if it is unset or, with a remark, if it is invalid.
+    """
     text = fields.text(key)
     if not text or text.strip("0.smhu") == "":
         return None
     if found_ns := _duration_ns(text):
         return duration_text(found_ns)
     builder.remark(
-        fields.place(key), f"{key} is '{text}', expected a duration such as 500ms: it is not carried over"
+        fields.place(key), f"{key} is '{text}', expected a duration such as 500ms: it is not imported"
     )
     return None
 
 
 def _duration_ns(text: str) -> int:
-    """Go's notation, 1m30s or 1.5s, and plain seconds; 0 for nothing and anything else."""
+    """Parse a Go duration such as 1m30s or 1.5s, or plain seconds. Return 0 for empty or invalid text."""
     parts = _DURATION.findall(text)
     if "".join(number + unit for number, unit in parts) != text:
         return 0

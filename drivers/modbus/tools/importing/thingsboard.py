@@ -1,8 +1,9 @@
-"""ThingsBoard IoT Gateway: the Modbus connector's JSON, `master: slaves` of now, `server: devices` of old.
+"""Import the JSON of the ThingsBoard IoT Gateway's Modbus connector: current `master: slaves` or legacy
+`server: devices`.
 
-Read for it: thingsboard_gateway/config/modbus.json of thingsboard/thingsboard-gateway, and the documentation
-of the connector (thingsboard.io/docs/iot-gateway/config/modbus) in both versions. What is written (attribute
-updates, RPC) makes the tag at that address writable.
+Based on thingsboard_gateway/config/modbus.json in thingsboard/thingsboard-gateway and on both versions of the
+connector's documentation (thingsboard.io/docs/iot-gateway/config/modbus). A write (an attribute update or
+RPC) makes the tag at its address writable.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ _BY_COUNT: Final = {
     **{name: {1: "int16", 2: "int32", 4: "int64"} for name in ("int", "integer", "long")},
     **{name: {1: "float16", 2: "float32", 4: "float64"} for name in ("float", "double")},
 }
-"""Types of older versions, whose width is the number of registers."""
+"""Legacy types, whose width is given by the number of registers."""
 _ORDERS: Final = {
     ("BIG", "BIG"): "ABCD", ("BIG", "LITTLE"): "CDAB", ("LITTLE", "BIG"): "BADC",
     ("LITTLE", "LITTLE"): "DCBA",
@@ -56,7 +57,7 @@ class _Order(NamedTuple):
 
 
 def read(data: bytes, file: str) -> Draft:
-    """The draft of one JSON file. Raises `ConfigError` for what is no JSON."""
+    """Import a JSON file as a draft. Raises `ConfigError` if it is not valid JSON."""
     builder = DraftBuilder("the ThingsBoard connector", file)
     node = read_json(data, file)
     if not isinstance(node, Mapping):
@@ -70,26 +71,28 @@ def read(data: bytes, file: str) -> Draft:
     if server is not None:  # before version 3
         for slave in server.lists("devices"):
             _slave(slave, server, builder)
-        _link(server, builder)  # asks for what is its own
+        _link(server, builder)  # marks the connection keys as used
         server.ignore("byteOrder", "wordOrder", "pollPeriod", *_OURS)
         server.close()
-    if (own := root.node_of("slave")) is not None:
-        builder.remark(own.place, "slave: serving registers to others is not carried over: see expose")
+    if (slave_node := root.node_of("slave")) is not None:
+        builder.remark(
+            slave_node.place, "slave: serving registers to other clients is not imported: see expose"
+        )
     root.ignore("name", "logLevel", "enableRemoteLogging", "id", "configVersion", "reportStrategy")
     root.close()
     return builder.close()
 
 
 def _slave(fields: Fields, wire: Fields, builder: DraftBuilder) -> None:
-    """One device. `wire` has the connection: the device's own, or that of all."""
+    """Import one device. `wire` holds the connection settings, either the device's own or the shared ones."""
     unit = fields.whole("unitId")
     name = fields.text("deviceName", default=f"unit-{unit}")
     if unit is None:
-        builder.remark(fields.where, f"'{name}' is left out: it has no unitId")
+        builder.remark(fields.where, f"'{name}' is skipped: it has no unitId")
         return
     device = builder.device(name, link=_link(wire, builder), unit=unit)
     periods = [fields.whole(key) for key in ("pollPeriod", "timeseriesPollPeriod", "attributesPollPeriod")]
-    every_ms = next((one for one in periods if one), None) or wire.whole("pollPeriod")
+    every_ms = next((period_ms for period_ms in periods if period_ms), None) or wire.whole("pollPeriod")
     scan = builder.scan(every_ms * 10**6) if every_ms else None
     order = _order(fields, wire, builder)
     for section in ("timeseries", "attributes"):
@@ -103,18 +106,18 @@ def _slave(fields: Fields, wire: Fields, builder: DraftBuilder) -> None:
 
 
 def _written(fields: Fields, section: str) -> list[Fields]:
-    """A list of writes, or, of old, a mapping of names to them."""
+    """Return the writes of a section, which is a list or, in legacy files, a mapping by name."""
     if not isinstance(fields.node.items.get(section), Mapping):
         return fields.lists(section)
     named = fields.inner(section)
-    found: list[Fields] = []
+    writes: list[Fields] = []
     for key in named.node.items if named is not None else ():
-        one = named.inner(str(key)) if named is not None else None
-        if one is not None:
-            if not one.has("tag"):
-                one.node.put("tag", one.where, Scalar(str(key), one.where))
-            found.append(one)
-    return found
+        write = named.inner(str(key)) if named is not None else None
+        if write is not None:
+            if not write.has("tag"):
+                write.node.put("tag", write.where, Scalar(str(key), write.where))
+            writes.append(write)
+    return writes
 
 
 def _order(fields: Fields, wire: Fields, builder: DraftBuilder) -> _Order:
@@ -122,20 +125,20 @@ def _order(fields: Fields, wire: Fields, builder: DraftBuilder) -> _Order:
     byte = (fields.text("byteOrder") or wire.text("byteOrder")).upper()
     word = (fields.text("wordOrder") or wire.text("wordOrder")).upper()
     default_word = "LITTLE" if wire is fields else "BIG"  # versions with `server: devices` used BIG
-    for key, given, default in (("byteOrder", byte, "LITTLE"), ("wordOrder", word, default_word)):
-        if not given:
-            said = f"no {key}: {default} is taken, but ThingsBoard's default depends on its version"
-            builder.remark_once(wire.where, f"{said}; compare values")
+    for key, configured, default in (("byteOrder", byte, "LITTLE"), ("wordOrder", word, default_word)):
+        if not configured:
+            message = f"no {key}: assuming {default}, but ThingsBoard's default depends on its version"
+            builder.remark_once(wire.where, f"{message}; verify the values")
     order = _ORDERS.get((byte or "LITTLE", word or default_word))
     if order is None:
         builder.remark(
-            fields.place("byteOrder"), f"byteOrder {byte} and wordOrder {word} are not known; ABCD is taken"
+            fields.place("byteOrder"), f"unknown byteOrder {byte} and wordOrder {word}; assuming ABCD"
         )
     return _Order(order or "ABCD", is_byte_guessed=not byte or order is None, is_word_guessed=not word)
 
 
 def _coding(tag: Fields, builder: DraftBuilder, order: _Order) -> dict[str, Any] | None:
-    """Where it is and how it is coded; None where that cannot be said, with a remark."""
+    """Return a tag's address and encoding settings, or None with a remark if they cannot be determined."""
     name, function = tag.text("tag"), tag.whole("functionCode")
     table = _TABLES.get(function or 0)
     address = tag.whole("address")
@@ -144,37 +147,40 @@ def _coding(tag: Fields, builder: DraftBuilder, order: _Order) -> dict[str, Any]
     kind = tag.text("type").lower()
     tag.ignore("bitTargetType", "value", "reportStrategy")
     if table is None or address is None:
-        found = f"function code {function}" if table is None else "no address"
+        actual = f"function code {function}" if table is None else "no address"
         builder.remark(
-            tag.where, f"'{name}' is left out: found {found}, expected 1 to 6, 15 or 16 and an address"
+            tag.where, f"'{name}' is skipped: found {actual}, expected 1 to 6, 15 or 16 and an address"
         )
         return None
     try:
         keys: dict[str, Any] = {"at": at(table, address)}
     except ValueError as error:
-        builder.remark(tag.where, f"'{name}' is left out: {error}")
+        builder.remark(tag.where, f"'{name}' is skipped: {error}")
         return None
     if table.has_bits:
         return keys | ({"type": "bits", "length": count} if count > 1 else {})
-    ours = _BY_COUNT.get(kind, {}).get(given_count or 0) or _TYPES.get(kind)
-    if ours is None:
-        builder.remark(tag.place("type"), f"'{name}' is left out: the type '{kind}' has no equal here")
+    type_name = _BY_COUNT.get(kind, {}).get(given_count or 0) or _TYPES.get(kind)
+    if type_name is None:
+        builder.remark(tag.place("type"), f"'{name}' is skipped: type '{kind}' is not supported")
         return None
     if kind in _BY_COUNT and given_count not in _BY_COUNT[kind]:
         builder.guess(
-            tag.where, "type", f"'{name}': the type '{kind}' does not say how wide it is: {ours} is taken"
+            tag.where, "type", f"'{name}': type '{kind}' does not specify a width: assuming {type_name}"
         )
     bit = tag.whole("bit")
-    if ours == "bits" and bit is not None:
-        said = f"'{name}': ThingsBoard numbers bits differently; bit {bit} is counted from the lowest here"
-        builder.guess(tag.where, "address", said)
+    if type_name == "bits" and bit is not None:
+        message = (
+            f"'{name}': ThingsBoard numbers bits differently; bit {bit} is counted from the least "
+            "significant bit here"
+        )
+        builder.guess(tag.where, "address", message)
         return keys | {"type": "bool", "bit": bit}
-    keys["type"] = ours
-    if ours in {"string", "bits"}:
-        return keys | {"length": count * (2 if ours == "string" else 16)}
-    if ours in {"int8", "uint8"}:  # ThingsBoard decodes the first byte on the wire, whatever the order
+    keys["type"] = type_name
+    if type_name in {"string", "bits"}:
+        return keys | {"length": count * (2 if type_name == "string" else 16)}
+    if type_name in {"int8", "uint8"}:  # ThingsBoard decodes the first byte on the wire, whatever the order
         return keys | {"byte": "high", "scale": _scale(tag)}
-    if order.is_byte_guessed or (order.is_word_guessed and ours.endswith(("32", "64"))):
+    if order.is_byte_guessed or (order.is_word_guessed and type_name.endswith(("32", "64"))):
         builder.mark_guessed(tag.where, "byte order")
     keys["order"] = order.name if order.name != "ABCD" else None
     return keys | {"scale": _scale(tag)}
@@ -182,7 +188,8 @@ def _coding(tag: Fields, builder: DraftBuilder, order: _Order) -> dict[str, Any]
 
 def _scale(tag: Fields) -> Any:
     multiplier, divider = tag.number("multiplier"), tag.number("divider")
-    value = 1 / divider if divider else multiplier or 1  # ThingsBoard ignores a multiplier beside a divider
+    # ThingsBoard ignores the multiplier if there is a divider
+    value = 1 / divider if divider else multiplier or 1
     return factor(value) if value else None
 
 
@@ -200,15 +207,17 @@ def _written_tag(
 ) -> None:
     if tag.whole("functionCode") in _READ:
         builder.remark(
-            tag.where, f"'{tag.text('tag')}' reads when asked: its values come without asking here"
+            tag.where,
+            f"'{tag.text('tag')}' is an on-demand read and is not imported: the gateway polls values "
+            "continuously",
         )
         return
     keys = _coding(tag, builder, order)
     if keys is None:
         return
-    known = next((one for one in device.tags.values() if _is_same(one, keys)), None)
-    if known is not None:
-        known.keys["write"] = {}
+    existing = next((candidate for candidate in device.tags.values() if _is_same(candidate, keys)), None)
+    if existing is not None:
+        existing.keys["write"] = {}
     else:
         builder.tag(device, tag.text("tag"), {**keys, "scan": scan, "write": {}}, tag.where)
     tag.close()
@@ -237,5 +246,5 @@ def _link(fields: Fields, builder: DraftBuilder) -> str:
         link["gap"] = duration_text(int(min(pause_ms, 10_000)) * 10**6)
     for key in ("security", "tls"):
         if (node := fields.node_of(key)) is not None:
-            builder.remark_once(node.place, f"{key} is not carried over: see transport: tls")
+            builder.remark_once(node.place, f"{key} is not imported: see transport: tls")
     return builder.link(fields.text("name", "deviceName", default=host or port), link)

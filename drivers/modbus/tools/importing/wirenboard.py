@@ -1,7 +1,8 @@
-"""wb-mqtt-serial: its configuration (ports, devices, channels) and its device templates, JSON with comments.
+"""Import wb-mqtt-serial's configuration (ports, devices, channels) and device templates, which are JSON with
+comments.
 
-Read for it: README.md and templates/*.json of wirenboard/wb-mqtt-serial. A template becomes a device map, a
-port a link, a channel a tag.
+Based on README.md and templates/*.json in wirenboard/wb-mqtt-serial. A template becomes a device map, a port
+a link, and a channel a tag.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ _DEVICE_KEYS: Final = (
 
 
 def read(data: bytes, file: str) -> Draft:
-    """The draft of one file. Raises `ConfigError` for what is no JSON, such as a Jinja template."""
+    """Import a file as a draft. Raises `ConfigError` if it is not valid JSON, such as a Jinja template."""
     builder = DraftBuilder("the wb-mqtt-serial file", file)
     node = read_json(data, file)
     if not isinstance(node, Mapping):
@@ -65,8 +66,8 @@ def _template(root: Fields, builder: DraftBuilder) -> None:
     if inner is None:
         return
     title = root.text("title") or root.text("device_type")
-    words = inner.inner("translations")
-    english = words.inner("en") if words is not None else None
+    translations = inner.inner("translations")
+    english = translations.inner("en") if translations is not None else None
     if english is not None:
         title = english.text(title, default=title)
     template = builder.template(inner.text("id") or root.text("device_type"), comment=title)
@@ -76,7 +77,7 @@ def _template(root: Fields, builder: DraftBuilder) -> None:
 
 def _port(port: Fields, builder: DraftBuilder) -> None:
     if not port.flag("enabled", default=True):
-        builder.remark(port.where, "a port that is not enabled is left out")
+        builder.remark(port.where, "a disabled port is skipped")
         return
     kind = port.text("port_type", default="serial")
     host = f"{port.text('address')}:{port.text('port')}"
@@ -91,7 +92,7 @@ def _port(port: Fields, builder: DraftBuilder) -> None:
     timeout_ms = port.whole("response_timeout_ms")
     if timeout_ms and timeout_ms > 0:
         link["timeout"] = duration_text(timeout_ms * 10**6)
-    if (guard_us := port.whole("guard_interval_us")) and guard_us > 0:  # before each request
+    if (guard_us := port.whole("guard_interval_us")) and guard_us > 0:  # delay before each request
         link["gap"] = duration_text(min(guard_us, 10_000_000) * 1000)
     name = builder.link(port.text("path").rpartition("/")[2] or host, link)
     for fields in port.lists("devices"):
@@ -101,47 +102,50 @@ def _port(port: Fields, builder: DraftBuilder) -> None:
 
 
 def _port_device(fields: Fields, link: str, builder: DraftBuilder) -> None:
-    wanted = fields.text("id") or fields.text("name") or fields.text("device_type")
+    device_name = fields.text("id") or fields.text("name") or fields.text("device_type")
     unit = number_of(fields.value("slave_id"))
     protocol = fields.text("protocol", default="modbus")
     if not fields.flag("enabled", default=True) or not protocol.startswith("modbus"):
-        why = "is not enabled" if protocol.startswith("modbus") else f"speaks {protocol}"
-        builder.remark(fields.where, f"the device '{wanted}' {why} and is left out")
+        reason = "is disabled" if protocol.startswith("modbus") else f"uses the {protocol} protocol"
+        builder.remark(fields.where, f"device '{device_name}' {reason} and is skipped")
         return
     if unit is None or not 0 <= unit <= 255:
-        builder.remark(fields.where, f"the device '{wanted}' is left out: it has no slave_id from 0 to 255")
+        builder.remark(fields.where, f"device '{device_name}' is skipped: it has no slave_id from 0 to 255")
         return
     if not fields.has("channels"):
         kind = fields.text("device_type")
         builder.remark(
             fields.where,
-            f"'{wanted}' is left out: its channels are in the template '{kind}': import that too",
+            f"'{device_name}' is skipped: its channels are defined in the template '{kind}': import that too",
         )
         return
     if fields.has("device_type"):
         kind = fields.text("device_type")
-        builder.remark(fields.where, f"'{wanted}': what the template '{kind}' says of it is not in this file")
-    _device(fields, builder.device(wanted or f"unit-{int(unit)}", link=link, unit=int(unit)), builder)
+        builder.remark(
+            fields.where, f"'{device_name}': the settings from the template '{kind}' are not in this file"
+        )
+    _device(fields, builder.device(device_name or f"unit-{int(unit)}", link=link, unit=int(unit)), builder)
 
 
 def _device(fields: Fields, device: DraftDevice, builder: DraftBuilder) -> None:
-    """Keys and channels of a device or template."""
-    for theirs, ours, most in (
+    """Import the settings and channels of a device or template."""
+    for source_key, target_key, most in (
         ("max_reg_hole", "max_hole", 124),
         ("max_read_registers", "max_registers", 125),
     ):
-        number = fields.whole(theirs)
-        if number is not None and (number or ours == "max_hole"):
-            device.keys[ours] = min(max(number, 0), most)
+        number = fields.whole(source_key)
+        if number is not None and (number or target_key == "max_hole"):
+            device.keys[target_key] = min(max(number, 0), most)
     for channel in fields.lists("channels"):
         _channel(channel, device, builder)
-    for key, what in (("setup", "values written at the start"), ("parameters", "settings")):
+    for key, description in (("setup", "values written at start-up"), ("parameters", "settings")):
         node = fields.node_of(key)
         if node is not None:
             builder.remark(
-                node.place, f"{key}: {what} are not carried over: a configuration here only reads and obeys"
+                node.place,
+                f"{key}: {description} are not imported: the gateway only reads values and executes commands",
             )
-    if "link" not in device.keys:  # a map has no timeouts
+    if "link" not in device.keys:  # a device map has no timeouts
         fields.ignore("response_timeout_ms", "guard_interval_us", "min_request_interval_ms")
     fields.ignore(*_DEVICE_KEYS)
     fields.close()
@@ -150,13 +154,13 @@ def _device(fields: Fields, device: DraftDevice, builder: DraftBuilder) -> None:
 def _channel(channel: Fields, device: DraftDevice, builder: DraftBuilder) -> None:
     name = channel.text("name") or channel.text("id")
     if not channel.flag("enabled", default=True):
-        builder.remark(channel.where, f"'{name}' is left out: it is not enabled")
+        builder.remark(channel.where, f"'{name}' is skipped: it is disabled")
         return
     register = channel.text("reg_type", default="holding")
     table = TABLES.get(register.partition("_")[0] if register in _SINGLE else register)
     if table is None or channel.has("consists_of") or not channel.has("address"):
-        what = f"reg_type '{register}'" if table is None else "no address of its own"
-        builder.remark(channel.where, f"'{name}' is left out: {what}")
+        reason = f"reg_type '{register}'" if table is None else "it has no single address"
+        builder.remark(channel.where, f"'{name}' is skipped: {reason}")
         return
     keys = _coding(channel, name, table, builder)
     if keys is None:
@@ -167,7 +171,7 @@ def _channel(channel: Fields, device: DraftDevice, builder: DraftBuilder) -> Non
         if keys.get("bit") is not None or "bits" in keys or keys.get("type") in {"uint8", "int8"}:
             device.keys["bit_write"] = "rmw"
     every_ms = channel.whole("read_period_ms")
-    if every_ms and "link" in device.keys:  # a map names no scan classes
+    if every_ms and "link" in device.keys:  # a device map has no scan classes
         keys["scan"] = builder.scan(every_ms * 10**6)
     channel.ignore("min", "max", "type", "readonly", *_SHOWN)
     if builder.tag(device, name, keys, channel.where) is not None:
@@ -181,7 +185,7 @@ def _coding(channel: Fields, name: str, table: Table, builder: DraftBuilder) -> 
     try:
         keys: dict[str, Any] = {"at": at(table, int(number) if number is not None else -1)}
     except ValueError as error:
-        builder.remark(channel.place("address"), f"'{name}' is left out: {error}")
+        builder.remark(channel.place("address"), f"'{name}' is skipped: {error}")
         return None
     is_switch = channel.text("type") in {"switch", "wo-switch", "pushbutton"}
     on, off = channel.number("on_value"), channel.number("off_value")
@@ -192,24 +196,22 @@ def _coding(channel: Fields, name: str, table: Table, builder: DraftBuilder) -> 
     if part is not None and int(part[3]) == 1:
         channel.ignore("format")
         return keys | {"type": "bool", "bit": int(part[2])}
-    ours = _TYPES.get(kind)
-    if ours is None:
-        builder.remark(
-            channel.place("format"), f"'{name}' is left out: the format '{kind}' has no equal here"
-        )
+    type_name = _TYPES.get(kind)
+    if type_name is None:
+        builder.remark(channel.place("format"), f"'{name}' is skipped: format '{kind}' is not supported")
         return None
-    keys["type"] = ours
+    keys["type"] = type_name
     if part is not None:
         keys["bits"] = f"{part[2]}-{int(part[2]) + int(part[3]) - 1}"
-    if ours == "string":
+    if type_name == "string":
         if not channel.has("string_data_size"):
-            builder.guess(channel.where, "type", f"'{name}' has no string_data_size: one character is taken")
+            builder.guess(channel.where, "type", f"'{name}' has no string_data_size: assuming one character")
         return keys | {"length": channel.whole("string_data_size") or 1, "encoding": "utf-16"}
-    if ours not in {"uint8", "int8"} and (order := _order(channel)) != "ABCD":
+    if type_name not in {"uint8", "int8"} and (order := _order(channel)) != "ABCD":
         keys["order"] = order
     keys["scale"] = scale_of(channel.number("scale") or 1, channel.number("offset") or 0)
     invalid = [channel.number(key) for key in ("error_value", "unsupported_value")]
-    keys["invalid"] = [one for one in invalid if one is not None] or None
+    keys["invalid"] = [sentinel for sentinel in invalid if sentinel is not None] or None
     keys["unit"] = channel.text("units") or _UNITS.get(channel.text("type"))
     if is_switch:
         keys["enum"] = {int(off or 0): "off", int(on if on is not None else 1): "on"}

@@ -1,8 +1,8 @@
-"""What a simulated device does wrong: rules as people write them, and which of them strike now.
+"""Fault injection for simulated devices: parse the rules and decide which of them apply to a request.
 
-`unit=3,kind=drop,probability=0.1`: a rule strikes requests of its unit and function with its probability, as
-often as `count` says, for as long as `for` says. Rules are independent of each other: several may strike one
-exchange. The same seed and the same requests strike the same way.
+A rule such as `unit=3,kind=drop,probability=0.1` applies to requests of its unit and function with the given
+probability, at most `count` times and for the duration `for`. Rules are independent, so several may affect
+one exchange. The same seed and requests always produce the same faults.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _PIECES_MAX: Final = 64
 
 
 class Kind(enum.Enum):
-    """What goes wrong."""
+    """The kind of injected fault."""
 
     SILENCE = "silence"
     EXCEPTION = "exception"
@@ -41,21 +41,21 @@ class Kind(enum.Enum):
 
 
 MEANINGS: Final = {
-    Kind.SILENCE: "the unit hears nothing: no answer, and no write is carried out",
-    Kind.EXCEPTION: "it refuses with `code` (4), and carries nothing out",
-    Kind.DROP: "the request is carried out, its answer gets lost",
-    Kind.DELAY: "the answer comes `time` (500ms) later",
-    Kind.GARBAGE: "`bytes` (16) bytes at random instead of the answer",
-    Kind.CUT: "the answer ends in the middle",
-    Kind.SPLIT: "the answer comes in `pieces` (3), `time` (20ms) apart",
-    Kind.GLUE: "the answer and a copy of it in one piece",
-    Kind.CRC: "the answer has a wrong check (not with tcp, tls and udp)",
-    Kind.WRONG_UNIT: "the answer names another unit",
-    Kind.WRONG_TRANSACTION: "the answer has another transaction number (only with tcp, tls and udp)",
-    Kind.CLOSE: "the connection is closed instead of the answer (not on a serial port)",
+    Kind.SILENCE: "the unit ignores the request: no response, and no write is executed",
+    Kind.EXCEPTION: "the unit returns exception `code` (4) and executes nothing",
+    Kind.DROP: "the request is executed, but its response is lost",
+    Kind.DELAY: "the response is delayed by `time` (500ms)",
+    Kind.GARBAGE: "`bytes` (16) random bytes are sent instead of the response",
+    Kind.CUT: "the response is truncated",
+    Kind.SPLIT: "the response is sent in `pieces` (3), `time` (20ms) apart",
+    Kind.GLUE: "the response is sent twice in one write",
+    Kind.CRC: "the response has a wrong checksum (not with tcp, tls and udp)",
+    Kind.WRONG_UNIT: "the response has a wrong unit identifier",
+    Kind.WRONG_TRANSACTION: "the response has a wrong transaction identifier (only with tcp, tls and udp)",
+    Kind.CLOSE: "the connection is closed instead of responding (not on a serial port)",
 }
 OF_REQUEST: Final = frozenset({Kind.SILENCE, Kind.EXCEPTION})
-"""Those that keep the request from being carried out. The others happen to its answer."""
+"""The kinds that prevent the request from being executed. All others affect only the response."""
 
 _DEFAULTS: Final[dict[Kind, dict[str, int]]] = {
     Kind.EXCEPTION: {"code": 4},
@@ -66,15 +66,15 @@ _DEFAULTS: Final[dict[Kind, dict[str, int]]] = {
 
 
 class Fault(msgspec.Struct, frozen=True, kw_only=True):
-    """One rule."""
+    """The settings of one fault rule."""
 
     kind: Kind
-    link: str | None = None  # None: all, as of the next two
+    link: str | None = None  # None matches all, as in the next two fields
     unit: int | None = None
     function: int | None = None
     probability: float = 1.0
-    count: int | None = None  # how often it strikes; None: for ever
-    for_ns: int | None = None  # how long it lasts; None: for ever
+    count: int | None = None  # maximum number of injections; None: unlimited
+    for_ns: int | None = None  # duration of the rule; None: unlimited
     code: int = 0
     time_ns: int = 0
     size: int = 0  # bytes
@@ -87,8 +87,8 @@ class Fault(msgspec.Struct, frozen=True, kw_only=True):
             for key, value in (("link", self.link), ("unit", self.unit), ("function", self.function))
             if value is not None
         ]
-        given = {"code": self.code, "bytes": self.size, "pieces": self.pieces}
-        parts += [f"{key}={value}" for key, value in given.items() if value]
+        settings = {"code": self.code, "bytes": self.size, "pieces": self.pieces}
+        parts += [f"{key}={value}" for key, value in settings.items() if value]
         if self.time_ns:
             parts.append(f"time={duration_text(self.time_ns)}")
         if self.probability < 1:
@@ -106,7 +106,7 @@ def _whole(text: str, low: int, high: int) -> int:
     except ValueError:
         number = low - 1
     if not low <= number <= high:
-        raise ValueError(f"{text!r}, expected a whole number from {low} to {high}")
+        raise ValueError(f"{text!r}, expected an integer from {low} to {high}")
     return number
 
 
@@ -116,7 +116,7 @@ def _share(text: str) -> float:
     except ValueError:
         share = -1.0
     if not 0 < share <= 1:
-        raise ValueError(f"{text!r}, expected more than 0 and up to 1, or 100%")
+        raise ValueError(f"{text!r}, expected a probability above 0 and up to 1 or 100%")
     return share
 
 
@@ -151,8 +151,11 @@ _OF_SOME: Final = frozenset({"code", "time_ns", "size", "pieces"})
 
 
 def parse(text: str) -> Fault:
-    """`unit=3,kind=drop,probability=0.1`; the kind may stand alone: `drop,unit=3`. Raises ValueError."""
-    given: dict[str, object] = {}
+    """Parse a rule such as `unit=3,kind=drop,probability=0.1`.
+
+    `kind=` may be omitted: `drop,unit=3`. Raises ValueError.
+    """
+    settings: dict[str, object] = {}
     for part in filter(None, (part.strip() for part in text.split(","))):
         key, equals, value = (word.strip() for word in part.partition("="))
         if not equals:
@@ -160,24 +163,24 @@ def parse(text: str) -> Fault:
         if key not in _KEYS:
             raise ValueError(f"found {key!r} in {text!r}, expected {choice(key, _KEYS)}")
         name, read = _KEYS[key]
-        if name in given:
+        if name in settings:
             raise ValueError(f"found {key} twice in {text!r}, expected it once")
         try:
-            given[name] = read(value)
+            settings[name] = read(value)
         except ValueError as error:
             raise ValueError(f"{key}: found {error}") from None
-    kind = given.get("kind")
+    kind = settings.get("kind")
     if not isinstance(kind, Kind):
         raise ValueError(f"found no kind in {text!r}, expected kind={one_of([kind.value for kind in Kind])}")
     defaults = _DEFAULTS.get(kind, {})
-    for name in _OF_SOME & given.keys() - defaults.keys():
+    for name in _OF_SOME & settings.keys() - defaults.keys():
         key = next(key for key, (field, _read) in _KEYS.items() if field == name)
-        raise ValueError(f"found {key} with kind={kind.value}, expected it not to be there: {MEANINGS[kind]}")
-    return msgspec.convert({**defaults, **given}, Fault, strict=True)
+        raise ValueError(f"found {key} with kind={kind.value}, expected no {key}: {MEANINGS[kind]}")
+    return msgspec.convert({**defaults, **settings}, Fault, strict=True)
 
 
 class Rule:
-    """A rule at work. `number`: by which people take it away again."""
+    """An active fault rule. `number` identifies it for removal."""
 
     __slots__ = ("ends_ns", "fault", "number", "struck")
 
@@ -188,14 +191,14 @@ class Rule:
         self.struck = 0
 
     def is_over(self, now_ns: int) -> bool:
-        """Whether it strikes no more."""
+        """Return whether the rule has expired or reached its count."""
         fault = self.fault
         is_late = self.ends_ns is not None and now_ns >= self.ends_ns
         return is_late or (fault.count is not None and self.struck >= fault.count)
 
 
 class Faults:
-    """The rules that hold now, and the dice. At most `RULES_MAX`."""
+    """The active fault rules, at most `RULES_MAX`, and their random number generator."""
 
     def __init__(
         self,
@@ -205,10 +208,10 @@ class Faults:
         now_ns: Callable[[], int],
         struck: Callable[[str, Fault, int], None] = lambda _link, _fault, _unit: None,
     ) -> None:
-        """`struck(link, fault, unit)` is told of each one."""
+        """`struck(link, fault, unit)` is called for each injected fault."""
         self.rules: list[Rule] = []
-        self.total = 0  # how often any struck
-        self.random: Final = random.Random(seed)  # noqa: S311 - guards nothing
+        self.total = 0  # total number of injected faults
+        self.random: Final = random.Random(seed)  # noqa: S311 - not security-related
         self._now_ns: Final = now_ns
         self._struck: Final = struck
         self._last = 0
@@ -216,7 +219,7 @@ class Faults:
             self.add(fault)
 
     def add(self, fault: Fault) -> int:
-        """One more; returns its number. Raises ValueError where there are too many."""
+        """Add a rule and return its number. Raises ValueError if there are too many."""
         if len(self.rules) >= RULES_MAX:
             raise ValueError(f"found {RULES_MAX} faults already, expected at most {RULES_MAX}")
         self._last += 1
@@ -224,19 +227,19 @@ class Faults:
         return self._last
 
     def clear(self, number: int | None = None) -> int:
-        """Take one away, or all; returns how many went."""
-        kept = [] if number is None else [rule for rule in self.rules if rule.number != number]
-        gone = len(self.rules) - len(kept)
-        self.rules = kept
-        return gone
+        """Remove one rule, or all rules, and return how many were removed."""
+        remaining = [] if number is None else [rule for rule in self.rules if rule.number != number]
+        removed = len(self.rules) - len(remaining)
+        self.rules = remaining
+        return removed
 
     def strike(self, link: str, unit: int, function: int, *, of_request: bool) -> list[Fault]:
-        """What goes wrong with this request, or with its answer."""
+        """Return the faults to inject into this request, or into its response."""
         if not self.rules:
             return []
         now_ns = self._now_ns()
         self.rules = [rule for rule in self.rules if not rule.is_over(now_ns)]
-        found: list[Fault] = []
+        injected: list[Fault] = []
         for rule in self.rules:
             fault = rule.fault
             if (fault.kind in OF_REQUEST) is not of_request:
@@ -249,6 +252,6 @@ class Faults:
                 continue
             rule.struck += 1
             self.total += 1
-            found.append(fault)
+            injected.append(fault)
             self._struck(link, fault, unit)
-        return found
+        return injected

@@ -1,4 +1,4 @@
-"""The registers of one simulated unit: what moves in them, what was written to them, what is not there."""
+"""The registers of one simulated unit: changing values, written values, and unmapped addresses."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from drivers.modbus.wire.pdu import ExceptionCode, Table, pack_bits, unpack_bits
 from gateway.client.simulated_values import Motion
 from gateway.core.point import Point, Value
 
-_EXTENT_MAX: Final = 128  # items that one value takes at most: how far in front of a span to look
+_EXTENT_MAX: Final = 128  # maximum size of one value, which bounds how far before a range to search
 
 
 class Item:
-    """One value of a device: where it is and how it moves."""
+    """One simulated value: its location and how it changes over time."""
 
     __slots__ = ("field", "is_held", "motion", "moved", "pack", "point", "table")
 
@@ -28,22 +28,22 @@ class Item:
         self.field: Final = field
         self.motion: Final = motion
         self.pack: Final[Pack] = compile_pack(field)
-        self.is_held = False  # somebody wrote it: it stays so
-        self.moved = -1.0  # the second of the motion that its registers show
+        self.is_held = False  # the value was written or set, and no longer changes
+        self.moved = -1.0  # simulation time, in seconds, of the value in its registers
 
     @property
     def start(self) -> int:
-        """Its first register or bit."""
+        """The address of the first register or bit."""
         return self.field.start
 
     @property
     def end(self) -> int:
-        """The one behind it."""
+        """The first address after the value."""
         return self.field.start + self.field.count
 
 
 class _Sheet:
-    """One table: an item of it is a byte (a bit) or two (a register)."""
+    """The storage of one table: one byte per bit, or two per register."""
 
     def __init__(self, table: Table, items: Iterable[Item], filled: Iterable[tuple[int, int]]) -> None:
         self.items: Final = sorted(items, key=lambda item: item.start)
@@ -56,19 +56,22 @@ class _Sheet:
         for start, end in filled:
             self.is_there[start:end] = b"\1" * (min(end, self.size) - start)
         for item in self.items:
-            one = b"\1" * (item.end - item.start)
-            self.is_there[item.start : item.end] = one
+            flags = b"\1" * (item.end - item.start)
+            self.is_there[item.start : item.end] = flags
             if item.point.writable:
-                self.is_writable[item.start : item.end] = one
+                self.is_writable[item.start : item.end] = flags
 
     def within(self, start: int, end: int) -> list[Item]:
-        """The items that share a place with a span."""
+        """Return the items that overlap an address range."""
         first = bisect_right(self.starts, start - _EXTENT_MAX)
         return [item for item in self.items[first : bisect_right(self.starts, end - 1)] if item.end > start]
 
 
 class Registers:
-    """One unit. Addresses outside its map are refused, as devices do; holes may be filled with zeros."""
+    """One simulated unit.
+
+    Like a real device, it rejects addresses outside its map; gaps can optionally read as zero.
+    """
 
     def __init__(
         self,
@@ -78,19 +81,20 @@ class Registers:
         fills_holes: bool = False,
         filled: Iterable[tuple[Table, int, int]] = (),
     ) -> None:
-        """`second()`: how long it lives, in steps, so that what is read together fits together.
+        """`second()` returns the simulation time in discrete steps, so that values read together are
+        consistent.
 
-        `filled`: spans (table, start, end) in which what no item has reads as 0.
+        `filled` lists ranges (table, start, end) in which unused addresses read as 0.
         """
-        given, spans = list(items), list(filled)
-        self.items: Final = {item.point.name: item for item in given}
+        all_items, spans = list(items), list(filled)
+        self.items: Final = {item.point.name: item for item in all_items}
         self._second: Final = second
         self._decoders: Final[dict[BlockKey, Decoder]] = {}
         self._sheets: Final = {
             table: _Sheet(
                 table,
-                [item for item in given if item.table is table],
-                [(start, end) for where, start, end in spans if where is table],
+                [item for item in all_items if item.table is table],
+                [(start, end) for span_table, start, end in spans if span_table is table],
             )
             for table in Table
         }
@@ -99,7 +103,7 @@ class Registers:
                 sheet.is_there[:] = b"\1" * sheet.size
 
     def read(self, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        """Registers as they go over the wire, or packed bits."""
+        """Return registers in wire format, packed bits, or an exception code."""
         sheet, end = self._sheets[table], start + count
         if end > sheet.size or not all(sheet.is_there[start:end]):
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
@@ -111,34 +115,34 @@ class Registers:
         return pack_bits(map(bool, data)) if table.has_bits else bytes(data)
 
     def write_registers(self, start: int, data: bytes) -> ExceptionCode | None:
-        """Take what a client writes to holding registers, as it is; what it touches moves no more."""
+        """Store a client's write to holding registers unchanged. The affected values stop changing."""
         return self._write(Table.HOLDING_REGISTERS, start, data)
 
     def write_bits(self, start: int, count: int, data: bytes) -> ExceptionCode | None:
-        """As above, coils."""
+        """Store a client's write to coils. The affected values stop changing."""
         return self._write(Table.COILS, start, bytes(unpack_bits(data, count)))
 
     def shown(self, name: str) -> Value:
-        """The value that was read last, or written. KeyError for a name."""
+        """Return the value that was last read or written. Raises KeyError for an unknown name."""
         item = self.items[name]
         if not item.is_held:
             return item.motion(item.moved)
         count = item.end - item.start
         data = self.read(item.table, item.start, count)
-        assert isinstance(data, bytes)  # an item's own registers are there
+        assert isinstance(data, bytes)  # an item's own registers always exist
         decode = compile_block(
             [item.field], table=item.table, start=item.start, count=count, cache=self._decoders
         )
         return decode(data)[0][0]
 
     def hold(self, name: str, value: Value) -> None:
-        """Show this value from now on. Raises ValueError for one that does not fit, KeyError for a name."""
+        """Fix an item at `value`. Raises ValueError if it does not fit, and KeyError for an unknown name."""
         item = self.items[name]
         self._put(self._sheets[item.table], item, item.pack(value))
         item.is_held = True
 
     def release(self, name: str) -> None:
-        """Let it move again. KeyError for a name."""
+        """Let an item change again. Raises KeyError for an unknown name."""
         item = self.items[name]
         item.is_held, item.moved = False, -1.0
 
@@ -148,7 +152,7 @@ class Registers:
         if end > sheet.size or not all(sheet.is_writable[start:end]):
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
         for item in sheet.within(start, end):
-            if not item.is_held:  # what is not written of a value stays as it was shown
+            if not item.is_held:  # the unwritten part of a value keeps its current contents
                 self._move(sheet, item, self._second())
                 item.is_held = True
         sheet.data[start * sheet.width : end * sheet.width] = data
@@ -158,7 +162,7 @@ class Registers:
         item.moved = second
         try:
             data = item.pack(item.motion(second))
-        except ValueError:  # a sentinel, say: it stays a step longer as it was
+        except ValueError:  # for example a sentinel: keep the previous value for one more step
             return
         self._put(sheet, item, data)
 
@@ -167,7 +171,7 @@ class Registers:
         if item.table.has_bits:
             sheet.data[item.start : item.end] = bytes(unpack_bits(data, item.field.count))
             return
-        if mask := wire_mask(item.field):  # others have the other bits of the register
+        if mask := wire_mask(item.field):  # the other bits of the register belong to other items
             word = int.from_bytes(sheet.data[at : at + 2], "big") & ~mask
             data = (word | int.from_bytes(data, "big")).to_bytes(2, "big")
         sheet.data[at : at + len(data)] = data

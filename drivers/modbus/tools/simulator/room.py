@@ -1,4 +1,4 @@
-"""What fits into the registers of a field, for a simulated value that moves there."""
+"""The limits that a field's registers impose on a simulated value."""
 
 from __future__ import annotations
 
@@ -17,11 +17,13 @@ _SHAPES: Final = {
     Family.BITS: ValueShape.BITS,
 }
 _FLOAT16_MAX: Final = 60_000.0
-_BITS_MAX: Final = 63  # of a number that is shown
+_BITS_MAX: Final = 63  # maximum bits of a simulated number
 
 
 def room_of(field: Field) -> ValueLimits:
-    """The shape, and for numbers the lowest and the highest engineering value that the registers can hold."""
+    """Return the shape of a field's values and, for numbers, the range of engineering values that its
+    registers can hold.
+    """
     shape = _SHAPES.get(field.type.family, ValueShape.NUMBER)
     if shape is ValueShape.TEXT:
         has_wide = field.charset.codec == "utf-16-be"
@@ -32,7 +34,7 @@ def room_of(field: Field) -> ValueLimits:
         limit = _FLOAT16_MAX if field.type is DataType.FLOAT16 else FLOAT_MAX
         return ValueLimits(low=-limit, high=limit)
     raw = raw_span(field)
-    ends = [float(_engineering(field, one)) for one in raw]
+    ends = [float(_engineering(field, raw_limit)) for raw_limit in raw]
     return ValueLimits(
         shape=shape,
         low=min(ends),

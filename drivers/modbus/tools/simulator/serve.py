@@ -1,4 +1,4 @@
-"""A simulated link at work: its units behind a listener, a serial port or a pseudo-terminal."""
+"""Serve the units of a simulated link on a network listener, a serial port or a pseudo-terminal."""
 
 from __future__ import annotations
 
@@ -29,11 +29,14 @@ from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from gateway.core.line import SerialLine
 
-_OVER: Final = {"tls": Medium.TLS, "udp": Medium.UDP}  # all other networks are TCP
+_OVER: Final = {"tls": Medium.TLS, "udp": Medium.UDP}  # all other network transports use TCP
 
 
 class Place(msgspec.Struct, frozen=True, kw_only=True):
-    """Where a link is served. Port 0 is any free one; without host and serial port: a pseudo-terminal."""
+    """Where a link is served.
+
+    Port 0 selects a free port. Without a host or serial port, a pseudo-terminal is used.
+    """
 
     transport: TransportName
     host: str = ""
@@ -44,53 +47,53 @@ class Place(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_network(self) -> bool:
-        """Whether clients connect; otherwise there is a line."""
+        """Whether the link is served on a network rather than a serial line."""
         return bool(self.host)
 
     @property
     def mode(self) -> Mode | None:
-        """Of a line; None for tcp, tls and udp."""
+        """The serial framing mode, or None for tcp, tls and udp."""
         if self.transport not in LINES:
             return None
         return Mode.ASCII if self.transport.startswith("ascii") else Mode.RTU
 
 
 class Units(DataModel, Protocol):
-    """What is served: a data model that knows its units."""
+    """A data model that also lists its units."""
 
     @property
     def units(self) -> Any:
-        """Their numbers; a mapping will do."""
+        """The unit identifiers, as any iterable, including a mapping."""
         ...
 
 
 class _Owner:
-    """The pump's owner of one session; nothing that happens needs an answer from here."""
+    """The pump's owner for one session. It only reports when the link first opens."""
 
     def __init__(self, session: FaultySession, ready: Callable[[], None] = lambda: None) -> None:
-        """`ready` is called when the link is open for the first time."""
+        """`ready` is called when the link opens for the first time."""
         self.session: Final = session
         self.was_up = False
         self._ready: Final = ready
 
     def link_up(self) -> None:
-        """Nothing is said first."""
+        """Call `ready` on the first open. A server sends nothing first."""
         if not self.was_up:
             self.was_up = True
             self._ready()
 
     def link_events(self, events: list[Any]) -> None:
-        """The gate has seen them."""
+        """Do nothing: the gate has already reported the requests."""
 
     def link_closing(self) -> None:
-        """Nothing is said last."""
+        """Do nothing: Modbus has no closing message."""
 
     def link_down(self, reason: str) -> None:
-        """Clients come and go."""
+        """Do nothing: clients may disconnect at any time."""
 
 
 class Server:
-    """Serves one data model on one place until cancelled."""
+    """Serves one data model at one address until cancelled."""
 
     def __init__(
         self,
@@ -100,7 +103,7 @@ class Server:
         *,
         faults: Faults,
         clock: Clock,
-        seen: Seen = lambda _unit, _request, _answer: None,
+        seen: Seen = lambda _unit, _request, _response: None,
         unknown_unit: UnknownUnit = UnknownUnit.EXCEPTION,
         connections_max: int = 64,
     ) -> None:
@@ -122,7 +125,7 @@ class Server:
 
     @property
     def address(self) -> str:
-        """Where it can be reached: `127.0.0.1:5020`, `/dev/pts/3`."""
+        """The address for clients, such as `127.0.0.1:5020` or `/dev/pts/3`."""
         if self._pty is not None:
             return self._pty.name
         if not self.place.is_network:
@@ -131,7 +134,10 @@ class Server:
         return socket_address(*(bound or (self.place.host, self.place.port)))
 
     async def serve(self, ready: Callable[[], None]) -> None:
-        """Until cancelled; `ready` is called once clients can come. Raises `LinkError` where they cannot."""
+        """Serve until cancelled, calling `ready` once clients can connect.
+
+        Raises `LinkError` if the server cannot start.
+        """
         if self.place.is_network:
             await self._listen(ready)
         else:
@@ -152,12 +158,12 @@ class Server:
         self._listener = listener
         async with asyncio.TaskGroup() as group:
             serving = group.create_task(listener.serve())
-            await asyncio.sleep(0)  # by then it is bound, or knows why not
+            await asyncio.sleep(0)  # after one iteration the listener is bound or has failed
             if listener.bound is None:
                 serving.cancel()
             else:
                 ready()
-        raise LinkError(listener.last_error)  # it would listen until it is cancelled
+        raise LinkError(listener.last_error)  # reached only on failure; otherwise it listens until cancelled
 
     async def _keep_line(self, ready: Callable[[], None]) -> None:
         place = self.place
@@ -170,18 +176,19 @@ class Server:
         owner = _Owner(self.session(endpoint.drop), ready)
         try:
             async with asyncio.TaskGroup() as group:
-                keeping = group.create_task(endpoint.keep(owner))
-                while not owner.was_up and not endpoint.last_error:  # noqa: ASYNC110 - the endpoint tells nobody
+                endpoint_task = group.create_task(endpoint.keep(owner))
+                # the endpoint tells nobody
+                while not owner.was_up and not endpoint.last_error:  # noqa: ASYNC110
                     await asyncio.sleep(0.01)
                 if not owner.was_up:
-                    keeping.cancel()
-            raise LinkError(f"{place.serial_port}: {endpoint.last_error}")  # as above
+                    endpoint_task.cancel()
+            raise LinkError(f"{place.serial_port}: {endpoint.last_error}")  # reached only on failure
         finally:
             if self._pty is not None:
                 self._pty.close()
 
     def session(self, close: Callable[[str], None]) -> FaultySession:
-        """What speaks to one client, or on the line. `close(reason)` drops its connection."""
+        """Create the session for one client or serial line. `close(reason)` drops its connection."""
         place, mode = self.place, self.place.mode
         if mode is None:
             inner: ServerSession | LineServerSession = ServerSession(
@@ -194,7 +201,7 @@ class Server:
         if not place.is_network:
             bits = place.line.character_bits
             timing = Timing.serial(mode, baud=place.line.baud, character_bits=bits)
-        own = [unit for unit in self.units.units if 0 < unit <= ADDRESS_MAX]
+        unit_ids = [unit for unit in self.units.units if 0 < unit <= ADDRESS_MAX]
         line = LineServer(self._responder)
-        inner = LineServerSession(FaultyStation(line, self._gate), units=own, mode=mode, timing=timing)
+        inner = LineServerSession(FaultyStation(line, self._gate), units=unit_ids, mode=mode, timing=timing)
         return FaultySession(inner, link=self.name, mode=mode, faults=self._faults, close=close)

@@ -1,4 +1,4 @@
-"""A server session whose answers go wrong on their way out, as its rules say."""
+"""A server session that injects faults into its outgoing responses."""
 
 from __future__ import annotations
 
@@ -14,12 +14,14 @@ from drivers.modbus.wire.server import Indication
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.session import Address, Session
 
-WAITING_MAX: Final = 1024  # answers, or pieces of them, that go out later; more are dropped
+WAITING_MAX: Final = 1024  # limit on delayed responses or their pieces; more are dropped
 _UNITS: Final = 247
 
 
 class FaultySession:
-    """Between a `ServerSession` or `LineServerSession` and its link; the answers of one go out by time."""
+    """Wraps a `ServerSession` or `LineServerSession`, and sends its responses, altered by faults, at their
+    scheduled times.
+    """
 
     def __init__(
         self,
@@ -30,18 +32,25 @@ class FaultySession:
         faults: Faults,
         close: Callable[[str], None],
     ) -> None:
-        """`mode`: of a line, None for tcp, tls and udp. `close(reason)`: closes the connection."""
+        """`mode` is the serial framing, or None for tcp, tls and udp.
+
+        `close(reason)` closes the connection.
+        """
         self._inner: Final = session
         self._link: Final = link
         self._mode: Final = mode
         self._faults: Final = faults
         self._close: Final = close
-        self._waiting: list[tuple[int, int, bytes]] = []  # (when, order, bytes), at most WAITING_MAX
+        # (send time, sequence number, bytes), at most WAITING_MAX
+        self._waiting: list[tuple[int, int, bytes]] = []
         self._order = 0
-        self._garbage = ""  # what was wrong with what came
+        self._garbage = ""  # the protocol error in the received data, if any
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Indication]:
-        """As the session's; behind garbage nothing is taken, and what came before it is answered first."""
+        """Pass data to the session.
+
+        After invalid data nothing more is accepted, but earlier requests are still answered.
+        """
         if self._garbage:
             return []
         try:
@@ -54,7 +63,7 @@ class FaultySession:
             return []
 
     def to_send(self, now_ns: int) -> list[bytes]:
-        """The session's answers, spoiled."""
+        """Return the responses that are due, with faults applied."""
         frames = self._inner.to_send(now_ns)
         if not self._waiting and not self._faults.rules:
             return frames
@@ -65,24 +74,27 @@ class FaultySession:
         return out
 
     def sent(self, now_ns: int) -> list[Indication]:
-        """As the session's. Closes the connection that ended in garbage."""
+        """Notify the session.
+
+        Close a connection that received invalid data once all its responses are sent.
+        """
         if self._garbage and not self._waiting:
             self._close(self._garbage)
         return self._inner.sent(now_ns)
 
     def lost(self, now_ns: int) -> list[Indication]:
-        """As the session's; what waited is forgotten."""
+        """Discard the delayed responses and notify the session."""
         self._waiting.clear()
         self._garbage = ""
         return self._inner.lost(now_ns)
 
     def deadline_ns(self) -> int | None:
-        """The session's, or when the next answer goes out."""
-        mine, inner = (self._waiting[0][0] if self._waiting else None), self._inner.deadline_ns()
-        return inner if mine is None else mine if inner is None else min(mine, inner)
+        """Return the earlier of the session's deadline and the next scheduled response."""
+        next_send_ns, inner = (self._waiting[0][0] if self._waiting else None), self._inner.deadline_ns()
+        return inner if next_send_ns is None else next_send_ns if inner is None else min(next_send_ns, inner)
 
     def on_deadline(self, now_ns: int) -> list[Indication]:
-        """As the session's; call `to_send` after it."""
+        """Run the session's timers. Call `to_send` afterwards."""
         inner_ns = self._inner.deadline_ns()
         return self._inner.on_deadline(now_ns) if inner_ns is not None and inner_ns <= now_ns else []
 
@@ -103,7 +115,7 @@ class FaultySession:
                 case Kind.DROP:
                     return []
                 case Kind.CLOSE:
-                    self._close("the simulated device closes the connection")
+                    self._close("the simulated device closed the connection")
                     return []
                 case Kind.DELAY:
                     when_ns += fault.time_ns

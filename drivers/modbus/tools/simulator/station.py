@@ -1,4 +1,4 @@
-"""In front of what answers: requests that a simulated unit does not hear, or refuses."""
+"""Inject request faults ahead of the responder, so that a simulated unit ignores or rejects a request."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from drivers.modbus.wire.pdu import exception_response
 from drivers.modbus.wire.respond import Answers, Reply
 
 Seen: TypeAlias = Callable[[int, bytes, bytes | None], None]
-"""(unit, request, answer or None): told of every exchange."""
+"""A callback for every exchange: (unit, request, response or None)."""
 
 
 class Gate:
-    """What happens to each request."""
+    """Applies request faults to each request and reports the exchange."""
 
     def __init__(self, link: str, faults: Faults, seen: Seen) -> None:
         self._link: Final = link
@@ -24,13 +24,13 @@ class Gate:
         self._seen: Final = seen
 
     def answer(self, unit: int, pdu: bytes, execute: Callable[[int, bytes], Reply | None]) -> Reply | None:
-        """The answer, a refusal, or None."""
-        struck = self._faults.strike(self._link, unit, pdu[0], of_request=True)
+        """Return the response, an injected exception response, or None for no response."""
+        injected = self._faults.strike(self._link, unit, pdu[0], of_request=True)
         reply: Reply | None
-        if any(fault.kind is Kind.SILENCE for fault in struck):
+        if any(fault.kind is Kind.SILENCE for fault in injected):
             reply = None
-        elif struck:
-            reply = exception_response(pdu[0], struck[-1].code)
+        elif injected:
+            reply = exception_response(pdu[0], injected[-1].code)
         else:
             reply = execute(unit, pdu)
         self._seen(unit, pdu, reply if isinstance(reply, bytes) else None)
@@ -38,7 +38,7 @@ class Gate:
 
 
 class FaultyResponder:
-    """A responder behind the gate: for tcp, tls and udp."""
+    """A responder with fault injection, for tcp, tls and udp."""
 
     def __init__(self, responder: Answers, gate: Gate) -> None:
         self._responder: Final = responder
@@ -46,37 +46,37 @@ class FaultyResponder:
 
     @property
     def model(self) -> DataModel:
-        """The responder's."""
+        """The data model of the wrapped responder."""
         return self._responder.model
 
     def answer(self, unit: int, pdu: bytes) -> Reply | None:
-        """As `Answers`."""
+        """Respond to a request through the gate; see `Answers`."""
         return self._gate.answer(unit, pdu, self._responder.answer)
 
     def may_broadcast(self, pdu: bytes) -> bool:
-        """As `Answers`."""
+        """Delegate to the wrapped responder; see `Answers`."""
         return self._responder.may_broadcast(pdu)
 
     def may_write(self, pdu: bytes) -> bool:
-        """As `Answers`."""
+        """Delegate to the wrapped responder; see `Answers`."""
         return self._responder.may_write(pdu)
 
 
 class FaultyStation:
-    """The slaves of a line behind the gate."""
+    """The slaves of a serial line, with fault injection."""
 
     def __init__(self, server: LineServer, gate: Gate) -> None:
         self._server: Final = server
         self._gate: Final = gate
 
     def answer(self, unit: int, pdu: bytes) -> Reply | None:
-        """As `Station`."""
+        """Respond to a request through the gate; see `Station`."""
         return self._gate.answer(unit, pdu, self._server.answer)
 
     def overheard(self) -> None:
-        """As `Station`."""
+        """Delegate to the wrapped server; see `Station`."""
         self._server.overheard()
 
     def damaged(self) -> None:
-        """As `Station`."""
+        """Delegate to the wrapped server; see `Station`."""
         self._server.damaged()

@@ -1,4 +1,4 @@
-"""The units of a configuration as a simulator serves them: one data model for each link."""
+"""Build the simulated units of a configuration, with one data model per link."""
 
 from __future__ import annotations
 
@@ -20,12 +20,13 @@ from gateway.config.site import DeviceSpec, TagSpec
 from gateway.core.errors import ConfigError
 from gateway.core.point import Point, Value, ValueType
 
-_POWERS: Final = (-2, -1, 0, 1, 2, 3)  # of ten, as SunSpec devices have them
-_PROBES: Final = (0.0, 17.0, 61.0, 113.0)  # seconds at which a motion is tried against its scale
+_POWERS: Final = (-2, -1, 0, 1, 2, 3)  # powers of ten that SunSpec devices typically use
+# times, in seconds, at which a motion is sampled to choose its scale
+_PROBES: Final = (0.0, 17.0, 61.0, 113.0)
 
 
 class Units:
-    """The data model of a link: its units, each with the name of its device."""
+    """The data model of a link: its units and their device names."""
 
     def __init__(self, units: dict[int, Registers], names: dict[int, str]) -> None:
         self.units: Final = units
@@ -34,33 +35,33 @@ class Units:
     # drivers.modbus.wire.model.DataModel
 
     def has_unit(self, unit: int) -> bool:
-        """Whether there is a device with it."""
+        """Return whether a device has this unit identifier."""
         return unit in self.units
 
     def read_bits(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        """As they are now."""
+        """Return the current bits, or an exception code."""
         return self.units[unit].read(table, start, count)
 
     def read_registers(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        """As they are now."""
+        """Return the current registers, or an exception code."""
         return self.units[unit].read(table, start, count)
 
     def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | None:
-        """What is written stays."""
+        """Write coils. The written values are kept."""
         return self.units[unit].write_bits(start, count, data)
 
     def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | None:
-        """What is written stays."""
+        """Write holding registers. The written values are kept."""
         return self.units[unit].write_registers(start, data)
 
-    # By hand
+    # Manual control
 
     def hold(self, name: str, value: Value) -> None:
-        """Have `device/tag` show a value. Raises ValueError, KeyError."""
+        """Fix `device/tag` at a value. Raises ValueError or KeyError."""
         self._of(name).hold(name, value)
 
     def release(self, name: str) -> None:
-        """Let `device/tag` move again. Raises KeyError."""
+        """Let `device/tag` change again. Raises KeyError."""
         self._of(name).release(name)
 
     def _of(self, name: str) -> Registers:
@@ -75,9 +76,9 @@ def make_units(
     second: Callable[[], float],
     fills_holes: bool = False,
 ) -> Units:
-    """The units of the devices of one link. Raises `ConfigError` for two devices with one unit.
+    """Build the units for the devices of one link. Raises `ConfigError` if two devices share a unit.
 
-    `start_ns`: wall clock at second 0. `fills_holes`: what lies between values reads as 0.
+    `start_ns` is the wall-clock time at second 0. With `fills_holes`, addresses between values read as 0.
     """
     units: dict[int, Registers] = {}
     names: dict[int, str] = {}
@@ -85,10 +86,10 @@ def make_units(
         model = device.model
         assert isinstance(model, ModbusDevice)
         if model.unit == BROADCAST and all(_tag(tag).is_written for tag in device.tags.values()):
-            continue  # it stands for all of them
+            continue  # the broadcast address is not a device
         if model.unit in units:
-            found = f"unit {model.unit} as {names[model.unit]} and as {device.name}"
-            raise ConfigError(f"{device.name}: found {found}, expected one device for each unit of a link")
+            actual = f"unit {model.unit} for both {names[model.unit]} and {device.name}"
+            raise ConfigError(f"{device.name}: found {actual}, expected one device per unit on a link")
         units[model.unit] = Registers(
             _items(device, model, seed=seed, start_ns=start_ns),
             second=second,
@@ -102,20 +103,20 @@ def make_units(
 def _items(device: DeviceSpec, model: ModbusDevice, *, seed: int, start_ns: int) -> list[Item]:
     watched = "" if model.watch is None else model.watch.tag
     powers: dict[tuple[Table, int], int] = {}
-    wanted: list[tuple[Table, Point, Field]] = []
+    entries: list[tuple[Table, Point, Field]] = []
     for spec in device.tags.values():
         tag = _tag(spec)
         point, field = _ranged(spec.point, tag), tag.field()
         if isinstance(field.scale, ScalePower):
             key = (tag.at.table, field.scale.register)
             powers[key] = max(powers.get(key, _POWERS[0]), _power(point, field, seed=seed))
-        wanted.append((tag.at.table, point, field))
+        entries.append((tag.at.table, point, field))
     items: list[Item] = []
-    shown: set[tuple[Table, int]] = set()
-    for table, point, field in wanted:
+    tagged_factors: set[tuple[Table, int]] = set()
+    for table, point, field in entries:
         power = powers.get((table, field.start))
         if power is not None:  # the tag is itself a scale factor
-            shown.add((table, field.start))
+            tagged_factors.add((table, field.start))
             items.append(Item(point, table, field, _constant(power)))
             continue
         if isinstance(field.scale, ScalePower):
@@ -123,13 +124,16 @@ def _items(device: DeviceSpec, model: ModbusDevice, *, seed: int, start_ns: int)
         is_watched = point.tag == watched
         motion = motion_of(point, room_of(field), seed=seed, start_ns=start_ns, is_watched=is_watched)
         items.append(Item(point, table, field, motion))
-    for table, register in powers.keys() - shown:
+    for table, register in powers.keys() - tagged_factors:
         items.append(_factor(device.name, table, register, powers[table, register]))
     return items
 
 
 def _read_together(device: DeviceSpec) -> Iterable[tuple[Table, int, int]]:
-    """A value and its scale factor are read in one request: a device has what lies between them."""
+    """Yield the ranges from each value to its scale factor.
+
+    They are read in one request, so all addresses in between must exist.
+    """
     for spec in device.tags.values():
         tag = _tag(spec)
         field = tag.field()
@@ -143,7 +147,7 @@ def _tag(spec: TagSpec) -> ModbusTag:
 
 
 def _ranged(point: Point, tag: ModbusTag) -> Point:
-    """A set-point without a range has one all the same: what may be written."""
+    """Return the point with its write limits as the range, for any end that has none."""
     write = tag.write
     if write is None:
         return point
@@ -161,13 +165,13 @@ def _with_power(field: Field, power: int) -> Field:
 
 
 def _power(point: Point, field: Field, *, seed: int) -> int:
-    """The least power of ten with which the value moves as it would without one."""
+    """Return the smallest power of ten at which the value's natural range fits its registers."""
     free = msgspec.structs.replace(field, scale=Scale.from_factor(1e9))
     motion = motion_of(point, room_of(free), seed=seed, start_ns=0)
     values = [value for probe in _PROBES if isinstance(value := motion(probe), int | float)]
     for power in _POWERS:
-        room = room_of(_with_power(field, power))
-        if all(room.low <= value <= room.high for value in values):
+        limits = room_of(_with_power(field, power))
+        if all(limits.low <= value <= limits.high for value in values):
             return power
     return _POWERS[-1]
 

@@ -1,9 +1,9 @@
-"""Which addresses of a table can be read: found by asking, with few requests.
+"""Find the readable addresses of a table with few requests.
 
-A device refuses a read of which it has not all, so a block that is answered is there as a whole. Of a refused
-block some single addresses are tried, from coarse to fine; where one is there, both ends of its range are
-found by halving. Every range of at least `step` addresses is found; of shorter ones those that are met, and
-those near to the beginning or to another one, where addresses are tried one by one.
+A device rejects a read if any of its addresses is missing, so a successful block exists entirely. Within a
+rejected block, single addresses are probed from coarse to fine, and the ends of any range hit are found by
+bisection. Every range of at least `step` addresses is found. Shorter ones are found if a probe hits them, or
+if they are near the start or another range, where every address is probed.
 """
 
 from __future__ import annotations
@@ -12,43 +12,43 @@ import enum
 from collections.abc import Generator
 from typing import Final, NamedTuple, TypeAlias
 
-NEAR: Final = 40  # addresses
+NEAR: Final = 40  # addresses after the start or a range that are probed individually
 
 
 class Verdict(enum.Enum):
-    """What a read came to."""
+    """The outcome of a read."""
 
     THERE = "there"
-    NOT_THERE = "not there"  # refused, or no answer where others are answered
-    TOO_MANY = "too many"  # the device does not give so many at once
-    STOP = "stop"  # the table is not to be asked any more
+    NOT_THERE = "not there"  # rejected, or no response although other reads succeed
+    TOO_MANY = "too many"  # the request exceeds the device's read size limit
+    STOP = "stop"  # stop searching this table
 
 
 class Read(NamedTuple):
-    """A request to make."""
+    """A read request to send."""
 
     start: int
     size: int  # items
 
 
 class Range(NamedTuple):
-    """Addresses that can be read, both ends included."""
+    """An inclusive range of readable addresses."""
 
     first: int
     last: int
 
     @property
     def size(self) -> int:
-        """How many."""
+        """The number of addresses."""
         return self.last - self.first + 1
 
 
 Search: TypeAlias = Generator[Read, Verdict, list[Range]]
-"""Yields what to read, is sent what came of it, and returns the ranges in order."""
+"""A generator that yields reads, is sent their outcomes, and returns the sorted ranges."""
 
 
 class _Stop(Exception):
-    """The table is not to be asked any more."""
+    """Raised to stop the search of a table."""
 
 
 class _Searcher:
@@ -56,7 +56,7 @@ class _Searcher:
         self._first: Final = first
         self._last: Final = last
         self._step: Final = step
-        self.read_max = read_max  # shrinks where the device gives less at once
+        self.read_max = read_max  # reduced if the device has a lower limit
         self.found: list[Range] = []
         self._near = first + NEAR
 
@@ -68,13 +68,13 @@ class _Searcher:
                 low = yield from self._grow_down(at, self._floor(at))
                 self._add(low, at + count - 1)
                 at += count
-            elif count <= self.read_max:  # refused, and not for being too many
+            elif count <= self.read_max:  # rejected, and not because of its size
                 at = yield from self._within(at, at + count)
 
     def _within(self, start: int, end: int) -> Generator[Read, Verdict, int]:
-        """Search a refused block; returns where to go on."""
+        """Search a rejected block and return the address at which to continue."""
         step = self._step
-        if start < self._near:  # what is near to something, or to the beginning, is looked at closely
+        if start < self._near:  # probe every address near the start or a known range
             end, step = min(end, self._near), 1
         for at in _coarse_to_fine(start, end, step):
             if (yield from self._is_there(at, 1)):
@@ -83,15 +83,18 @@ class _Searcher:
             return end
         low = yield from self._grow_down(at, self._floor(start))
         high = yield from self._grow_up(at, end)
-        if low - start >= step:  # tried too coarsely to be sure of what is in front
+        if low - start >= step:  # the probes were too coarse to rule out earlier ranges
             yield from self._rest(start, low - 1)
         self._add(low, high)
         return high + 1
 
     def _floor(self, start: int) -> int:
-        """How far a range may reach down in front of `start`: a longer one would have been met there."""
-        behind = max((one.last + 1 for one in self.found if one.last < start), default=self._first)
-        return max(behind, start - self._step + 1, self._first)
+        """Return how far a range can extend below `start`. A longer range would already have been found."""
+        previous_end = max(
+            (address_range.last + 1 for address_range in self.found if address_range.last < start),
+            default=self._first,
+        )
+        return max(previous_end, start - self._step + 1, self._first)
 
     def _rest(self, start: int, end: int) -> Generator[Read, Verdict, None]:
         at = start
@@ -99,7 +102,10 @@ class _Searcher:
             at = yield from self._within(at, end)
 
     def _grow_up(self, at: int, end: int) -> Generator[Read, Verdict, int]:
-        """The last address of the range with `at`; all of start..end together is refused."""
+        """Return the last address of the range that contains `at`.
+
+        The block up to `end` is known to be rejected.
+        """
         good, bad = at, end
         while bad - good > 1:
             middle = (good + bad) // 2
@@ -110,7 +116,7 @@ class _Searcher:
         return good
 
     def _grow_down(self, at: int, start: int) -> Generator[Read, Verdict, int]:
-        """The first address of the range with `at`, not before `start`."""
+        """Return the first address of the range that contains `at`, no lower than `start`."""
         good, bad = at, start - 1
         while good - bad > 1:
             middle = (good + bad) // 2
@@ -121,7 +127,7 @@ class _Searcher:
         return good
 
     def _is_there(self, start: int, count: int) -> Generator[Read, Verdict, bool]:
-        """Ask for a span, in parts where the device gives less at once."""
+        """Return whether a range is readable, splitting the read if the device has a lower size limit."""
         while count:
             size = min(count, self.read_max)
             verdict = yield Read(start, size)
@@ -143,7 +149,10 @@ class _Searcher:
 
 
 def search(first: int, last: int, *, read_max: int, step: int) -> Search:
-    """Ranges within first..last. `read_max`: most items of one read; `step`: 1 finds everything."""
+    """Search for readable ranges within first..last.
+
+    `read_max` is the maximum read size; a `step` of 1 finds every address.
+    """
     searcher = _Searcher(first, last, read_max, step)
     try:
         yield from searcher.run()
@@ -152,18 +161,18 @@ def search(first: int, last: int, *, read_max: int, step: int) -> Search:
     return _joined(searcher.found)
 
 
-def _joined(found: list[Range]) -> list[Range]:
+def _joined(ranges: list[Range]) -> list[Range]:
     joined: list[Range] = []
-    for one in sorted(found):
-        if joined and one.first <= joined[-1].last + 1:
-            joined[-1] = Range(joined[-1].first, max(joined[-1].last, one.last))
+    for address_range in sorted(ranges):
+        if joined and address_range.first <= joined[-1].last + 1:
+            joined[-1] = Range(joined[-1].first, max(joined[-1].last, address_range.last))
         else:
-            joined.append(one)
+            joined.append(address_range)
     return joined
 
 
 def _coarse_to_fine(start: int, end: int, step: int) -> list[int]:
-    """Start, then the middle, then the quarters … down to `step`."""
+    """Return probe addresses in the order start, middle, quarters and so on, down to `step`."""
     size = end - start
     stride = 1
     while stride < size:

@@ -1,7 +1,8 @@
-"""Looks at a wire without writing: which units answer, who they are, what of their tables can be read.
+"""Survey a link without writing: find the responding units, their identification, and their readable
+addresses.
 
-Asks one thing at a time, gives up in a bounded number of requests and a bounded time, and says what it did
-not look at. Guesses nothing about types.
+The survey sends one request at a time, stops at a request and time limit, and reports what it did not search.
+It does not guess types.
 """
 
 from __future__ import annotations
@@ -31,25 +32,27 @@ _BUSY: Final = frozenset(
     {ExceptionCode.SERVER_DEVICE_FAILURE, ExceptionCode.ACKNOWLEDGE, ExceptionCode.SERVER_DEVICE_BUSY}
 )
 _BUSY_WAIT_S: Final = 0.2
-_FEW: Final = 8  # registers that any device gives at once: an exception 3 for so few is about their addresses
-_SILENT_MAX: Final = 8  # reads in a row without an answer: the unit has gone
-_ALL_ANSWER: Final = 4  # so many units in a row: does it answer for any?
+# any device can return this many registers, so exception 3 on such a read concerns the addresses
+_FEW: Final = 8
+_SILENT_MAX: Final = 8  # consecutive timeouts after which the unit is considered gone
+# after this many consecutive units respond, check whether the server responds for every unit
+_ALL_ANSWER: Final = 4
 _UNLIKELY: Final = (201, 218, 233, 246)
 _FULL_PART: Final = 1 << 16
-PARALLEL_REGISTERS: Final = 60  # read at once, to compare: as a usual scan
+PARALLEL_REGISTERS: Final = 60  # registers per read in the concurrency probe, as in a typical scan
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
-    """How much is asked."""
+    """The timeouts and limits of a survey."""
 
     timeout_ns: int = 300_000_000
-    requests_max: int = 3000  # for each unit
-    time_max_ns: int = 60_000_000_000  # for each unit
-    pause_ns: int = 0  # between an answer and the next question
+    requests_max: int = 3000  # per unit
+    time_max_ns: int = 60_000_000_000  # per unit
+    pause_ns: int = 0  # delay between a response and the next request
 
 
 class SearchRange(NamedTuple):
-    """Addresses to search, both ends included; ranges shorter than `step` may be missed."""
+    """An inclusive range of addresses to search. Readable ranges shorter than `step` may be missed."""
 
     table: Table
     first: int
@@ -58,32 +61,32 @@ class SearchRange(NamedTuple):
 
 
 class TableFound(msgspec.Struct, kw_only=True):
-    """One table of one unit."""
+    """The survey result for one table of a unit."""
 
     table: Table
     ranges: list[Range] = []
     data: dict[int, int] = {}  # address → raw value
-    note: str = ""  # why it was not searched to its end
+    note: str = ""  # why the search was incomplete
 
 
 class UnitFound(msgspec.Struct, kw_only=True):
-    """One unit that answers."""
+    """The survey result for one responding unit."""
 
     unit: int
     answer_ns: int
     identity: list[tuple[str, str]] = []
     server_id: str = ""
     tables: list[TableFound] = []
-    read_max: int = p.READ_REGISTERS_MAX  # registers it gives at once
+    read_max: int = p.READ_REGISTERS_MAX  # maximum registers per read
     requests: int = 0
-    at_once: int = 1  # requests that it takes before its first answer
+    at_once: int = 1  # maximum concurrent requests
 
 
 Told = Callable[[str], None]
 
 
 class Survey:
-    """One wire. `tell` is told what is being looked at, as often as it changes."""
+    """A survey of one link. `tell` is called with a progress message at each step."""
 
     def __init__(
         self, client: OneShotClient, limits: Limits, *, clock: Clock, tell: Told = lambda _text: None
@@ -96,34 +99,41 @@ class Survey:
         self._tell: Final = tell
 
     async def units(self, candidates: Sequence[int], *, has_any: bool) -> list[UnitFound]:
-        """Those that answer anything. `has_any`: a network server may answer for every unit alike."""
-        found: list[UnitFound] = []
+        """Return the units that respond at all.
+
+        Set `has_any` for a network server, which may respond identically for every unit.
+        """
+        responding: list[UnitFound] = []
         for number, unit in enumerate(candidates, 1):
-            self._tell(f"unit {unit} ({number} of {len(candidates)}), {len(found)} found")
-            answer_ns = await self._answers(unit)
-            if answer_ns is not None:
-                found.append(UnitFound(unit=unit, answer_ns=answer_ns))
-            if has_any and number == len(found) == _ALL_ANSWER and await self._answers_all():
-                note = f"it answers for every unit, also for {_UNLIKELY[0]}: taken for one device"
+            self._tell(f"unit {unit} ({number} of {len(candidates)}), {len(responding)} found")
+            response_ns = await self._answers(unit)
+            if response_ns is not None:
+                responding.append(UnitFound(unit=unit, answer_ns=response_ns))
+            if has_any and number == len(responding) == _ALL_ANSWER and await self._answers_all():
+                note = f"the server responds for every unit, even {_UNLIKELY[0]}: treating it as one device"
                 self.notes.append(note)
-                return found[:1]
-        return found
+                return responding[:1]
+        return responding
 
     async def _answers_all(self) -> bool:
         return None not in [await self._answers(unit) for unit in _UNLIKELY]
 
     async def _answers(self, unit: int) -> int | None:
-        """How long its answer takes, in ns; None for none."""
+        """Return the unit's response time in ns, or None if it does not respond."""
         exchange = await self._ask(unit, p.read(Table.HOLDING_REGISTERS, start=0, count=1))
         event = exchange.event
         if isinstance(event, Mismatched):
-            self.notes.append(f"unit {unit}: a wrong answer: found {event.found}, expected {event.expected}")
-        is_there = isinstance(event, Answer) or (isinstance(event, Refused) and event.code not in _ELSEWHERE)
-        return exchange.took_ns if is_there else None
+            self.notes.append(
+                f"unit {unit}: unexpected response: found {event.found}, expected {event.expected}"
+            )
+        is_present = isinstance(event, Answer) or (
+            isinstance(event, Refused) and event.code not in _ELSEWHERE
+        )
+        return exchange.took_ns if is_present else None
 
     async def identify(self, unit: UnitFound) -> None:
-        """Device identification (43/14) and server id (17), where they are answered."""
-        self._tell(f"unit {unit.unit}: who it is")
+        """Read the device identification (43/14) and server id (17), if the unit supports them."""
+        self._tell(f"unit {unit.unit}: reading identification")
         reader = IdentityReader(ReadDeviceId.REGULAR)
         while (request := reader.request()) is not None:
             event = (await self._ask(unit.unit, request)).event
@@ -144,87 +154,95 @@ class Survey:
             unit.server_id = response_words(request + event.data, request).removeprefix("server id ")
 
     async def tables(self, unit: UnitFound, spans: Sequence[SearchRange]) -> None:
-        """Search spans, one after the other; what was found in a table stands together."""
+        """Search the ranges in sequence and store the results in `unit`, grouped by table."""
         began_ns, before = self._clock.monotonic_ns(), self.requests
-        found: dict[Table, TableFound] = {}
+        results: dict[Table, TableFound] = {}
         for span in spans:
-            one = found.setdefault(span.table, TableFound(table=span.table))
-            if not one.note:
+            result = results.setdefault(span.table, TableFound(table=span.table))
+            if not result.note:
                 budget = _Budget(before + self._limits.requests_max, began_ns + self._limits.time_max_ns)
-                await self._search(unit, one, span, budget)
-        unit.tables = [one for one in found.values() if one.ranges or one.note]
+                await self._search(unit, result, span, budget)
+        unit.tables = [result for result in results.values() if result.ranges or result.note]
         unit.requests = self.requests - before
 
     async def parallel(self, unit: UnitFound) -> None:
-        """How many requests the unit takes at once; asks nothing where it gives no register."""
-        self._tell(f"unit {unit.unit}: requests at once")
-        found = [(one.table, part) for one in unit.tables if not one.table.has_bits for part in one.ranges]
-        if not found:
+        """Measure how many concurrent requests the unit accepts.
+
+        Nothing is sent if it has no readable registers.
+        """
+        self._tell(f"unit {unit.unit}: testing concurrent requests")
+        register_ranges = [
+            (result.table, part)
+            for result in unit.tables
+            if not result.table.has_bits
+            for part in result.ranges
+        ]
+        if not register_ranges:
             return
-        table, longest = max(found, key=lambda one: one[1].size)
+        table, longest = max(register_ranges, key=lambda entry: entry[1].size)
         reads = reads_of(table, longest.first, min(longest.size, unit.read_max, PARALLEL_REGISTERS))
 
-        async def ask(reads: Sequence[bytes]) -> Sequence[Event | None]:
+        async def send(reads: Sequence[bytes]) -> Sequence[Event | None]:
             self.requests += len(reads)
             try:
                 return await self._asker.ask_together(unit.unit, reads, timeout_ns=self._limits.timeout_ns)
-            except (LinkError, RemoteProtocolError):  # it does not take so many
+            except (LinkError, RemoteProtocolError):  # the unit cannot handle this many
                 return [None] * len(reads)
 
-        unit.at_once = await requests_at_once(reads, ask, self._clock)
+        unit.at_once = await requests_at_once(reads, send, self._clock)
 
-    async def _search(self, unit: UnitFound, one: TableFound, span: SearchRange, budget: _Budget) -> None:
-        table = one.table
+    async def _search(self, unit: UnitFound, result: TableFound, span: SearchRange, budget: _Budget) -> None:
+        table = result.table
         read_max = min(table.read_max, _FULL_PART if table.has_bits else unit.read_max)
         steps = search(span.first, span.last, read_max=read_max, step=span.step)
-        ears = _Ears()
+        stats = _Ears()
         try:
             read = next(steps)
             while True:
-                verdict = await self._verdict(unit, one, read, ears, budget)
+                verdict = await self._verdict(unit, result, read, stats, budget)
                 if verdict is Verdict.TOO_MANY and not table.has_bits:
                     unit.read_max = min(unit.read_max, max(1, read.size // 2))
                 read = steps.send(verdict)
         except StopIteration as end:
-            one.ranges += end.value
+            result.ranges += end.value
 
     async def _verdict(
-        self, unit: UnitFound, one: TableFound, read: Read, ears: _Ears, budget: _Budget
+        self, unit: UnitFound, result: TableFound, read: Read, stats: _Ears, budget: _Budget
     ) -> Verdict:
-        at = Address(one.table, read.start)
+        at = Address(result.table, read.start)
         if self.requests >= budget.requests or self._clock.monotonic_ns() >= budget.ends_ns:
-            one.note = f"not searched from {at} on: as many requests, or as much time, as allowed"
+            result.note = f"not searched from {at} onwards: request or time limit reached"
             return Verdict.STOP
-        self._tell(f"unit {unit.unit}: {at}, {len(one.data)} found")
-        request = p.read(one.table, start=read.start, count=read.size)
+        self._tell(f"unit {unit.unit}: {at}, {len(result.data)} found")
+        request = p.read(result.table, start=read.start, count=read.size)
         event = (await self._ask(unit.unit, request)).event
         if isinstance(event, TimedOut | Lost) or (isinstance(event, Refused) and event.code in _BUSY):
             await asyncio.sleep(_BUSY_WAIT_S)
             event = (await self._ask(unit.unit, request)).event
         if isinstance(event, Answer):
-            ears.heard(read.size)
-            one.data.update(_raw(one.table, read, event.data))
+            stats.heard(read.size)
+            result.data.update(_raw(result.table, read, event.data))
             return Verdict.THERE
         if isinstance(event, Refused):
-            ears.silent = 0
-            return self._refused(one, read, event.code, ears)
-        ears.silent += 1
-        if ears.silent >= _SILENT_MAX:
-            one.note = f"not searched from {at} on: it does not answer any more"
+            stats.silent = 0
+            return self._refused(result, read, event.code, stats)
+        stats.silent += 1
+        if stats.silent >= _SILENT_MAX:
+            result.note = f"not searched from {at} onwards: the unit stopped responding"
             return Verdict.STOP
         return Verdict.NOT_THERE
 
-    def _refused(self, one: TableFound, read: Read, code: int, ears: _Ears) -> Verdict:
-        if code == ExceptionCode.ILLEGAL_FUNCTION and not one.data:
+    def _refused(self, result: TableFound, read: Read, code: int, stats: _Ears) -> Verdict:
+        if code == ExceptionCode.ILLEGAL_FUNCTION and not result.data:
             return Verdict.STOP  # the device has no such table
         if code in _ELSEWHERE:
-            one.note = f"not searched from {Address(one.table, read.start)} on: {p.meaning(code)}"
+            result.note = f"not searched from {Address(result.table, read.start)} onwards: {p.meaning(code)}"
             return Verdict.STOP
-        is_count = code == ExceptionCode.ILLEGAL_DATA_VALUE and read.size > max(_FEW, ears.most)
+        is_count = code == ExceptionCode.ILLEGAL_DATA_VALUE and read.size > max(_FEW, stats.most)
         return Verdict.TOO_MANY if is_count else Verdict.NOT_THERE
 
     async def _ask(self, unit: int, request: bytes) -> Exchange:
-        """One question; a device that hangs up is called once more."""
+        """Send one request, retrying once if the device closes the connection."""
         if self._limits.pause_ns and self.requests:
             await asyncio.sleep(self._limits.pause_ns / 1e9)
         self.requests += 1
@@ -238,20 +256,20 @@ class Survey:
 
 
 class _Budget(msgspec.Struct, frozen=True):
-    """Of one unit."""
+    """The request count and time at which the search of one unit must stop."""
 
     requests: int
     ends_ns: int
 
 
 class _Ears(msgspec.Struct):
-    """How a unit has answered in one table."""
+    """Response statistics of a unit for one table."""
 
-    silent: int = 0  # in a row
-    most: int = 0  # items that it gave at once
+    silent: int = 0  # consecutive timeouts
+    most: int = 0  # largest number of items read successfully
 
     def heard(self, count: int) -> None:
-        """A good answer."""
+        """Record a successful read of `count` items."""
         self.silent = 0
         self.most = max(self.most, count)
 

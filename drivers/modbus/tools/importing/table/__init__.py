@@ -1,4 +1,4 @@
-"""Imports a register table from a CSV file or a workbook.
+"""The importer for register tables in CSV files and workbooks.
 
 Start with `importer`.
 """

@@ -1,7 +1,8 @@
-"""Addresses in a column: from 0 as they go over the wire, from 1, or Modicon numbers such as 40001.
+"""Interpret an address column: zero-based protocol addresses, one-based addresses, or Modicon numbers such as
+40001.
 
-One number does not tell: 30775 is register 774 of the input registers for one maker, and register 30775 for
-another. So the whole column is looked at, together with the tables and types beside it.
+A single number is ambiguous: 30775 is input register 774 for one vendor and register 30775 for another. The
+whole column is therefore examined, together with the table and type of each row.
 """
 # ruff: noqa: RUF001 - letters and signs as they stand in tables
 
@@ -38,7 +39,7 @@ _TEXT_MAX: Final = 60  # characters
 
 
 class AddressBase(Enum):
-    """How the addresses of a column count."""
+    """The numbering scheme of an address column."""
 
     AUTO = "auto"
     MODICON = "modicon"
@@ -47,19 +48,19 @@ class AddressBase(Enum):
 
 
 class AddressCell(msgspec.Struct):
-    """What one cell says: an address of ours, or a number that the column has to explain."""
+    """A parsed address cell: either a complete address, or a number whose meaning depends on the column."""
 
     text: str
     number: int = -1
     address: Address | None = None
     bit: int | None = None
-    registers: int = 0  # of a range; 0 where the cell names no end
+    registers: int = 0  # length of a range; 0 if the cell gives no end
     is_hex: bool = False
-    has_point_zero: bool = False  # 40001.0, as spreadsheets save numbers, or bit 0
+    has_point_zero: bool = False  # 40001.0 may be a spreadsheet's number format or bit 0
 
     @property
     def modicon(self) -> Address | None:
-        """The number taken for a Modicon one; None where it cannot be one."""
+        """The address if the number is read as a Modicon number, or None if it cannot be one."""
         if self.is_hex or len(self.text) not in {5, 6}:
             return None
         try:
@@ -69,7 +70,7 @@ class AddressCell(msgspec.Struct):
 
 
 def is_address(text: str) -> bool:
-    """Whether a cell can be an address."""
+    """Return whether a cell can be parsed as an address."""
     try:
         return find(text, is_hex=True) is not None
     except ValueError:
@@ -77,9 +78,12 @@ def is_address(text: str) -> bool:
 
 
 def find(text: str, *, is_hex: bool) -> AddressCell | None:
-    """What a cell says; None for no address. `is_hex`: numbers without a mark are hexadecimal.
+    """Parse a cell, or return None if it is not an address.
 
-    Raises ValueError, for people, for a number that a spreadsheet has shortened.
+    With `is_hex`, numbers without a prefix are hexadecimal.
+
+    Raises ValueError with a user-facing message for a number that a spreadsheet has converted to scientific
+    notation.
     """
     text = text.translate(_FOOTNOTES).translate(_FULL_WIDTH).strip()
     if len(text) > _TEXT_MAX:
@@ -88,17 +92,17 @@ def find(text: str, *, is_hex: bool) -> AddressCell | None:
         return single
     if _POWER.fullmatch(text):
         raise ValueError(
-            f"found the address {text}, which a spreadsheet has shortened: "
-            "format the column as text and enter it anew"
+            f"found address {text}, which a spreadsheet has converted to scientific notation: format the "
+            "column as text and re-enter it"
         )
-    if (match := _BIT.fullmatch(text)) and (one := _single(match[1].strip(), is_hex=is_hex)) is not None:
-        one.bit = int(match[2])
-        one.has_point_zero = re.search(r"\.0+$", text) is not None
-        return one
+    if (match := _BIT.fullmatch(text)) and (cell := _single(match[1].strip(), is_hex=is_hex)) is not None:
+        cell.bit = int(match[2])
+        cell.has_point_zero = re.search(r"\.0+$", text) is not None
+        return cell
     if match := _GROUPED.fullmatch(text):
         return _single(match[1] + match[2], is_hex=False)
     if match := _BEYOND.fullmatch(text):
-        first, last = (_single(one.strip(" ()[]"), is_hex=is_hex) for one in match.groups())
+        first, last = (_single(part.strip(" ()[]"), is_hex=is_hex) for part in match.groups())
         if first is None or last is None:
             return None
         return _range(first, last)
@@ -108,7 +112,7 @@ def find(text: str, *, is_hex: bool) -> AddressCell | None:
 def _single(text: str, *, is_hex: bool) -> AddressCell | None:
     if _OURS.fullmatch(text):
         return AddressCell(text, address=parse(text.lower().replace(" ", "")))
-    if match := _PREFIXED.fullmatch(text):  # 4x0001 and 4:0001 count from 1
+    if match := _PREFIXED.fullmatch(text):  # 4x0001 and 4:0001 are one-based
         digits = match[2] or match[3]
         number = match[1] + digits.rjust(4 if len(digits) < 5 else 5, "0")
         return AddressCell(number, address=parse(number))
@@ -120,50 +124,55 @@ def _single(text: str, *, is_hex: bool) -> AddressCell | None:
 
 
 def _range(first: AddressCell, last: AddressCell) -> AddressCell | None:
-    """Both ends of a range, or the same address in two notations: 40001 (0x0000)."""
-    begin, end = (one.number if one.address is None else one.address.offset for one in (first, last))
+    """Combine two cells that are the ends of a range, or the same address in two notations, such as 40001
+    (0x0000).
+    """
+    start, end = (cell.number if cell.address is None else cell.address.offset for cell in (first, last))
     if first.address is None and first.is_hex is not last.is_hex:
-        return first if begin == end or (first.modicon and first.modicon.offset == end) else None
+        return first if start == end or (first.modicon and first.modicon.offset == end) else None
     if not first.is_hex and len(last.text) < len(first.text):  # 40001-02
         end = int(first.text[: -len(last.text)] + last.text)
-    if not 0 <= end - begin < 125:
+    if not 0 <= end - start < 125:
         return None
-    first.registers = end - begin + 1
+    first.registers = end - start + 1
     return first
 
 
 def uses_hex(cells: Sequence[str], title: str) -> bool:
-    """Whether the numbers of a column are hexadecimal without saying so, each for itself."""
+    """Return whether a column's unprefixed numbers are hexadecimal, judging by its title and cells."""
     if re.search(r"\bhex|\b0x\b|十六进制|16进制", title, re.IGNORECASE):
         return True
     if re.search(r"\b(?:dec|dez)", title, re.IGNORECASE):
         return False
-    bare = [one for one in cells if _BARE_HEX.fullmatch(one)]
-    return any(re.search(r"[a-f]", one, re.IGNORECASE) for one in bare) and len(bare) * 2 > len(cells)
+    bare = [cell for cell in cells if _BARE_HEX.fullmatch(cell)]
+    return any(re.search(r"[a-f]", cell, re.IGNORECASE) for cell in bare) and len(bare) * 2 > len(cells)
 
 
 class Cell(msgspec.Struct):
-    """An address with what stands beside it."""
+    """An address cell with the table and type of its row."""
 
     found: AddressCell
     table: Table | None
-    type: str  # ours; empty where there is none
+    type: str  # the gateway's type name; empty if there is none
 
 
 def counting_of(cells: Sequence[Cell]) -> tuple[AddressBase, str]:
-    """How a column counts, and what says so; AUTO where nothing speaks against Modicon numbers."""
-    known = [
+    """Return a column's numbering and the evidence for it, or AUTO if nothing rules out Modicon numbers."""
+    candidates = [
         (cell, cell.found.modicon) for cell in cells if cell.found.address is None and not cell.found.is_hex
     ]
-    first = {modicon.table for _, modicon in known if modicon is not None and modicon.offset == 0}
-    for cell, modicon in known:
+    first = {modicon.table for _, modicon in candidates if modicon is not None and modicon.offset == 0}
+    for cell, modicon in candidates:
         text = cell.found.text
         if len(text) < 5 or (modicon is None and cell.found.number >= ADDRESS_COUNT):
             continue
         if modicon is None:
-            return AddressBase.FROM_0, f"{text} is no Modicon number"
+            return AddressBase.FROM_0, f"{text} is not a Modicon number"
         if cell.table is not None and cell.table is not modicon.table:
-            return AddressBase.FROM_0, f"{text} is in another table than as a Modicon number"
+            return (
+                AddressBase.FROM_0,
+                f"as a Modicon number, {text} would be in a different table than its row specifies",
+            )
         if (
             modicon.table.has_bits
             and cell.found.bit is None
@@ -171,32 +180,38 @@ def counting_of(cells: Sequence[Cell]) -> tuple[AddressBase, str]:
         ):
             return (
                 AddressBase.FROM_0,
-                f"no {cell.type} fits into {modicon}, which is {text} as a Modicon number",
+                f"as a Modicon number, {text} would be {modicon}, which cannot hold a {cell.type}",
             )
     return AddressBase.AUTO, ""
 
 
 def _is_no_bit(kind: str, *, begins_at_1: bool) -> bool:
-    """Whether a type speaks against a bit. A list that begins with 10001 means bits, even with UINT16."""
+    """Return whether a type rules out a bit table.
+
+    A list that starts at 10001 holds bits, even if the type is UINT16.
+    """
     if kind in {"", "bool", "bits"}:
         return False
     return not begins_at_1 or kind not in {"int16", "uint16"}
 
 
-def resolve(found: AddressCell, table: Table | None, counting: AddressBase) -> Address:
-    """The address that a cell means. Raises ValueError, for people, where there is none."""
-    if found.address is not None:
-        return found.address
-    if counting in {AddressBase.AUTO, AddressBase.MODICON} and (modicon := found.modicon) is not None:
+def resolve(cell: AddressCell, table: Table | None, counting: AddressBase) -> Address:
+    """Return the address that a cell refers to.
+
+    Raises ValueError with a user-facing message if it is invalid.
+    """
+    if cell.address is not None:
+        return cell.address
+    if counting in {AddressBase.AUTO, AddressBase.MODICON} and (modicon := cell.modicon) is not None:
         return modicon
-    if found.number >= ADDRESS_COUNT:
-        return parse(found.text)  # 400001, whatever the rest of the column is
-    offset = found.number - (counting is AddressBase.FROM_1)
+    if cell.number >= ADDRESS_COUNT:
+        return parse(cell.text)  # 400001 is a Modicon number regardless of the rest of the column
+    offset = cell.number - (counting is AddressBase.FROM_1)
     return parse(at(table or Table.HOLDING_REGISTERS, offset))
 
 
 class Choice(msgspec.Struct):
-    """Which of several columns with addresses is taken, and how it counts."""
+    """The selected address column and its numbering."""
 
     column: int
     counting: AddressBase
@@ -204,43 +219,47 @@ class Choice(msgspec.Struct):
 
 
 def choose(titles: Sequence[str], cells: Sequence[Sequence[AddressCell | None]]) -> Choice:
-    """Of columns that all give the address of a row, the one that says most: makers print several."""
+    """Select the most informative address column, since vendors often print several."""
     chosen = Choice(0, said_by(titles[0]))
     for other in range(1, len(titles)):
         pairs = [
-            (one, two)
-            for one, two in zip(cells[chosen.column], cells[other], strict=True)
-            if one is not None and two is not None
+            (current, candidate)
+            for current, candidate in zip(cells[chosen.column], cells[other], strict=True)
+            if current is not None and candidate is not None
         ]
         if not pairs:
             continue
-        one_title, two_title = titles[chosen.column], titles[other]
-        if any(one.address is not None for one, _ in pairs):
+        current_title, candidate_title = titles[chosen.column], titles[other]
+        if any(current.address is not None for current, _ in pairs):
             continue
-        steps = {two.number - one.number for one, two in pairs}
-        if steps in ({1}, {-1}):  # a register's number is its address plus one
-            lower, upper = (one_title, two_title) if steps == {1} else (two_title, one_title)
-            remark = f"'{upper}' is one more than '{lower}', which is taken as it goes over the wire"
+        steps = {candidate.number - current.number for current, candidate in pairs}
+        if steps in ({1}, {-1}):  # a register number is its protocol address plus one
+            lower, upper = (
+                (current_title, candidate_title) if steps == {1} else (candidate_title, current_title)
+            )
+            remark = (
+                f"'{upper}' is one greater than '{lower}', which is used as the zero-based protocol address"
+            )
             chosen = Choice(chosen.column if steps == {1} else other, AddressBase.FROM_0, remark)
-        elif all(_is_modicon_of(two, one) for one, two in pairs):
+        elif all(_is_modicon_of(candidate, current) for current, candidate in pairs):
             chosen = Choice(other, AddressBase.MODICON)
-        elif all(_is_modicon_of(one, two) for one, two in pairs):
+        elif all(_is_modicon_of(current, candidate) for current, candidate in pairs):
             chosen = Choice(chosen.column, AddressBase.MODICON)
         elif steps != {0}:
             chosen.remark = (
-                f"the columns '{one_title}' and '{two_title}' give different addresses: "
-                f"'{one_title}' is taken; delete the wrong one"
+                f"columns '{current_title}' and '{candidate_title}' give different addresses: using "
+                f"'{current_title}'; delete the incorrect column"
             )
     return chosen
 
 
-def _is_modicon_of(one: AddressCell, other: AddressCell) -> bool:
-    modicon = one.modicon
+def _is_modicon_of(cell: AddressCell, other: AddressCell) -> bool:
+    modicon = cell.modicon
     return modicon is not None and other.number - modicon.offset in {0, 1}
 
 
 def said_by(title: str) -> AddressBase:
-    """How a column counts by its title."""
+    """Return the numbering that a column's title indicates."""
     text = title.lower()
     if re.search(r"1[- ]based|base[- ]1|(?:from|at|ab|with) 1\b", text):
         return AddressBase.FROM_1

@@ -1,4 +1,4 @@
-"""Which row of a sheet is its header, and what each column means."""
+"""Find the header rows of a sheet and determine the meaning of each column."""
 # ruff: noqa: RUF001 - letters and signs as they stand in tables
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ from drivers.modbus.tools.importing.table.types import type_of
 from drivers.modbus.tools.importing.table.words import FILLERS, IGNORED, MEANINGS, tokens_of, word_of
 
 _BRACKETS: Final = re.compile(r"[(\[{（【].*?[)\]}）】]")
-_SAMPLE: Final = 200  # rows that tell what a column holds
-_HEADER_ROWS: Final = 3  # of which a header may consist
+_SAMPLE: Final = 200  # rows sampled to determine a column's contents
+_HEADER_ROWS: Final = 3  # maximum number of rows in a header
 _COUNT: Final = re.compile(
     r"(?:number|no|count|quantity|anzahl|nombre|numero) .*\b(?:regist\w*|words?|bytes?|octets|mots)\b"
 )
-_TITLE_WORDS: Final = 6  # more are a sentence
+_TITLE_WORDS: Final = 6  # a longer title is treated as a sentence
 _FROM_THE_END: Final = frozenset({"address", "name", "type", "unit", "access", "table"})
-_SHOWN_MAX: Final = 12  # columns that a refusal lists
+_SHOWN_MAX: Final = 12  # columns listed in the error message
 
 
 class Column(msgspec.Struct):
-    """One column: its place in the rows, its title as it stands, and what it means."""
+    """A column: its index, its original title, and its meaning."""
 
     at: int
     title: str
@@ -38,85 +38,88 @@ class Column(msgspec.Struct):
 
 
 class Header(msgspec.Struct):
-    """The columns of one table, and the rows below."""
+    """The columns of one table and its data rows."""
 
     row: Row
     columns: list[Column]
     rows: list[Row]
-    width: int = 0  # cells of the header
+    width: int = 0  # number of cells in the header
     unknown: list[str] = []
-    above: list[str] = []  # texts between the last table and this one
+    above: list[str] = []  # texts between the previous table and this one
 
     def all(self, meaning: str) -> list[Column]:
-        """The columns with a meaning, the first of them first."""
-        return [one for one in self.columns if one.meaning == meaning]
+        """Return the columns that have this meaning, in order."""
+        return [column for column in self.columns if column.meaning == meaning]
 
     def title(self, meaning: str) -> str:
-        """The title of the column with a meaning."""
-        return next((one.title for one in self.columns if one.meaning == meaning), meaning)
+        """Return the title of the first column that has this meaning."""
+        return next((column.title for column in self.columns if column.meaning == meaning), meaning)
 
 
 @lru_cache(maxsize=4096)
 def meaning_of(title: str) -> str | None:
-    """What a title means; None for a title that is not known."""
-    if found := MEANINGS.get(word_of(title)):
-        return found
+    """Return the meaning of a column title, or None if it is not recognised."""
+    if meaning := MEANINGS.get(word_of(title)):
+        return meaning
     bare = _BRACKETS.sub(" ", title)
-    if found := MEANINGS.get(word_of(bare)):
-        return found
-    parts = [one for one in re.split(r"[/\n|,;:]", bare) if word_of(one)]
-    meanings = [MEANINGS.get(word_of(one)) for one in parts]
+    if meaning := MEANINGS.get(word_of(bare)):
+        return meaning
+    parts = [part for part in re.split(r"[/\n|,;:]", bare) if word_of(part)]
+    meanings = [MEANINGS.get(word_of(part)) for part in parts]
     if len(parts) > 1 and meanings[0] is not None:  # "Scale / unit", "Name\nBezeichnung"
         return meanings[0]
     tokens = tokens_of(bare)
     if _COUNT.match(" ".join(tokens)):
         return "quantity"
-    kept = [one for one in tokens if one not in FILLERS]
-    for words in (kept, [one for one in tokens if one not in FILLERS or one == "register"]):
-        if words and (found := MEANINGS.get("".join(words))):
-            return found
+    significant = [token for token in tokens if token not in FILLERS]
+    for words in (significant, [token for token in tokens if token not in FILLERS or token == "register"]):
+        if words and (meaning := MEANINGS.get("".join(words))):
+            return meaning
     return None
 
 
-def _end_of(title: str, taken: Sequence[str | None]) -> str | None:
-    """What the last words of a title mean, where no other column means it: "SMA Modbus data type"."""
+def _end_of(title: str, assigned: Sequence[str | None]) -> str | None:
+    """Return the meaning of a title's last words, as in "SMA Modbus data type", unless another column already
+    has it.
+    """
     tokens = tokens_of(_BRACKETS.sub(" ", title))
     for start in range(1, min(len(tokens), _TITLE_WORDS)):
         meaning = MEANINGS.get("".join(tokens[start:]))
-        if meaning == "name" and ("description" in taken or tokens[start - 1] == "of"):  # "Range of signal"
+        # "Range of signal"
+        if meaning == "name" and ("description" in assigned or tokens[start - 1] == "of"):
             return None
-        if meaning in _FROM_THE_END and (meaning not in taken or meaning == "type"):
+        if meaning in _FROM_THE_END and (meaning not in assigned or meaning == "type"):
             return meaning
     return None
 
 
 def headers_of(sheet: Sheet) -> list[Header]:
-    """The tables of a sheet: each begins with a header that has a name and an address."""
-    found: list[Header] = []
+    """Return the tables of a sheet. Each starts with a header that has a name and an address column."""
+    headers: list[Header] = []
     rows, start, position = sheet.rows, 0, 0
     while position < len(rows):
-        made = _header_at(rows, position)
-        if made is None:
+        match = _header_at(rows, position)
+        if match is None:
             position += 1
             continue
-        header, height = made
-        if found:
-            found[-1].rows = rows[start:position]
-        above = rows[start:position] if not found else rows[max(start, position - 2) : position]
+        header, height = match
+        if headers:
+            headers[-1].rows = rows[start:position]
+        above = rows[start:position] if not headers else rows[max(start, position - 2) : position]
         header.above = [cell for row in above for cell in row.cells if cell]
-        found.append(header)
+        headers.append(header)
         position = start = position + height
-    if found:
-        found[-1].rows = rows[start:]
-    for header in found:
+    if headers:
+        headers[-1].rows = rows[start:]
+    for header in headers:
         _look_into_columns(header)
-    return [one for one in found if one.all("name") and one.all("address")]
+    return [column for column in headers if column.all("name") and column.all("address")]
 
 
 def _header_at(rows: Sequence[Row], position: int) -> tuple[Header, int] | None:
-    """The header that begins at a row, of up to three rows; None where there is none.
+    """Return the header that starts at a row and its height (up to three rows), or None.
 
-    Rows above one that says all by itself are titles and groups, and no part of it.
+    Rows above a row that is a complete header by itself are titles and group labels, not part of the header.
     """
     for height in range(1, _HEADER_ROWS + 1):
         group = rows[position : position + height]
@@ -136,19 +139,19 @@ def _header_at(rows: Sequence[Row], position: int) -> tuple[Header, int] | None:
 
 
 def _is_header(header: Header) -> bool:
-    meanings = {one.meaning for one in header.columns}
+    meanings = {column.meaning for column in header.columns}
     return "address" in meanings and bool(meanings & {"name", "description", "quantity"})
 
 
 def _is_data(row: Row) -> bool:
-    """Whether a row has numbers as only data have: an address, a factor."""
+    """Return whether a row contains numbers that occur only in data, such as an address or a factor."""
     return any(re.fullmatch(r"(?:0x|[a-z]{2}:)?\d[\d.,a-fA-F]*", cell) for cell in row.cells)
 
 
 def _is_below(row: Row) -> bool:
-    """Whether a row only says more of the titles above it: "(dec)", "[V]"."""
-    words = [cell for cell in row.cells if cell]
-    return bool(words) and all(set(tokens_of(one)) <= FILLERS or _BRACKETS.fullmatch(one) for one in words)
+    """Return whether a row only qualifies the titles above it, as "(dec)" or "[V]" do."""
+    texts = [cell for cell in row.cells if cell]
+    return bool(texts) and all(set(tokens_of(text)) <= FILLERS or _BRACKETS.fullmatch(text) for text in texts)
 
 
 def _joined(group: Sequence[Row]) -> Header:
@@ -164,7 +167,7 @@ def _joined(group: Sequence[Row]) -> Header:
             meanings[at] = _end_of(title, meanings)
         meaning = meanings[at]
         if meaning == "offset" and "address" not in meanings and "scale" not in meanings:
-            meaning = "address"  # of a register in its table
+            meaning = "address"  # here, the offset of a register in its table
         if meaning is not None:
             columns.append(Column(at, title, meaning))
         elif title and word_of(title) not in IGNORED:
@@ -173,20 +176,20 @@ def _joined(group: Sequence[Row]) -> Header:
 
 
 def _look_into_columns(header: Header) -> None:
-    """Some titles have several meanings: what stands below decides."""
+    """Resolve ambiguous column titles by examining the cells below them."""
     cells = {
-        one.at: [
-            row.cells[one.at]
+        column.at: [
+            row.cells[column.at]
             for row in header.rows[:_SAMPLE]
-            if one.at < len(row.cells) and not is_empty(row.cells[one.at])
+            if column.at < len(row.cells) and not is_empty(row.cells[column.at])
         ]
-        for one in header.columns
+        for column in header.columns
     }
     fits: dict[str, Callable[[str], object]] = {"table": table_of, "type": type_of, "address": is_address}
 
     def holds(column: Column, meaning: str) -> bool:
         listed = cells[column.at]
-        return sum(bool(fits[meaning](one)) for one in listed) * 2 >= len(listed)
+        return sum(bool(fits[meaning](cell)) for cell in listed) * 2 >= len(listed)
 
     unreadable: list[Column] = []
     for column in header.columns:
@@ -194,9 +197,24 @@ def _look_into_columns(header: Header) -> None:
             continue
         if nibe.is_type_column(column.title):  # its numbers are types, not function codes
             continue
-        others = [one for one in ("type", "table") if one != column.meaning and column.meaning != "address"]
-        taken = {one.meaning for one in header.columns if one is not column and cells[one.at]}
-        other = next((one for one in others if one not in taken or not _any_fits(header, one, holds)), None)
+        others = [
+            candidate
+            for candidate in ("type", "table")
+            if candidate != column.meaning and column.meaning != "address"
+        ]
+        assigned = {
+            other_column.meaning
+            for other_column in header.columns
+            if other_column is not column and cells[other_column.at]
+        }
+        other = next(
+            (
+                candidate
+                for candidate in others
+                if candidate not in assigned or not _any_fits(header, candidate, holds)
+            ),
+            None,
+        )
         if other is not None and holds(column, other):
             column.meaning = other
         elif (column.meaning != "type" and len(header.all(column.meaning)) > 1) or column.meaning == "table":
@@ -209,14 +227,14 @@ def _look_into_columns(header: Header) -> None:
 def _settle_by_cells(
     header: Header, cells: Mapping[int, list[str]], holds: Callable[[Column, str], bool]
 ) -> None:
-    """Settle the columns for scaling and quantity, and find the names if no title announces them."""
+    """Resolve the scaling and quantity columns, and find the name column if no title identifies it."""
     for column in header.all("scaling"):
         if cells[column.at] and not any(
-            word_of(one) in {"linear", "none", "squareroot"} for one in cells[column.at]
+            word_of(cell) in {"linear", "none", "squareroot"} for cell in cells[column.at]
         ):
             column.meaning = "scale"
-    for column in header.all("quantity"):  # ABB: "Quantity" is what is measured
-        if cells[column.at] and not any(one[:1].isdigit() for one in cells[column.at]):
+    for column in header.all("quantity"):  # in ABB's lists, "Quantity" is the measured quantity
+        if cells[column.at] and not any(cell[:1].isdigit() for cell in cells[column.at]):
             if not header.all("type") and holds(column, "type"):  # "Size": s16
                 column.meaning = "type"
             else:
@@ -229,25 +247,31 @@ def _settle_by_cells(
 
 
 def _any_fits(header: Header, meaning: str, holds: Callable[[Column, str], bool]) -> bool:
-    return any(holds(one, meaning) for one in header.all(meaning))
+    return any(holds(column, meaning) for column in header.all(meaning))
 
 
 def refusal(sheets: Iterable[Sheet]) -> str:
-    """Why there is no table: the columns found, and those that are accepted."""
+    """Return an error message for a file without a table.
+
+    It lists the columns found and the accepted ones.
+    """
     nearest: list[str] = []
-    where = ""
+    location = ""
     for sheet in sheets:
         for row in sheet.rows[:_SAMPLE]:
             titles = [cell for cell in row.cells if cell]
-            known = [one for one in titles if meaning_of(one)]
-            rank = (len(known), len(titles) if not _is_data(row) else 0)
-            best = (sum(meaning_of(one) is not None for one in nearest), len(nearest))
+            recognised = [title for title in titles if meaning_of(title)]
+            rank = (len(recognised), len(titles) if not _is_data(row) else 0)
+            best = (sum(meaning_of(title) is not None for title in nearest), len(nearest))
             if len(titles) > 1 and rank > best:
-                nearest, where = titles, f"row {row.number}" + (f" of '{sheet.name}'" if sheet.name else "")
-    listed = ", ".join(f"'{one[:40]}'" for one in nearest[:_SHOWN_MAX])
-    found = f"; the nearest is {where} with the columns {listed}" if nearest else ""
+                nearest, location = (
+                    titles,
+                    f"row {row.number}" + (f" of '{sheet.name}'" if sheet.name else ""),
+                )
+    listed = ", ".join(f"'{title[:40]}'" for title in nearest[:_SHOWN_MAX])
+    hint = f"; the closest match is {location} with the columns {listed}" if nearest else ""
     return (
-        f"found no header{found}. Expected a row that names at least a column for the name (Name, Tag, "
-        "Variable, Signal, Parameter, Description …) and one for the address (Address, Register …), "
-        "beside them Type, Table, Unit, Scale, R/W …: docs/importing.md lists all words"
+        f"found no header{hint}. Expected a row with at least a name column (Name, Tag, Variable, Signal, "
+        "Parameter, Description …) and an address column (Address, Register …), and optionally Type, Table, "
+        "Unit, Scale, R/W …: docs/importing.md lists all accepted titles"
     )

@@ -1,8 +1,9 @@
-"""Tables of tags, as CSV and as workbooks: those of makers, of spreadsheets and of other servers.
+"""Import tag tables from CSV files and workbooks: vendors' register lists, spreadsheets and exports of other
+servers.
 
-Columns are known by many names (`words.py`), those of Kepware's tag export among them. Read for it:
-kepware.com/Products/feature-csvimportexport.htm and toolboxopc.com/html/csvimportexport.html, and lists of
-registers that makers of inverters, meters and drives publish.
+Many column titles are recognised (`words.py`), including those of Kepware's tag export. Based on
+kepware.com/Products/feature-csvimportexport.htm, toolboxopc.com/html/csvimportexport.html, and the register
+lists published by vendors of inverters, meters and drives.
 """
 
 from __future__ import annotations
@@ -21,12 +22,12 @@ from gateway.config.tree import FilePosition
 from gateway.core.errors import ConfigError
 
 
-def read(data: bytes, file: str, **given: str) -> Draft:
-    """The draft of all tables in a file; `given` are `Options`, as text.
+def read(data: bytes, file: str, **raw_options: str) -> Draft:
+    """Import all tables in a file as a draft. The keyword arguments are `Options` as text.
 
-    Raises `ConfigError` where no table has a name and an address.
+    Raises `ConfigError` if no table has a name and an address column.
     """
-    options = msgspec.convert(given, Options)
+    options = msgspec.convert(raw_options, Options)
     if options.default_type is not None and type_of(options.default_type) is None:
         raise ConfigError(
             f"found --default-type {options.default_type}, expected a type such as uint16 or float32"
@@ -35,7 +36,7 @@ def read(data: bytes, file: str, **given: str) -> Draft:
     if is_workbook(data):
         sheets = read_workbook(data, file, options.sheet)
     elif options.sheet is not None:
-        raise ConfigError(f"{file}:1:1: found text, expected a workbook, as a sheet is named")
+        raise ConfigError(f"{file}:1:1: found text, expected a workbook, because a sheet was specified")
     else:
         sheets = [read_text(data, file, builder, options.encoding)]
     tables = [(sheet, headers_of(sheet)) for sheet in sheets]
@@ -45,7 +46,7 @@ def read(data: bytes, file: str, **given: str) -> Draft:
         if not headers:
             builder.remark(
                 FilePosition(sheet.file, 1, 1),
-                "no row here names columns for a name and an address: nothing is read",
+                "no header row with name and address columns: the sheet is skipped",
             )
         for header in headers:
             TableReader(sheet, header, builder, options).convert()

@@ -1,6 +1,6 @@
-"""Cells of an xlsx workbook whose value alone misleads: percentages and errors.
+"""Find the cells of an xlsx workbook whose plain value is misleading: percentages and errors.
 
-The library for workbooks gives 0.1 for 10 %, and nothing for #DIV/0!.
+The workbook library returns 0.1 for 10 %, and an empty value for #DIV/0!.
 """
 
 from __future__ import annotations
@@ -13,30 +13,35 @@ from xml.etree import ElementTree
 
 _MAIN: Final = "{http://schemas.openxmlformats.org/spreadsheetml/2006/main}"
 _LINK: Final = "{http://schemas.openxmlformats.org/officeDocument/2006/relationships}id"
-_PERCENT: Final = frozenset({9, 10})  # the formats 0% and 0.00%, which every workbook has
+_PERCENT: Final = frozenset({9, 10})  # the built-in formats 0% and 0.00%
 _CELL: Final = re.compile(rb"<c\s([^>]*?)/?>(?:[^<]*<f[^>]*?(?:/>|>[^<]*</f>))?(?:\s*<v>([^<]*)</v>)?")
 _ATTRIBUTE: Final = re.compile(rb'\b(r|s|t)="([^"]*)"')
 _PLACE: Final = re.compile(rb"([A-Z]{1,3})(\d+)")
 
 
 def marked_cells(data: bytes) -> dict[str, dict[tuple[int, int], str]]:
-    """Name of a sheet → (row from 1, column from 0) → `%`, or the error. Empty for other workbooks."""
+    """Return sheet name → (one-based row, zero-based column) → `%` or the error text.
+
+    Empty for formats other than xlsx.
+    """
     try:
         with zipfile.ZipFile(io.BytesIO(data)) as archive:
             if "xl/workbook.xml" not in archive.namelist():
                 return {}
             percent = _percent_styles(archive)
             return {name: _marked(archive.read(path), percent) for name, path in _sheets(archive)}
-    except (zipfile.BadZipFile, KeyError, ElementTree.ParseError):  # the library says what is wrong with it
+    except (zipfile.BadZipFile, KeyError, ElementTree.ParseError):  # the workbook library reports the error
         return {}
 
 
 def _sheets(archive: zipfile.ZipFile) -> list[tuple[str, str]]:
     links = ElementTree.fromstring(archive.read("xl/_rels/workbook.xml.rels"))  # noqa: S314 - as above
-    paths = {one.get("Id"): one.get("Target", "") for one in links}
+    paths = {link.get("Id"): link.get("Target", "") for link in links}
     book = ElementTree.fromstring(archive.read("xl/workbook.xml"))  # noqa: S314 - as above
-    found = [(one.get("name", ""), paths.get(one.get(_LINK), "")) for one in book.iter(f"{_MAIN}sheet")]
-    named = [(name, path.lstrip("/") if path.startswith("/") else f"xl/{path}") for name, path in found]
+    sheets = [
+        (sheet.get("name", ""), paths.get(sheet.get(_LINK), "")) for sheet in book.iter(f"{_MAIN}sheet")
+    ]
+    named = [(name, path.lstrip("/") if path.startswith("/") else f"xl/{path}") for name, path in sheets]
     return [(name, path) for name, path in named if "worksheets/" in path]
 
 
@@ -44,26 +49,34 @@ def _percent_styles(archive: zipfile.ZipFile) -> frozenset[bytes]:
     if "xl/styles.xml" not in archive.namelist():
         return frozenset()
     styles = ElementTree.fromstring(archive.read("xl/styles.xml"))  # noqa: S314 - as above
-    own = {
-        int(one.get("numFmtId", 0))
-        for one in styles.iter(f"{_MAIN}numFmt")
-        if "%" in one.get("formatCode", "")
+    custom = {
+        int(number_format.get("numFmtId", 0))
+        for number_format in styles.iter(f"{_MAIN}numFmt")
+        if "%" in number_format.get("formatCode", "")
     }
     formats = styles.find(f"{_MAIN}cellXfs")
-    listed = [] if formats is None else [int(one.get("numFmtId", 0)) for one in formats]
-    return frozenset(str(at).encode() for at, one in enumerate(listed) if one in _PERCENT | own)
+    listed = [] if formats is None else [int(style.get("numFmtId", 0)) for style in formats]
+    return frozenset(
+        str(at).encode() for at, format_id in enumerate(listed) if format_id in _PERCENT | custom
+    )
 
 
 def _marked(text: bytes, percent: frozenset[bytes]) -> dict[tuple[int, int], str]:
-    found: dict[tuple[int, int], str] = {}
+    marks: dict[tuple[int, int], str] = {}
     if b't="e"' not in text and not any(b's="%b"' % style in text for style in percent):
-        return found
+        return marks
     for attributes, value in _CELL.findall(text):
-        said = dict(_ATTRIBUTE.findall(attributes))
-        mark = value.decode() if said.get(b"t") == b"e" else "%" if said.get(b"s") in percent else ""
-        if mark and value and (place := _PLACE.fullmatch(said.get(b"r", b""))) is not None:
+        cell_attributes = dict(_ATTRIBUTE.findall(attributes))
+        mark = (
+            value.decode()
+            if cell_attributes.get(b"t") == b"e"
+            else "%"
+            if cell_attributes.get(b"s") in percent
+            else ""
+        )
+        if mark and value and (reference := _PLACE.fullmatch(cell_attributes.get(b"r", b""))) is not None:
             column = 0
-            for letter in place[1]:
+            for letter in reference[1]:
                 column = 26 * column + letter - 64
-            found[int(place[2]), column - 1] = mark
-    return found
+            marks[int(reference[2]), column - 1] = mark
+    return marks

@@ -1,4 +1,4 @@
-"""Cells that stand for several rows: spreadsheets save merged cells in their first row only."""
+"""Fill in merged cells, whose value spreadsheets save only in the first row."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from drivers.modbus.tools.importing.table.words import tokens_of
 _PLACE: Final = ("device", "host", "slave")
 _SCALING: Final = ("unit", "scale", "gain", "divider", "decimals")
 _GUESS: Final = {"table": "address", "gain": "scale", "divider": "scale", "decimals": "scale"}
-"""The kind of guess, where it is not named after the column."""
+"""The kind of guess for each column whose name differs from it."""
 ReportGuess = Callable[[str, str], None]
 
 
 class MergedCells:
     """Fills empty cells from the row above, and reports each as a guess.
 
-    An empty type is ambiguous: the cell may have been merged, or the list names only the types that are not
-    uint16. So a type is copied only with evidence for the first.
+    An empty type is ambiguous: the cell may have been merged, or the list may name only the types other than
+    uint16. A type is therefore copied only if there is evidence of merging.
     """
 
     def __init__(
@@ -34,9 +34,11 @@ class MergedCells:
         are_known: bool,
         has_default_type: bool,
     ) -> None:
-        """`types`: the cells of that column. `rooms`: the registers from each address to the next one.
+        """`types` are the cells of the type column, and `rooms` maps each address to the distance to the next
+        one.
 
-        `are_known`: the file said which cells are merged, so only what stands once for many is filled.
+        `are_known` means that the file marks its merged cells, so only the device, host, slave and table are
+        filled.
         """
         self._titles = titles
         self._rooms = rooms
@@ -49,54 +51,56 @@ class MergedCells:
         self._address_above = -1
 
     def fill(self, row: dict[str, str], address: int, report: ReportGuess) -> None:
-        """Fill the row; `address` is its number as it stands, -1 for none."""
+        """Fill the row's empty cells. `address` is the address number as written, or -1 if there is none."""
         above = self._above
-        is_same_place = all(row.get(key, "") in {"", above.get(key, "")} for key in _PLACE)
-        wanted = [key for key in _PLACE if is_same_place]
-        wanted += ["table"]
+        is_same_device = all(row.get(key, "") in {"", above.get(key, "")} for key in _PLACE)
+        fillable = [key for key in _PLACE if is_same_device]
+        fillable += ["table"]
         if not self._are_known and self._continues(row, address):
             is_alike = _is_alike(row.get("name", ""), above.get("name", ""))
             shares_type = not row.get("type") and self._shares_type(address, is_alike=is_alike)
             if shares_type:
-                wanted += ["type"]
+                fillable += ["type"]
             if (shares_type or is_alike) and not any(row.get(key) for key in _SCALING):
-                wanted += _SCALING
-        filled = [key for key in wanted if not row.get(key) and above.get(key)]
+                fillable += _SCALING
+        filled = [key for key in fillable if not row.get(key) and above.get(key)]
         for key in filled:
             row[key] = above[key]
             report(
                 _GUESS.get(key, key),
-                f"'{self._titles.get(key, key)}' is empty in this row: {above[key]} is taken from the row "
-                "above, as merged cells are saved",
+                f"'{self._titles.get(key, key)}' is empty in this row: using {above[key]} from the row "
+                "above, assuming a merged cell",
             )
         self._above, self._address_above = dict(row), address
 
     def _continues(self, row: Mapping[str, str], address: int) -> bool:
-        """Whether the address follows that of the row above, as values of its type do."""
-        found = type_of(self._above.get("type", ""))
-        if found is None or self._address_above < 0 or found.name in {"string", "bool"}:
+        """Return whether the address directly follows the value in the row above, given that value's type."""
+        type_above = type_of(self._above.get("type", ""))
+        if type_above is None or self._address_above < 0 or type_above.name in {"string", "bool"}:
             return False
-        return address == self._address_above + registers_of(found.name) and not is_empty(row.get("name", ""))
+        return address == self._address_above + registers_of(type_above.name) and not is_empty(
+            row.get("name", "")
+        )
 
     def _shares_type(self, address: int, *, is_alike: bool) -> bool:
         """Return whether a row without a type, which continues the row above, probably has the same type."""
         kind = type_of(self._above["type"])
         if kind is None or self._has_default_type or kind.name in {"int8", "uint8"}:
             return False
-        registers, room = registers_of(kind.name), self._rooms.get(address)
-        if room is not None and room < registers:
+        registers, available = registers_of(kind.name), self._rooms.get(address)
+        if available is not None and available < registers:
             return False
-        return is_alike or self._names_uint16 or (registers > 1 and (room == registers or kind.is_float))
+        return is_alike or self._names_uint16 or (registers > 1 and (available == registers or kind.is_float))
 
 
-def _is_alike(one: str, other: str) -> bool:
-    """Whether two names begin with the same word: Voltage L1, Voltage L2."""
-    first, second = ([word for word in tokens_of(name) if not word.isdigit()] for name in (one, other))
+def _is_alike(first_name: str, other: str) -> bool:
+    """Return whether two names start with the same word, like Voltage L1 and Voltage L2."""
+    first, second = ([word for word in tokens_of(name) if not word.isdigit()] for name in (first_name, other))
     return len(first) > 1 and first[:1] == second[:1]
 
 
 def spread(rows: Sequence[Row], ranges: Sequence[tuple[tuple[int, int], tuple[int, int]]]) -> None:
-    """Put the text of each merged range into all its cells. Ranges count rows and columns from 0."""
+    """Copy the text of each merged range into all its cells. The ranges use zero-based rows and columns."""
     numbers = [row.number for row in rows]
     for (top, left), (bottom, right) in ranges:
         inside = rows[bisect_left(numbers, top + 1) : bisect_left(numbers, bottom + 2)]

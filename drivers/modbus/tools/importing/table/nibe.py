@@ -14,7 +14,7 @@ _TYPE_CODES: Final = {"1": "s8", "2": "s16", "3": "s32", "4": "u8", "5": "u16", 
 
 
 def is_type_column(title: str) -> bool:
-    """Return whether a column title is that of the export's types."""
+    """Return whether a title is that of the type column in NIBE's export."""
     return word_of(title) == "sizeofvariable"
 
 

@@ -1,4 +1,4 @@
-"""Numbers, factors and units as people and spreadsheets write them in a cell."""
+"""Parse numbers, scale factors and units as users and spreadsheets write them in cells."""
 # ruff: noqa: RUF001 - letters and signs as they stand in tables
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from drivers.modbus.tools.importing.fields import number_of
 from drivers.modbus.tools.importing.table.words import words
 
 DASHES: Final = words("- -- --- – — − / \\ n/a n.a. na none nil null * ? … ... 无")
-"""What stands in a cell that has no value."""
+"""Placeholders that mean that a cell has no value."""
 _GROUPS: Final = re.compile(r"[-+]?\d{1,3}(?:[.,'’\u00a0\u202f ]\d{3})+")
 _TIMES: Final = r"[x×*·]"
 _POWER: Final = re.compile(rf"(?:1\s*{_TIMES}\s*)?10\s*(?:\^|\*\*|e)?\s*([-−]?\d)")
@@ -32,7 +32,7 @@ _UNIT_MAX: Final = 40  # characters
 
 
 class DecimalMark(Enum):
-    """What separates the decimals of a table's numbers."""
+    """The decimal separator of a table's numbers."""
 
     POINT = "."
     COMMA = ","
@@ -40,7 +40,10 @@ class DecimalMark(Enum):
 
 
 class Scaled(NamedTuple):
-    """A unit with what a raw value is multiplied by; `is_sure` is false where it can be read two ways."""
+    """A unit and the factor by which raw values are multiplied.
+
+    `is_sure` is false if the notation is ambiguous.
+    """
 
     factor: float | int | None
     unit: str
@@ -48,38 +51,41 @@ class Scaled(NamedTuple):
 
 
 def is_empty(text: str) -> bool:
-    """Whether a cell says that there is nothing."""
+    """Return whether a cell is empty or holds a placeholder."""
     return not text or text.lower() in DASHES
 
 
 def parse_number(text: str, mark: DecimalMark = DecimalMark.UNKNOWN) -> float | int | None:
-    """A number with a decimal point or comma; None for none.
+    """Parse a number with a decimal point or comma, or return None.
 
-    Raises ValueError, for people, where it can be two numbers: 1,234.
+    Raises ValueError with a user-facing message if it is ambiguous, like 1,234.
     """
     text = text.strip().replace("−", "-")
     if not text.isascii() and not _GROUPS.fullmatch(text):
         return None
     if _GROUPS.fullmatch(text) and not text.lstrip("+-").startswith("0"):
-        found = re.findall(r"[^\d+-]", text)
-        whole = int(re.sub(r"[^\d-]", "", text))
-        if len(found) > 1 or found[0] not in ".,":
-            return whole if len(set(found)) == 1 else None
+        separators = re.findall(r"[^\d+-]", text)
+        integer = int(re.sub(r"[^\d-]", "", text))
+        if len(separators) > 1 or separators[0] not in ".,":
+            return integer if len(set(separators)) == 1 else None
         if mark is DecimalMark.UNKNOWN:
             decimal = number_of(text.replace(",", "."))
             raise ValueError(
-                f"found {text}, which may be {whole} or {decimal}; write it without a separator of thousands"
+                f"found {text}, which could be {integer} or {decimal}; write it without a thousands separator"
             )
-        if mark.value != found[0]:
-            return whole
-    if "," in text and "." in text:  # 1.234,5 or 1,234.5: the last one separates decimals
+        if mark.value != separators[0]:
+            return integer
+    if "," in text and "." in text:  # 1.234,5 or 1,234.5: the last separator is the decimal mark
         thousands = "," if text.rfind(".") > text.rfind(",") else "."
         text = text.replace(thousands, "")
     return None if "_" in text or text.count(",") > 1 else number_of(text.replace(",", "."))
 
 
 def parse_factor(text: str, mark: DecimalMark = DecimalMark.UNKNOWN) -> float | int | None:
-    """What a raw value is multiplied by: 0.1, 0,1, 1/10, x0.1, /10, 10^-1; None where it is no factor."""
+    """Parse a scale factor such as 0.1, 0,1, 1/10, x0.1, /10 or 10^-1.
+
+    Return None if the text is not a factor.
+    """
     text = text.strip().strip("()[]").strip()
     raised = text.translate(_SUPERSCRIPTS)
     if match := _FRACTION.fullmatch(text):
@@ -96,7 +102,7 @@ def parse_factor(text: str, mark: DecimalMark = DecimalMark.UNKNOWN) -> float | 
 
 
 def parse_unit(text: str, mark: DecimalMark = DecimalMark.UNKNOWN) -> Scaled:
-    """A unit, also with a factor before or behind it: 0.1kW, 10 mA, 1/10 V, V*0.1, °C/10."""
+    """Parse a unit with an optional factor before or after it: 0.1kW, 10 mA, 1/10 V, V*0.1, °C/10."""
     text = text.strip()
     if (match := _BRACKETED.fullmatch(text)) is not None:
         text = match[1].strip()
@@ -108,7 +114,7 @@ def parse_unit(text: str, mark: DecimalMark = DecimalMark.UNKNOWN) -> Scaled:
     if (match := _TRAILED.fullmatch(text)) and "^" not in text:
         number = parse_number(match[3], mark)
         if number:
-            # "V*10": the register holds volts times ten. "V*0.1": a volt is a tenth of the register.
+            # "V*10": the register holds volts times ten. "V*0.1": volts are the register times 0.1.
             is_inverse = match[2] in "/÷" or number > 1
             return Scaled(
                 inverse(number) if is_inverse else number, match[1].strip().rstrip("([").strip(), False
@@ -118,23 +124,23 @@ def parse_unit(text: str, mark: DecimalMark = DecimalMark.UNKNOWN) -> Scaled:
 
 
 def power_of_ten(exponent: int) -> float | int:
-    """10 to that power, without rests such as 0.09999."""
+    """Return 10 ** exponent without rounding artefacts such as 0.09999."""
     return float(f"1e{exponent}") if exponent < 0 else 10**exponent
 
 
 def inverse(number: float) -> float | int:
-    """1 divided by it, as short as people write it."""
+    """Return 1 / number without rounding artefacts."""
     return short(1 / number)
 
 
 def short(value: float) -> float | int:
-    """A number without the rests of binary fractions: 0.1, not 0.10000000000000002."""
+    """Remove binary rounding artefacts from a number: 0.1 instead of 0.10000000000000002."""
     value = float(f"{value:.12g}")
     return int(value) if value == int(value) else value
 
 
 def _quotient(above: str, below: str, mark: DecimalMark) -> float | int | None:
-    one, two = parse_number(above, mark), parse_number(below, mark)
-    if one is None or not two:
+    numerator, denominator = parse_number(above, mark), parse_number(below, mark)
+    if numerator is None or not denominator:
         return None
-    return short(one / two)
+    return short(numerator / denominator)

@@ -1,4 +1,4 @@
-"""What a user can say of a table where the table itself does not tell."""
+"""Options with which the user supplies what a table does not specify."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from drivers.modbus.tools.importing.table.addresses import AddressBase
 class Options(msgspec.Struct, frozen=True, kw_only=True):
     """Options of `gateway import csv`."""
 
-    sheet: str | None = None  # of a workbook; None: all
+    sheet: str | None = None  # sheet of a workbook; None: all sheets
     addresses: AddressBase = AddressBase.AUTO
     scale: Literal["multiply", "divide"] | None = (
-        None  # what a factor does to the raw value; None: as its column is called
+        None  # how a factor is applied to the raw value; None: as the column title suggests
     )
-    default_type: str | None = None  # of registers whose row names no type
-    encoding: str | None = None  # of a file that is no UTF-8
+    default_type: str | None = None  # type for rows that specify none
+    encoding: str | None = None  # encoding of a file that is not UTF-8

@@ -1,4 +1,4 @@
-"""The column that says how long a value is: in registers, bytes or bits."""
+"""Interpret the column that gives a value's length, in registers, bytes or bits."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ _CELL: Final = re.compile(r"(\d{1,3})(?:[.,]0+)?\s*([a-z]*)", re.IGNORECASE)
 
 
 class Quantities:
-    """How the numbers of one column become registers."""
+    """Converts the numbers of a length column to register counts."""
 
     def __init__(self, title: str, rows: Iterable[Mapping[str, str]]) -> None:
         self._per_register = _per_register(title) or _by_types(rows)
 
     def registers(self, row: Mapping[str, str]) -> int:
-        """Registers of a row's value; 0 where that is not said."""
+        """Return the number of registers of a row's value, or 0 if it is not given."""
         match = _CELL.fullmatch(row.get("quantity", ""))
         if match is None or is_empty(match[1]):
             return 0
@@ -34,24 +34,26 @@ class Quantities:
 
 
 def _per_register(text: str) -> int:
-    plain = letters(text)
-    return next((count for count, words in _UNITS if words.search(plain)), 0)
+    normalised = letters(text)
+    return next((count for count, pattern in _UNITS if pattern.search(normalised)), 0)
 
 
 def _by_types(rows: Iterable[Mapping[str, str]]) -> int:
-    """What the column counts, where types tell their width: 2 for a U32 are registers, 4 are bytes."""
+    """Infer the column's units per register from types of known width: for a U32, 2 means registers and 4
+    means bytes.
+    """
     counts = dict.fromkeys((1, 2, 16), 0)
     others = 0
     for row in rows:
-        found, match = type_of(row.get("type", "")), _CELL.fullmatch(row.get("quantity", ""))
-        if found is None or match is None or not found.is_wide or found.name in {"string", "bool"}:
+        kind, match = type_of(row.get("type", "")), _CELL.fullmatch(row.get("quantity", ""))
+        if kind is None or match is None or not kind.is_wide or kind.name in {"string", "bool"}:
             continue
-        per_register = int(match[1]) / registers_of(found.name)
+        per_register = int(match[1]) / registers_of(kind.name)
         if per_register in counts:
             counts[int(per_register)] += 1
         else:
             others += 1
-    best = max(counts, key=lambda one: counts[one])
+    best = max(counts, key=lambda candidate: counts[candidate])
     if counts[best] <= others:
         return 0 if others else 1
     return best

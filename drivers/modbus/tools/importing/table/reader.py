@@ -1,4 +1,4 @@
-"""One table of a sheet: what its columns say together, then a tag for each row."""
+"""Import one table of a sheet: analyse its columns together, then create a tag for each row."""
 
 from __future__ import annotations
 
@@ -37,15 +37,15 @@ from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 from gateway.config.tree import FilePosition
 
 _SMA: Final = re.compile(r"fix\s?\d|enum|raw|temp|dt|fw|duration|utf8|ip4|tm|rev", re.IGNORECASE)
-"""How SMA's lists write a value's format, beside its type."""
+"""The display formats that SMA's lists give in addition to the type."""
 
 
 _WEIGHT: Final = re.compile(r"(?:value )?weight:?\s*(\S+)", re.IGNORECASE)
-"""In the notes of Carlo Gavazzi's lists: "Value weight: Volt*10"."""
+"""A scale in the notes of Carlo Gavazzi's lists, such as "Value weight: Volt*10"."""
 
 
 class Line(msgspec.Struct):
-    """One row on its way to a tag."""
+    """A parsed row that is being converted to a tag."""
 
     place: FilePosition
     cells: dict[str, str]
@@ -55,7 +55,7 @@ class Line(msgspec.Struct):
 
 
 class TableReader:
-    """The rows below one header."""
+    """Converts the rows below one header to tags."""
 
     def __init__(self, sheet: Sheet, header: Header, builder: DraftBuilder, options: Options) -> None:
         self._sheet = sheet
@@ -63,24 +63,24 @@ class TableReader:
         self._builder = builder
         self._options = options
         self._where = sheet.place(header.row)
-        self._titles = {one.meaning: one.title for one in reversed(header.columns)}
+        self._titles = {column.meaning: column.title for column in reversed(header.columns)}
         self._is_hex = False
         self._is_nibe = nibe.is_type_column(self._titles.get("type", ""))
         self._is_victron = options.scale is None and any(title.startswith("dbus") for title in header.unknown)
-        self._are_addresses_guessed = False  # a remark on the header says how
+        self._are_addresses_guessed = False  # a remark on the header explains the guess
 
     def convert(self) -> None:
-        """Make tags of all rows, with a remark for each that is left out."""
+        """Convert all rows to tags, with a remark for each row that is skipped."""
         for title in self._header.unknown:
-            self._builder.remark(self._where, f"the column '{title}' is not known and not carried over")
+            self._builder.remark(self._where, f"unknown column '{title}' is not imported")
         rows = [row for row in self._header.rows if not row.cells[0].startswith("#")]
         choice = self._choose_addresses(rows)
         lines = [self._line(row, choice.column) for row in rows]
         lines = [line for line in lines if line.cells]
-        found = [line.found for line in lines if line.found is not None]
-        numbers = sorted({one.number for one in found})
-        rooms = {one: after - one for one, after in pairwise(numbers)}
-        self._find_tables(lines, rooms)
+        address_cells = [line.found for line in lines if line.found is not None]
+        numbers = sorted({address_cell.number for address_cell in address_cells})
+        distances = {number: after - number for number, after in pairwise(numbers)}
+        self._find_tables(lines, distances)
         counting = self._counting(lines, choice)
         reader = RowReader(
             self._builder,
@@ -90,14 +90,16 @@ class TableReader:
             self._sheet.mark,
         )
         reader.addresses = self._addresses(lines, counting)
-        reader.rooms = rooms
+        reader.rooms = distances
         reader.default_type = (
             type_of(self._options.default_type or "") if self._options.default_type else None
         )
         if self._is_nibe:
             reader.word_order = nibe.WORD_ORDER
         reader.is_site = any(line.cells.get("host") or line.cells.get("slave") for line in lines)
-        reader.registers_with_bits = frozenset(one.number for one in found if one.bit)
+        reader.registers_with_bits = frozenset(
+            address_cell.number for address_cell in address_cells if address_cell.bit
+        )
         for line in lines:
             self._convert(line, reader, counting)
 
@@ -106,7 +108,7 @@ class TableReader:
         if line.found is None and not line.fault:
             line.fault = _no_address(line.cells)
             if len(texts) == 1:
-                name, line.fault = texts.pop(), "it has no address, and is taken for a heading or a note"
+                name, line.fault = texts.pop(), "it has no address and is treated as a heading or note"
         elif not name:
             line.fault = "it has no name"
         if line.found is not None and not line.fault:
@@ -120,7 +122,7 @@ class TableReader:
                     self._builder.mark_guessed(line.place, "scale")
                 reader.convert(line.cells, line.place, address, line.found)
                 return
-        self._builder.remark(line.place, f"'{name}' is left out: {line.fault}")
+        self._builder.remark(line.place, f"'{name}' is skipped: {line.fault}")
 
     def _line(self, row: Row, address_at: int) -> Line:
         cells: dict[str, str] = {}
@@ -130,19 +132,20 @@ class TableReader:
                 continue
             if column.meaning not in cells:
                 cells[column.meaning] = text
-            elif column.meaning == "type":  # SMA: a type, and a format that tells decimals
+            # SMA has a type column and a format column that gives the decimals
+            elif column.meaning == "type":
                 cells.setdefault("format", text)
         if "unit" not in cells and (match := _WEIGHT.search(cells.get("description", ""))):
             cells["unit"] = match[1]
         line = Line(self._sheet.place(row), cells)
         if self._is_nibe and (name := nibe.decode_type(cells.get("type", ""))):
-            said = f"the type {cells['type']} is read as {name}, as NIBE's heat pumps number their types"
-            self._builder.guess(line.place, "type", said)
+            message = f"type {cells['type']} is read as {name}, following the type codes of NIBE heat pumps"
+            self._builder.guess(line.place, "type", message)
             cells["type"] = name
         if len(row.cells) > self._header.width and any(row.cells[self._header.width :]):
             line.fault = (
-                f"it has {len(row.cells)} cells, the header {self._header.width}: "
-                "put text with a separator in quotes"
+                f"it has {len(row.cells)} cells but the header has {self._header.width}: put quotes around "
+                "text that contains the separator"
             )
         try:
             line.found = find(cells.get("address", ""), is_hex=self._is_hex)
@@ -153,14 +156,14 @@ class TableReader:
     def _choose_addresses(self, rows: list[Row]) -> Choice:
         columns = self._header.all("address")
         listed = [self._found_in(column, rows) for column in columns]
-        choice = choose([one.title for one in columns], listed)
+        choice = choose([column.title for column in columns], listed)
         if choice.remark:
             self._guess_addresses(choice.remark)
         column = columns[choice.column]
         self._titles["address"] = column.title
         self._is_hex = uses_hex(_texts(column, rows), column.title)
         if self._is_hex and "hex" not in column.title.lower():
-            self._guess_addresses(f"the column '{column.title}' is read as hexadecimal numbers")
+            self._guess_addresses(f"column '{column.title}' is read as hexadecimal")
         choice.column = column.at
         return choice
 
@@ -171,20 +174,24 @@ class TableReader:
 
     def _found_in(self, column: Column, rows: list[Row]) -> list[AddressCell | None]:
         is_hex = uses_hex(_texts(column, rows), column.title)
-        found: list[AddressCell | None] = []
+        address_cells: list[AddressCell | None] = []
         for row in rows:
             try:
-                found.append(find(row.cells[column.at] if column.at < len(row.cells) else "", is_hex=is_hex))
-            except ValueError:  # said where its row is read
-                found.append(None)
-        return found
+                address_cells.append(
+                    find(row.cells[column.at] if column.at < len(row.cells) else "", is_hex=is_hex)
+                )
+            except ValueError:  # reported when the row is converted
+                address_cells.append(None)
+        return address_cells
 
     def _scale_action(self) -> Literal["multiply", "divide"] | None:
-        """What factors do to raw values: as the user says, else as those lists mean it that are known."""
+        """Return how factors apply to raw values: as the user specified, or else by the convention of a
+        recognised vendor.
+        """
         if self._is_victron:
             self._builder.remark(
                 self._where,
-                "the columns are those of Victron: raw values are divided by their factors, so 10 is 0.1",
+                "Victron columns detected: raw values are divided by their factors, so 10 means 0.1",
             )
             return "divide"
         return self._options.scale
@@ -192,12 +199,14 @@ class TableReader:
     def _columns(self, lines: list[Line]) -> dict[str, list[str]]:
         return {meaning: [line.cells.get(meaning, "") for line in lines] for meaning in self._titles}
 
-    def _find_tables(self, lines: list[Line], rooms: dict[int, int]) -> None:
-        """The table of each row: its own cell, else what the rows above, the titles or the sheet say."""
+    def _find_tables(self, lines: list[Line], distances: dict[int, int]) -> None:
+        """Determine each row's Modbus table from its own cell, or else from the rows above, the titles or the
+        sheet name.
+        """
         merged = MergedCells(
             self._titles,
             [line.cells.get("type", "") for line in lines],
-            rooms,
+            distances,
             are_known=self._sheet.is_workbook,
             has_default_type=self._options.default_type is not None,
         )
@@ -220,11 +229,13 @@ class TableReader:
                 )
             elif heading is not None and is_empty(text) and line.found.address is None:
                 name = heading.name.lower().replace("_", " ")
-                said = f"no column names a table: {name} are taken, as the heading says"
-                self._builder.guess_for_all(line.place, "address", said)
+                message = f"no column specifies a table: assuming {name}, based on the heading"
+                self._builder.guess_for_all(line.place, "address", message)
 
     def _drop_areas(self, lines: list[Line]) -> None:
-        """Forget a column with 3 and 4 for 30001 and 40001: those are areas, no function codes."""
+        """Ignore a table column that holds 3 and 4 for 30001 and 40001, because those are memory areas, not
+        function codes.
+        """
         pairs = [
             (line.cells["table"], line.found.modicon, line.found.text)
             for line in lines
@@ -233,20 +244,25 @@ class TableReader:
         begins = any(modicon is not None and modicon.offset == 0 for _, modicon, _ in pairs)
         if begins and all(modicon and text[0] == digit for digit, modicon, text in pairs):
             title = self._titles["table"]
-            said = f"the column '{title}' repeats the first digits of the addresses, read as no function code"
-            self._guess_addresses(said)
+            message = (
+                f"column '{title}' repeats the first digit of each address, so it is not read as a "
+                "function code"
+            )
+            self._guess_addresses(message)
             for line in lines:
                 line.cells.pop("table", None)
 
     def _table_above(self) -> Table | None:
-        """The table of which the column's title, the lines above the header or the sheet's name speak."""
+        """Return the table mentioned in the address column's title, the rows above the header or the sheet
+        name.
+        """
         for text in (self._titles["address"], *reversed(self._header.above), self._sheet.name):
             if (table := table_in(text)) is not None:
                 return table
         return None
 
     def _counting(self, lines: list[Line], choice: Choice) -> AddressBase:
-        """How the addresses count, with a remark where that is not certain."""
+        """Return the address numbering, with a remark if it is uncertain."""
         if self._options.addresses is not AddressBase.AUTO:
             return self._options.addresses
         if choice.counting is not AddressBase.AUTO:
@@ -260,17 +276,19 @@ class TableReader:
         ]
         counting, reason = counting_of(cells)
         if any(_SMA.fullmatch(line.cells.get("format", "")) for line in lines):
-            counting, reason = AddressBase.FROM_0, "the formats are those of SMA"
+            counting, reason = AddressBase.FROM_0, "the table uses SMA's formats"
         title = self._titles["address"]
         if counting is AddressBase.FROM_0:
             self._guess_addresses(
-                f"the column '{title}' is read as addresses from 0, as they go over the wire: {reason}. "
-                "To read it otherwise: --addresses modicon, or from-1",
+                f"column '{title}' is read as zero-based protocol addresses: {reason}. To override, use "
+                "--addresses modicon or from-1",
             )
             return counting
         self._doubt_zero(lines)
         pairs = [
-            (one.modicon.offset, one) for one in (cell.found for cell in cells) if one.modicon is not None
+            (address_cell.modicon.offset, address_cell)
+            for address_cell in (cell.found for cell in cells)
+            if address_cell.modicon is not None
         ]
         first = min(
             (pair for pair in pairs if len(pair[1].text) == 5), key=lambda pair: pair[0], default=None
@@ -278,34 +296,36 @@ class TableReader:
         if first is not None and (first[0] or self._is_sunspec(lines)):
             text = first[1].text
             self._guess_addresses(
-                f"the column '{title}' is read as Modicon numbers: {text} is {first[1].modicon}. "
-                f"Where {text} itself goes over the wire, import with --addresses from-0",
+                f"column '{title}' is read as Modicon numbers: {text} is {first[1].modicon}. If {text} is "
+                "the protocol address itself, import with --addresses from-0",
             )
         return counting
 
     def _doubt_zero(self, lines: list[Line]) -> None:
-        """A remark for a list that may count from 1: it begins there, or long values have odd addresses."""
-        plain = [
+        """Add a remark if the list may be one-based: it starts at 1, or its multi-register values have odd
+        addresses.
+        """
+        numbered = [
             (line.found.number, registers_of(_type_name(line.cells)))
             for line in lines
             if line.found is not None and line.found.address is None and line.found.modicon is None
         ]
-        long = [number for number, registers in plain if registers > 1]
-        begins_at_1 = len(plain) > 2 and min(plain)[0] == 1
+        long = [number for number, registers in numbered if registers > 1]
+        begins_at_1 = len(numbered) > 2 and min(numbered)[0] == 1
         if (begins_at_1 or len(long) > 1) and all(number % 2 for number in long):
             self._guess_addresses(
-                f"the column '{self._titles['address']}' is read as addresses from 0, though it may count "
-                "from 1: compare values; --addresses from-1 takes one off each",
+                f"column '{self._titles['address']}' is read as zero-based addresses, but it may be "
+                "one-based: verify the values; --addresses from-1 subtracts 1 from each",
             )
             return
-        # Rows without a table get a remark of their own, and hexadecimal numbers count from 0 by custom.
+        # Rows without a table get their own remark, and hexadecimal addresses are zero-based by convention.
         is_open = any(
             line.table is not None and line.found is not None and not line.found.is_hex for line in lines
         )
-        if is_open and plain and min(plain)[0] > 0 and not self._are_addresses_guessed:
+        if is_open and numbered and min(numbered)[0] > 0 and not self._are_addresses_guessed:
             self._guess_addresses(
-                f"the column '{self._titles['address']}' does not say how it counts: it is read as "
-                "addresses from 0. If it counts from 1, import with --addresses from-1"
+                f"column '{self._titles['address']}' does not specify its numbering: it is read as "
+                "zero-based addresses. If it is one-based, import with --addresses from-1"
             )
 
     def _is_sunspec(self, lines: list[Line]) -> bool:
@@ -313,38 +333,40 @@ class TableReader:
         return any("sunspec" in text.lower().replace("_", "") for text in texts)
 
     def _addresses(self, lines: list[Line], counting: AddressBase) -> dict[str, Address]:
-        """Where each name is: a scale may name the register with the power of ten."""
-        found: dict[str, Address] = {}
+        """Return the address of each named row, because a scale may refer by name to the register with the
+        power of ten.
+        """
+        addresses: dict[str, Address] = {}
         for line in lines:
             if line.found is not None and not line.fault and (name := line.cells.get("name")):
                 try:
-                    found.setdefault(name, resolve(line.found, line.table, counting))
-                except ValueError:  # said where its row is read
+                    addresses.setdefault(name, resolve(line.found, line.table, counting))
+                except ValueError:  # reported when the row is converted
                     continue
-        return found
+        return addresses
 
     def _say_default(self, line: Line, counting: AddressBase) -> None:
-        found = line.found
-        if found is None or found.address is not None:
+        address_cell = line.found
+        if address_cell is None or address_cell.address is not None:
             return
         if self._are_addresses_guessed:
             self._builder.mark_guessed(line.place, "address")
-        is_modicon = counting in {AddressBase.AUTO, AddressBase.MODICON} and found.modicon is not None
-        if line.table is None and not is_modicon and found.number < ADDRESS_COUNT:
-            said = "addresses without a table are taken for holding registers"
-            said += ", counted from 0" if counting is AddressBase.AUTO else ""
-            self._builder.guess_for_all(line.place, "address", said)
+        is_modicon = counting in {AddressBase.AUTO, AddressBase.MODICON} and address_cell.modicon is not None
+        if line.table is None and not is_modicon and address_cell.number < ADDRESS_COUNT:
+            message = "addresses without a table are assumed to be holding registers"
+            message += ", zero-based" if counting is AddressBase.AUTO else ""
+            self._builder.guess_for_all(line.place, "address", message)
 
 
 def _table_of_type(text: str) -> Table | None:
-    """Coils and discrete inputs that are named as a type."""
+    """Return the table if the type cell names coils or discrete inputs, otherwise None."""
     table = table_in(text)
     return table if table is not None and table.has_bits else None
 
 
 def _type_name(cells: dict[str, str]) -> str:
-    found = type_of(cells.get("type", ""))
-    return "" if found is None else found.name
+    kind = type_of(cells.get("type", ""))
+    return "" if kind is None else kind.name
 
 
 def _texts(column: Column, rows: list[Row]) -> list[str]:

@@ -1,4 +1,4 @@
-"""One row of a table → a tag."""
+"""Convert one row of a table to a tag."""
 # ruff: noqa: RUF001 - letters and signs as they stand in tables
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ _BITS: Final = re.compile(
 )
 _BIT_TYPES: Final = frozenset(
     {"bool", "bits", "uint16"}
-)  # of a row that is one bit: its own, or its register's
-_UNIT_MAX: Final = 32  # characters, as a tag takes them
+)  # types allowed for a single bit: the bit's own type or that of its register
+_UNIT_MAX: Final = 32  # maximum length of a tag's unit
 _VALUE: Final = re.compile(r"(\d{1,5})\s*[=:]\s*(\S.*)")
 _NO_NUMBERS: Final = frozenset({"string", "bits", "bool", ""})
 
 
 class RowReader:
-    """What the rows of one table share."""
+    """Converts the rows of one table, and holds the state that they share."""
 
     def __init__(
         self,
@@ -51,10 +51,10 @@ class RowReader:
         mark: DecimalMark,
     ) -> None:
         self.addresses: dict[str, Address] = {}
-        self.default_type: Type | None = None  # of registers whose row names none
-        self.word_order = "ABCD"  # the guess for rows that name none
-        self.is_site = False  # whether rows name hosts or slaves
-        self.rooms: dict[int, int] = {}  # numbers of addresses → registers up to the next one
+        self.default_type: Type | None = None  # for register rows that specify no type
+        self.word_order = "ABCD"  # assumed for rows that specify no order
+        self.is_site = False  # whether the rows specify hosts or slaves
+        self.rooms: dict[int, int] = {}  # address number → registers until the next address
         self._builder = builder
         self._titles = titles
         self._scales = scales
@@ -63,90 +63,93 @@ class RowReader:
         self._last_bits: dict[Address, int] = {}
         self.registers_with_bits: frozenset[int] = (
             frozenset()
-        )  # numbers of addresses with a point, as they stand
+        )  # address numbers that appear with a bit suffix, as written
 
     def convert(
-        self, row: Mapping[str, str], place: FilePosition, address: Address, found: AddressCell
+        self, row: Mapping[str, str], position: FilePosition, address: Address, cell: AddressCell
     ) -> None:
-        """Make a tag of a row, or say why not."""
+        """Create a tag from a row, or add a remark with the reason for skipping it."""
         name = " ".join(row["name"].split())
         try:
-            keys = self._keys(row, place, address, found)
-            device = self._device(row, place)
+            keys = self._keys(row, position, address, cell)
+            device = self._device(row, position)
         except ValueError as error:
-            self._builder.remark(place, f"'{name}' is left out: {error}")
+            self._builder.remark(position, f"'{name}' is skipped: {error}")
             return
-        self._builder.tag(device, name, keys, place, " ".join(row.get("description", "").split()))
+        self._builder.tag(device, name, keys, position, " ".join(row.get("description", "").split()))
 
-    def _device(self, row: Mapping[str, str], place: FilePosition) -> DraftDevice:
-        """The device of the row; without host and slave the table describes a kind of device."""
-        wanted, host = row.get("device", ""), row.get("host", "")
+    def _device(self, row: Mapping[str, str], position: FilePosition) -> DraftDevice:
+        """Return the row's device.
+
+        Without a host and slave, the table describes a device type and a template is returned.
+        """
+        device_name, host = row.get("device", ""), row.get("host", "")
         slave = self._number(row, "slave")
         if slave is not None and slave != int(slave):
-            raise ValueError(f"found slave {slave}, expected a whole number")
+            raise ValueError(f"found slave {slave}, expected an integer")
         draft = self._builder.draft
         if not host and slave is None and self.is_site:
-            raise ValueError("its slave is not known")
+            raise ValueError("its slave is unknown")
         if not host and slave is None:
-            name = wanted or "imported"
-            return next((one for one in draft.templates.values() if one.comment == name), None) or (
-                self._builder.template(name, comment=name)
-            )
+            name = device_name or "imported"
+            return next(
+                (template for template in draft.templates.values() if template.comment == name), None
+            ) or (self._builder.template(name, comment=name))
         if not host:
-            self._builder.remark_once(place, "no column host: put the address of the device into links")
+            self._builder.remark_once(position, "no host column: enter the device's address under links")
         if slave is None:
             self._builder.guess_for_all(
-                place, "slave", "no slave: 1 is taken, which suits devices alone on their wire"
+                position, "slave", "no slave: assuming 1, which suits a device that is alone on its link"
             )
         if host and (port := self._number(row, "port")) is not None:
             host = f"{host}:{int(port)}"
         link = self._builder.link(host or "link", {"driver": "modbus", "host": host or "127.0.0.1"})
-        return self._builder.device(wanted or host, link=link, unit=int(slave if slave is not None else 1))
+        return self._builder.device(
+            device_name or host, link=link, unit=int(slave if slave is not None else 1)
+        )
 
     def _keys(
-        self, row: Mapping[str, str], place: FilePosition, address: Address, found: AddressCell
+        self, row: Mapping[str, str], position: FilePosition, address: Address, cell: AddressCell
     ) -> dict[str, Any]:
         keys: dict[str, Any] = {"at": str(address)}
-        kind = self._type(row, found)
-        is_bit = address.table.has_bits or found.bit is not None or not is_empty(row.get("bit", ""))
+        kind = self._type(row, cell)
+        is_bit = address.table.has_bits or cell.bit is not None or not is_empty(row.get("bit", ""))
         is_register = not is_bit or (
-            found.has_point_zero
-            and not address.table.has_bits
-            and found.number not in self.registers_with_bits
+            cell.has_point_zero and not address.table.has_bits and cell.number not in self.registers_with_bits
         )
         if kind is None and is_register and is_empty(row.get("type", "")):
-            kind = self._default_type(row, place, found)
+            kind = self._default_type(row, position, cell)
         elif kind is not None and not is_bit:
-            self._report_open_type(row, place, found, kind)
-        ours = kind.name if kind is not None else word_of(row.get("type", ""))
-        if not ours and not is_bit:
+            self._report_open_type(row, position, cell, kind)
+        type_name = kind.name if kind is not None else word_of(row.get("type", ""))
+        if not type_name and not is_bit:
             raise ValueError(
                 "it has no type: add a column Type with uint16, int16, uint32, float32 …, or import with "
                 "--default-type uint16"
             )
         unit = None if is_empty(row.get("unit", "")) else row["unit"]
         if not address.table.has_bits:
-            keys |= self._register_keys(row, place, address, found, kind, ours)
-            unit = keys.pop("unit", unit)  # without its factor
+            keys |= self._register_keys(row, position, address, cell, kind, type_name)
+            unit = keys.pop("unit", unit)  # the unit without its factor
             texts = _enumeration(unit or "")
             if texts and keys.get("type", "float").startswith(("uint", "int")) and keys.get("scale") is None:
                 keys["enum"], unit = texts, None  # "0=Open;1=Closed"
-        elif ours not in _BIT_TYPES | {""}:
-            said = f"{address} is a single bit: the type '{row['type']}' is not used"
-            self._builder.remark_once(place, said, about="types of bits")
+        elif type_name not in _BIT_TYPES | {""}:
+            message = f"{address} is a single bit: type '{row['type']}' is ignored"
+            self._builder.remark_once(position, message, about="types of bits")
         if unit is not None and len(unit) > _UNIT_MAX:
             self._builder.remark(
-                place, f"the unit '{unit}' is not carried over: it is longer than {_UNIT_MAX}"
+                position, f"unit '{unit}' is not imported: it is longer than {_UNIT_MAX} characters"
             )
             unit = None
         keys["unit"] = unit
         scan = number_of(row.get("scan", ""))
-        is_site = "host" in row or "slave" in row  # a map names no scan classes
+        is_site = "host" in row or "slave" in row  # a device map has no scan classes
         keys["scan"] = self._builder.scan(int(scan * 10**6)) if scan and is_site else None
-        if self._is_written(row, place) and address.table.is_writable:
+        if self._is_written(row, position) and address.table.is_writable:
             limits = (
                 {key: self._number(row, key) for key in ("min", "max")}
-                if ours not in {"bool", "string"} and not address.table.has_bits
+                if type_name not in {"bool", "string"} and not address.table.has_bits
                 else {}
             )
             keys["write"] = {key: value for key, value in limits.items() if value is not None}
@@ -155,38 +158,44 @@ class RowReader:
     def _register_keys(
         self,
         row: Mapping[str, str],
-        place: FilePosition,
+        position: FilePosition,
         address: Address,
-        found: AddressCell,
+        cell: AddressCell,
         kind: Type | None,
-        ours: str,
+        type_name: str,
     ) -> dict[str, Any]:
-        """How the value is coded in registers, or which bit it is; also the unit, where it has a factor."""
-        bits = self._bits(row, place, address, found, ours)
+        """Return the settings for a value's register encoding or bit position, and its unit if that contains
+        a factor.
+        """
+        bits = self._bits(row, position, address, cell, type_name)
         if isinstance(bits, int):
             return {"bit": bits}
-        if ours == "bool":
-            ours = "uint16"
-            said = (
-                f"'{row['type']}' in a whole register is read as {ours}, 0 or 1; for one bit add a column Bit"
+        if type_name == "bool":
+            type_name = "uint16"
+            message = (
+                f"'{row['type']}' in a whole register is read as {type_name}, 0 or 1; for a single bit, add "
+                "a Bit column"
             )
-            self._builder.guess(place, "type", said)
-            return {"type": ours}
-        keys: dict[str, Any] = {"type": ours or None, "bits": bits}
-        if ours in _NO_NUMBERS:
-            return keys | {"length": self._length(row, place, ours, kind, found)}
-        if ours in {"int8", "uint8"} and bits is None:
-            said = "an 8-bit value is taken from the low byte of its register; for the other add `byte: high`"
-            self._builder.guess_for_all(place, "byte", said)
-        keys["order"] = self._order(row, place, ours, kind)
-        keys["scale"], keys["unit"] = self._scale(row, place, ours)
+            self._builder.guess(position, "type", message)
+            return {"type": type_name}
+        keys: dict[str, Any] = {"type": type_name or None, "bits": bits}
+        if type_name in _NO_NUMBERS:
+            return keys | {"length": self._length(row, position, type_name, kind, cell)}
+        if type_name in {"int8", "uint8"} and bits is None:
+            message = (
+                "an 8-bit value is assumed to be in the low byte of its register; for the high byte, add "
+                "`byte: high`"
+            )
+            self._builder.guess_for_all(position, "byte", message)
+        keys["order"] = self._order(row, position, type_name, kind)
+        keys["scale"], keys["unit"] = self._scale(row, position, type_name)
         return keys | {"invalid": _invalid(row)}
 
-    def _type(self, row: Mapping[str, str], found: AddressCell) -> Type | None:
-        """The type of a row, with the sign and the length that other columns tell. Raises ValueError."""
+    def _type(self, row: Mapping[str, str], cell: AddressCell) -> Type | None:
+        """Return a row's type, adjusted to the sign and length given in other columns. Raises ValueError."""
         text = row.get("type", "")
         kind = type_of(text) if text else None
-        registers = self._quantities.registers(row) or found.registers
+        registers = self._quantities.registers(row) or cell.registers
         sign = letters(row.get("signed", "")).strip()
         if kind is None:
             return (
@@ -199,118 +208,138 @@ class RowReader:
         if sign and not kind.is_float:
             kind = kind.with_sign(is_signed=_is_signed(sign))
         if registers and (fitting := with_registers(kind, registers)) is None:
-            raise ValueError(f"found {registers} register{'s'[: registers > 1]} for the type '{text}'")
+            raise ValueError(f"found {registers} register{'s'[: registers > 1]} for type '{text}'")
         return fitting if registers else kind
 
-    def _default_type(self, row: Mapping[str, str], place: FilePosition, found: AddressCell) -> Type | None:
+    def _default_type(self, row: Mapping[str, str], position: FilePosition, cell: AddressCell) -> Type | None:
         """Return the user's default type, adapted to the row's sign and size. Raises ValueError."""
         kind = self.default_type
         if kind is None:
             return None
         if sign := letters(row.get("signed", "")).strip():
             kind = kind.with_sign(is_signed=_is_signed(sign))
-        registers = self._quantities.registers(row) or found.registers
+        registers = self._quantities.registers(row) or cell.registers
         fitting = with_registers(kind._replace(is_wide=False), registers)
         if fitting is None:
             raise ValueError(f"found {registers} registers and no type, expected a type of that size")
         if fitting.name != kind.name:
-            said = f"the default type {kind.name} does not fit the size of this row: {fitting.name} is taken"
-            self._builder.guess(place, "type", said)
+            message = (
+                f"the default type {kind.name} does not match the size of this row: assuming {fitting.name}"
+            )
+            self._builder.guess(position, "type", message)
         return fitting
 
     def _report_open_type(
-        self, row: Mapping[str, str], place: FilePosition, found: AddressCell, kind: Type
+        self, row: Mapping[str, str], position: FilePosition, cell: AddressCell, kind: Type
     ) -> None:
-        """Report a type whose name leaves its sign or width open, unless the list settles that elsewhere."""
+        """Report a guess for a type name with an ambiguous sign or width, unless other columns resolve it."""
         text = row.get("type", "")
-        fills_room = self.rooms.get(found.number) == registers_of(kind.name)
-        has_size = fills_room or self._quantities.registers(row) or found.registers
+        fills_room = self.rooms.get(cell.number) == registers_of(kind.name)
+        has_size = fills_room or self._quantities.registers(row) or cell.registers
         if is_sign_open(text) and not row.get("signed"):
             self._builder.guess(
-                place, "type", f"'{text}' does not say whether it has a sign: {kind.name} is taken"
+                position, "type", f"'{text}' does not specify whether it is signed: assuming {kind.name}"
             )
         elif is_width_open(text, kind) and not has_size:
-            self._builder.guess(place, "type", f"'{text}' does not say how wide it is: {kind.name} is taken")
+            self._builder.guess(position, "type", f"'{text}' does not specify a width: assuming {kind.name}")
 
     def _bits(
-        self, row: Mapping[str, str], place: FilePosition, address: Address, found: AddressCell, ours: str
+        self,
+        row: Mapping[str, str],
+        position: FilePosition,
+        address: Address,
+        cell: AddressCell,
+        type_name: str,
     ) -> int | str | None:
-        """A single bit as a number, several as text, None for the whole register."""
+        """Return a single bit as a number, a bit range as text, or None for the whole register."""
         text = row.get("bit", "")
         if not is_empty(text):
             match = _BITS.fullmatch(text.strip().removesuffix(".0"))
             if match is None:
-                raise ValueError(f"found the bit '{text}', expected 0 to 15, or 4-7 for several")
+                raise ValueError(f"found bit '{text}', expected 0 to 15, or a range such as 4-7")
             if match[2] is not None:
                 return "-".join(sorted(match.groups(), key=int))
             return int(match[1])
-        if found.bit is None and ours == "bool" and found.number in self.registers_with_bits:
-            said = f"bit 0 is taken, as spreadsheets save {found.text}.0 as {found.text}"
-            self._builder.guess_for_all(place, "address", said, about="bit 0")
+        if cell.bit is None and type_name == "bool" and cell.number in self.registers_with_bits:
+            message = f"assuming bit 0, because spreadsheets save {cell.text}.0 as {cell.text}"
+            self._builder.guess_for_all(position, "address", message, about="bit 0")
             return 0
-        if found.bit is None or (found.has_point_zero and ours not in {"", "bool"}):
+        if cell.bit is None or (cell.has_point_zero and type_name not in {"", "bool"}):
             return None
-        if ours and ours not in _BIT_TYPES:
-            raise ValueError(f"found bit {found.bit} behind the point of the address, and the type {ours}")
-        said = "the number behind the point of an address is taken for a bit, 0 the least significant"
-        self._builder.guess_for_all(place, "address", said)
-        if found.bit == 1 and self._last_bits.get(address) == 9:
+        if type_name and type_name not in _BIT_TYPES:
+            raise ValueError(f"found bit {cell.bit} after the dot in the address, but type {type_name}")
+        message = "the number after the dot in an address is read as a bit, with 0 the least significant"
+        self._builder.guess_for_all(position, "address", message)
+        if cell.bit == 1 and self._last_bits.get(address) == 9:
             raise ValueError(
                 f"found bit 1 after bit 9: spreadsheets save {address.modicon}.10 as {address.modicon}.1; "
-                "put the bit into a column of its own"
+                "put the bit in a separate column"
             )
-        self._last_bits[address] = found.bit
-        return found.bit
+        self._last_bits[address] = cell.bit
+        return cell.bit
 
     def _length(
-        self, row: Mapping[str, str], place: FilePosition, ours: str, kind: Type | None, found: AddressCell
+        self,
+        row: Mapping[str, str],
+        position: FilePosition,
+        type_name: str,
+        kind: Type | None,
+        cell: AddressCell,
     ) -> int | None:
-        """Characters of a string, or how many bits of type bits."""
-        if ours not in {"string", "bits"}:
+        """Return the length of a string in characters, or of a bit array in bits."""
+        if type_name not in {"string", "bits"}:
             return None
         if (length := self._number(row, "length")) is not None:
             return int(length)
-        registers = self._quantities.registers(row) or found.registers
-        if registers and ours == "string":
+        registers = self._quantities.registers(row) or cell.registers
+        if registers and type_name == "string":
             return 2 * registers
         if kind is not None and kind.length is not None:
-            if self.rooms.get(found.number) == kind.length:  # the next value begins so many registers further
+            if self.rooms.get(cell.number) == kind.length:  # the next value starts that many registers later
                 return 2 * kind.length
             self._builder.guess(
-                place,
+                position,
                 "type",
-                f"the length of '{row['type']}' is taken for characters; where it means registers, double it",
+                f"the length of '{row['type']}' is assumed to be in characters; if it is in registers, "
+                "double it",
             )
             return kind.length
         return None
 
-    def _order(self, row: Mapping[str, str], place: FilePosition, ours: str, kind: Type | None) -> str | None:
+    def _order(
+        self, row: Mapping[str, str], position: FilePosition, type_name: str, kind: Type | None
+    ) -> str | None:
         text = row.get("order", "")
         order = kind.order if kind is not None else None
         if not is_empty(text):
             order = ORDERS.get(word_of(text), text.upper().replace(" ", "").replace("-", ""))
-        if order is None and ours.endswith(("32", "48", "64")):
+        if order is None and type_name.endswith(("32", "48", "64")):
             order = self.word_order
-            said = f"no order of bytes for values of several registers: {order} is taken; compare values"
-            self._builder.guess_for_all(place, "byte order", said)
-        return order if order not in {None, "ABCD"} and ours not in {"int8", "uint8"} else None
+            message = f"no byte order for multi-register values: assuming {order}; verify the values"
+            self._builder.guess_for_all(position, "byte order", message)
+        return order if order not in {None, "ABCD"} and type_name not in {"int8", "uint8"} else None
 
-    def _scale(self, row: Mapping[str, str], place: FilePosition, ours: str) -> tuple[Any, str | None]:
-        """Scale and unit; the scale may be the name of the register that has the power of ten (SunSpec)."""
+    def _scale(
+        self, row: Mapping[str, str], position: FilePosition, type_name: str
+    ) -> tuple[Any, str | None]:
+        """Return the scale and unit.
+
+        The scale cell may name the register that holds the power of ten (SunSpec).
+        """
         ends = [self._number(row, key) for key in ("raw_low", "raw_high", "scaled_low", "scaled_high")]
         scaling = row.get("scaling", "").lower()
         if scaling not in {"", "none", "linear"}:
-            raise ValueError(f"found the scaling '{row['scaling']}', expected Linear or none")
+            raise ValueError(f"found scaling '{row['scaling']}', expected Linear or none")
         if scaling == "linear" and None not in ends:
             return {"raw": ends[:2], "eu": ends[2:]}, None if is_empty(row.get("unit", "")) else row["unit"]
-        say = partial(self._builder.guess, place, "scale")
+        report_guess = partial(self._builder.guess, position, "scale")
         power = self.addresses.get(row.get("scale", ""))
         if power is None:
-            return self._scales.read(row, say, is_whole=not ours.startswith("float"))
-        _, unit = self._scales.unit(row, say)
+            return self._scales.read(row, report_guess, is_whole=not type_name.startswith("float"))
+        _, unit = self._scales.unit(row, report_guess)
         return {"power": str(power)}, unit
 
-    def _is_written(self, row: Mapping[str, str], place: FilePosition) -> bool:
+    def _is_written(self, row: Mapping[str, str], position: FilePosition) -> bool:
         text = row.get("access", "")
         if is_empty(text):
             return bool(function_codes(row.get("table", "")) & WRITE_CODES)
@@ -318,7 +347,7 @@ class RowReader:
         if writable is None:
             title = self._titles["access"]
             self._builder.remark_once(
-                place, f"the column '{title}' has '{text}', which is taken for read-only"
+                position, f"column '{title}' has the unknown value '{text}': assuming read-only"
             )
         return writable or False
 
@@ -333,14 +362,14 @@ class RowReader:
 
 
 def _enumeration(text: str) -> dict[int, str]:
-    """Texts of values where a cell lists them."""
-    parts = [_VALUE.fullmatch(one.strip()) for one in re.split(r"[;,\n]", text) if one.strip()]
-    return {int(one[1]): one[2] for one in parts if one} if len(parts) > 1 and all(parts) else {}
+    """Parse a cell such as "0=Open;1=Closed" into labels by value. Return {} if it is not such a list."""
+    parts = [_VALUE.fullmatch(part.strip()) for part in re.split(r"[;,\n]", text) if part.strip()]
+    return {int(match[1]): match[2] for match in parts if match} if len(parts) > 1 and all(parts) else {}
 
 
 def _invalid(row: Mapping[str, str]) -> list[float | int] | None:
-    numbers = [number_of(one) for one in re.split(r"[\s|/]+", row.get("invalid", "")) if one]
-    return [one for one in numbers if one is not None] or None
+    numbers = [number_of(part) for part in re.split(r"[\s|/]+", row.get("invalid", "")) if part]
+    return [number for number in numbers if number is not None] or None
 
 
 def _is_signed(text: str) -> bool:
@@ -365,4 +394,4 @@ def _is_signed(text: str) -> bool:
         return True
     if text in {"u", "unsigned", "no", "n", "false", "0", "+", "nein", "non", "nie", "无符号", "无", "-", ""}:
         return False
-    raise ValueError(f"found the sign '{text}', expected signed or unsigned")
+    raise ValueError(f"found sign '{text}', expected signed or unsigned")

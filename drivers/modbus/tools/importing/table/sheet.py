@@ -1,4 +1,4 @@
-"""A sheet of cells as text, whether it came from a CSV file or a workbook."""
+"""A sheet of text cells, read from a CSV file or a workbook."""
 
 from __future__ import annotations
 
@@ -16,14 +16,17 @@ _POINT: Final = re.compile(r"[-+]?(?:0\.\d+|\d+\.\d{1,2})")
 
 
 class Row(msgspec.Struct):
-    """One row with something in it; `number` as a spreadsheet shows it, from 1."""
+    """A non-empty row. `number` is one-based, as in a spreadsheet."""
 
     number: int
     cells: list[str]
 
 
 class Sheet(msgspec.Struct):
-    """Rows of one table. `file` names it in remarks, with the sheet's name where there are several."""
+    """The rows of one sheet.
+
+    `file` identifies it in remarks, and includes the sheet name if there are several sheets.
+    """
 
     file: str
     rows: list[Row]
@@ -32,12 +35,15 @@ class Sheet(msgspec.Struct):
     mark: DecimalMark = DecimalMark.POINT
 
     def place(self, row: Row) -> FilePosition:
-        """Where a row stands."""
+        """Return the file position of a row."""
         return FilePosition(self.file, row.number, 1)
 
 
 def decimal_mark(rows: list[Row], otherwise: DecimalMark) -> DecimalMark:
-    """What separates decimals, by the numbers that leave no doubt; `otherwise` where there is none."""
+    """Detect the decimal separator from the unambiguous numbers.
+
+    Return `otherwise` if they are inconclusive.
+    """
     commas = points = 0
     for row in rows:
         for cell in row.cells:

@@ -1,4 +1,4 @@
-"""Tables, orders of bytes and rights as makers name them → ours."""
+"""Map vendors' names for Modbus tables, byte orders and access rights to the gateway's."""
 
 from __future__ import annotations
 
@@ -40,7 +40,10 @@ _BESIDE_CODES: Final = words("fc function code read write r w and und et y e or"
 
 
 def function_codes(text: str) -> frozenset[int]:
-    """The function codes in a cell: 3, 03, 0x03, FC03, 03/06/16; none where it says something else."""
+    """Return the function codes in a cell such as 3, 03, 0x03, FC03 or 03/06/16.
+
+    The set is empty if it contains anything else.
+    """
     codes: set[int] = set()
     text = re.sub(r"^(\d+)[.,]0+$", r"\1", text)  # spreadsheets save 4 as 4.0
     for token in re.split(r"[\s,;:/&+.()-]+", letters(text)):
@@ -52,30 +55,36 @@ def function_codes(text: str) -> frozenset[int]:
 
 
 def table_of(text: str) -> Table | None:
-    """The table that a cell names, in words or by function codes; None for none or several."""
+    """Return the table that a cell specifies by name or function code, or None if there is
+    not exactly one.
+    """
     word = word_of(text)
     if word in _EXACT:
         return _EXACT[word]
     if codes := function_codes(text):
         tables = {_BY_CODE[code] for code in codes}
         if tables == {Table.HOLDING_REGISTERS, Table.INPUT_REGISTERS}:
-            return Table.HOLDING_REGISTERS  # either function reads the value there
+            return Table.HOLDING_REGISTERS  # the value can be read with either function
         return tables.pop() if len(tables) == 1 else None
     return table_in(text)
 
 
 def table_in(text: str) -> Table | None:
-    """The one table that a text speaks of: a heading, the name of a sheet; None for none or several."""
+    """Return the table mentioned in a text such as a heading or sheet name, or None if there is not exactly
+    one.
+    """
     word, tokens = word_of(text), set(tokens_of(text))
-    found = {table for table, listed in _TABLES for one in listed.split() if _is_in(one, word, tokens)}
-    if Table.DISCRETE_INPUTS in found:
-        found.discard(Table.INPUT_REGISTERS)
-    return found.pop() if len(found) == 1 else None
+    matches = {
+        table for table, listed in _TABLES for keyword in listed.split() if _is_in(keyword, word, tokens)
+    }
+    if Table.DISCRETE_INPUTS in matches:
+        matches.discard(Table.INPUT_REGISTERS)
+    return matches.pop() if len(matches) == 1 else None
 
 
-def _is_in(one: str, word: str, tokens: set[str]) -> bool:
-    is_short = one.isascii() and len(one) <= 3  # "ir" is in many words
-    return one in tokens if is_short else one in word
+def _is_in(keyword: str, word: str, tokens: set[str]) -> bool:
+    is_short = keyword.isascii() and len(keyword) <= 3  # short keywords such as "ir" occur inside many words
+    return keyword in tokens if is_short else keyword in word
 
 
 ORDERS: Final = {
@@ -101,7 +110,7 @@ _READ_ONLY: Final = words(
 
 
 def is_writable(text: str) -> bool | None:
-    """Whether the right in a cell lets values be written; None for a word that is not known."""
+    """Return whether a cell's access right allows writing, or None if it is not recognised."""
     word = word_of(text)
     if word in _WRITABLE:
         return True

@@ -1,6 +1,6 @@
-"""CSV files → sheets: any encoding that spreadsheets save, and the separator that the table has.
+"""Read a CSV file as a sheet, detecting its encoding and separator.
 
-What separates is tried: a title or a comment above the table may have others.
+Each separator is tried on the table, because a title or comment above it may contain different ones.
 """
 # ruff: noqa: RUF001 - digits as they stand in tables
 
@@ -29,53 +29,58 @@ _MARKS: Final = (
     (b"\xfe\xff", "utf-16"),
     (b"\xef\xbb\xbf", "utf-8-sig"),
 )
-_FORMULA: Final = re.compile(r'="(.*)"', re.DOTALL)  # ="00005", by which people keep zeros
-_RULE: Final = re.compile(r":?-*:?")  # below the header of a table in Markdown
+_FORMULA: Final = re.compile(r'="(.*)"', re.DOTALL)  # ="00005", used to preserve leading zeros
+_RULE: Final = re.compile(r":?-*:?")  # the rule below the header of a Markdown table
 _INVISIBLE: Final = re.compile(r"[\x00-\x08\x0e-\x1f\u200b-\u200f\u2060\ufeff]")
 
 
 _FULL_WIDTH: Final = str.maketrans("０１２３４５６７８９．", "0123456789.")
 _FIRST_LINES: Final = 50
-_SAMPLE: Final = 64 * 1024  # characters by which separators and encodings are compared
+_SAMPLE: Final = 64 * 1024  # characters sampled to compare separators and encodings
 
 
 def read_text(data: bytes, file: str, builder: DraftBuilder, encoding: str | None) -> Sheet:
-    """The table of a CSV file. Raises `ConfigError` for what is no text."""
+    """Read a CSV file as a sheet. Raises `ConfigError` if it is not text."""
     if len(data) > FILE_BYTES_MAX:
         raise ConfigError(f"{file}:1:1: found {len(data)} bytes, expected at most {FILE_BYTES_MAX}")
-    found = [
+    candidates = [
         (text, name, separator) for text, name in _texts(data, file, encoding) for separator in _SEPARATORS
     ]
-    text, name, separator = max(found, key=lambda one: _known_columns(one[0], one[2], file))
-    place = FilePosition(file, 1, 1)
+    text, name, separator = max(
+        candidates, key=lambda candidate: _known_columns(candidate[0], candidate[2], file)
+    )
+    position = FilePosition(file, 1, 1)
     if name == "latin-1":
-        builder.remark(place, "the text is no UTF-8; it is read as Latin-1: look at units and names")
+        builder.remark(position, "the file is not UTF-8 and is read as Latin-1: check the units and names")
     elif name:
-        said = f"the text is no UTF-8; it is read as {name}: look at units and names"
-        builder.remark(place, f"{said}. For another: --encoding NAME")
+        message = f"the file is not UTF-8 and is read as {name}: check the units and names"
+        builder.remark(position, f"{message}. To override, use --encoding NAME")
     return _sheet(text, separator, file)
 
 
 def _known_columns(text: str, separator: str, file: str) -> tuple[int, int]:
-    """How many columns of the headers are understood; without a header, how many cells a row has."""
+    """Score a separator by the number of recognised header columns or, without a header, by
+    the longest row.
+    """
     sample = text if len(text) <= _SAMPLE else text[: text.rfind("\n", 0, _SAMPLE) + 1]
     try:
         sheet = _sheet(sample, separator, file)
-    except ConfigError:  # said where the whole text is read: its first lines tell enough
+    except ConfigError:  # reported when the whole file is read; the first lines suffice here
         sheet = _sheet("\n".join(sample.replace('"', "").splitlines()[:_FIRST_LINES]), separator, file)
-    known = max((len(header.columns) for header in headers_of(sheet)), default=0)
-    return known, 0 if known else max((len(row.cells) for row in sheet.rows), default=0)
+    recognised = max((len(header.columns) for header in headers_of(sheet)), default=0)
+    return recognised, 0 if recognised else max((len(row.cells) for row in sheet.rows), default=0)
 
 
 def _texts(data: bytes, file: str, encoding: str | None) -> Iterator[tuple[str, str]]:
-    """The text in each encoding that it may have; the name is empty where there is no doubt."""
+    """Yield the text in each plausible encoding, with the encoding's name.
+
+    The name is empty if the encoding is certain.
+    """
     marked = next((name for mark, name in _MARKS if data.startswith(mark)), None)
     if encoding is None and marked is None and b"\0" in data:
         halves = data[::2].count(0), data[1::2].count(0)
         if max(halves) * 4 < len(data) // 2 or min(halves) * 8 > max(halves):
-            raise ConfigError(
-                f"{file}:1:1: found a zero byte, expected a table as text, in UTF-8, or a workbook"
-            )
+            raise ConfigError(f"{file}:1:1: found a zero byte, expected a UTF-8 text table or a workbook")
         marked = "utf-16-le" if halves[1] > halves[0] else "utf-16-be"
     only = encoding or marked
     try:
@@ -83,16 +88,16 @@ def _texts(data: bytes, file: str, encoding: str | None) -> Iterator[tuple[str, 
         return
     except LookupError:
         raise ConfigError(
-            f"found the encoding '{only}', expected one such as cp1252, gb18030 or cp932"
+            f"found encoding '{only}', expected an encoding such as cp1252, gb18030 or cp932"
         ) from None
     except UnicodeDecodeError as error:
         if only is not None:
             raise ConfigError(
-                f"{file}:1:1: found bytes that are no text in {only} at {error.start}"
+                f"{file}:1:1: found bytes that are not valid {only} at offset {error.start}"
             ) from None
     single = "cp1252" if re.search(rb"[\x80-\x9f]", data) else "latin-1"
     runs = re.findall(rb"[\x80-\xff]+", data[:_SAMPLE])
-    is_east_asian = sum(len(one) > 1 for one in runs) * 2 > len(runs)
+    is_east_asian = sum(len(run) > 1 for run in runs) * 2 > len(runs)
     names = (*_EAST_ASIAN, single, *_OTHERS) if is_east_asian else (single, *_OTHERS, *_EAST_ASIAN)
     for name in dict.fromkeys((*names, "latin-1")):
         try:
@@ -106,28 +111,26 @@ def _lines(text: str) -> str:
 
 
 def _sheet(text: str, separator: str, file: str) -> Sheet:
-    """The rows that have something in them."""
+    """Parse the text into a sheet of its non-empty rows."""
     rows: list[Row] = []
     is_sloppy = not _is_strict(text, separator)
     try:
         for number, cells in enumerate(csv.reader(io.StringIO(text, newline=""), delimiter=separator), 1):
             if number > ROWS_MAX:
-                raise ConfigError(f"{file}:1:1: found more than {ROWS_MAX} rows, expected at most so many")
+                raise ConfigError(f"{file}:1:1: found more than {ROWS_MAX} rows, expected at most that many")
             if is_sloppy and any(separator in line for cell in cells for line in cell.splitlines()[1:]):
-                raise ConfigError(
-                    f"{file}:{number}:1: found a quote that is not closed, expected a second one"
-                )
+                raise ConfigError(f"{file}:{number}:1: found an unclosed quote, expected a closing quote")
             cells = [_clean(cell) for cell in cells]
             if any(cells) and not all(_RULE.fullmatch(cell) for cell in cells):
                 rows.append(Row(number, cells))
     except csv.Error as error:
-        raise ConfigError(f"{file}:1:1: found what is no table: {error}") from None
+        raise ConfigError(f"{file}:1:1: found invalid CSV: {error}") from None
     usual = DecimalMark.UNKNOWN if separator == ";" else DecimalMark.POINT
     return Sheet(file, rows, mark=decimal_mark(rows, usual))
 
 
 def _is_strict(text: str, separator: str) -> bool:
-    """Whether all quotes are where they belong: one that is not closed swallows the rows below."""
+    """Return whether the quoting is valid. An unclosed quote would swallow the following rows."""
     try:
         for _ in csv.reader(io.StringIO(text, newline=""), delimiter=separator, strict=True):
             pass

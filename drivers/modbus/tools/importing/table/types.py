@@ -1,4 +1,4 @@
-"""Types as makers name them → ours."""
+"""Map vendors' type names to the gateway's types."""
 
 from __future__ import annotations
 
@@ -77,7 +77,10 @@ _LENGTH: Final = re.compile(
 
 
 class Type(NamedTuple):
-    """Our type; `is_wide` where its name says how wide it is, and no number of registers may change that."""
+    """A gateway type.
+
+    `is_wide` means that the vendor's name fixes the width, so a register count cannot change it.
+    """
 
     name: str
     is_wide: bool = True
@@ -86,11 +89,14 @@ class Type(NamedTuple):
 
     @property
     def is_float(self) -> bool:
-        """Whether it is a floating-point number, which has its sign in itself."""
+        """Whether this is a floating-point type, which is always signed."""
         return self.name.startswith("float")
 
     def with_sign(self, *, is_signed: bool) -> Type:
-        """The whole number of the same width with or without a sign; anything else as it is."""
+        """Return the signed or unsigned integer type of the same width.
+
+        Other types are returned unchanged.
+        """
         if not self.name.startswith(("int", "uint")):
             return self
         width = self.name.lstrip("uint")
@@ -98,21 +104,21 @@ class Type(NamedTuple):
 
 
 def type_of(text: str) -> Type | None:
-    """The type that a cell names; None for one that has no equal here."""
-    plain = letters(text).strip()
-    word = word_of(plain)
+    """Return the type that a cell names, or None if there is no equivalent."""
+    normalised = letters(text).strip()
+    word = word_of(normalised)
     if word in _OURS:
         return Type(word)
     if word in _KNOWN:
         return Type(_KNOWN[word], is_wide=_KNOWN[word] in {"bool", "string", "bcd32"} or word in _ALWAYS_WIDE)
     for suffix, order in _SUFFIXES.items():
-        if word.endswith(suffix) and (found := _plain_type(word.removesuffix(suffix))) is not None:
-            return found._replace(order=order)
-    return _text_type(plain) or _plain_type(word) or _described(plain)
+        if word.endswith(suffix) and (base := _plain_type(word.removesuffix(suffix))) is not None:
+            return base._replace(order=order)
+    return _text_type(normalised) or _plain_type(word) or _described(normalised)
 
 
 def is_width_open(text: str, kind: Type) -> bool:
-    """Return whether makers use this name for integers of several widths: integer, long, enum."""
+    """Return whether vendors use this name for integers of several widths, such as integer, long or enum."""
     return not (kind.is_wide or kind.is_float or word_of(text) in _CUSTOMARY_WIDTH)
 
 
@@ -129,43 +135,51 @@ def _plain_type(word: str) -> Type | None:
     match = _SHORT.fullmatch(word)
     if match is None:
         return None
-    kind, bits, behind = match.groups()
+    kind, bits, suffix = match.groups()
     if kind in {"f", "float", "real"}:
         return _wide("float", int(bits))
-    return _wide("uint" if kind.startswith("u") or behind == "u" else "int", int(bits))
+    return _wide("uint" if kind.startswith("u") or suffix == "u" else "int", int(bits))
 
 
-def _text_type(plain: str) -> Type | None:
-    """STR32, STRING[16], ascii.7, char(12)."""
-    match = _LENGTH.search(plain)
+def _text_type(normalised: str) -> Type | None:
+    """Parse a string type with a length, such as STR32, STRING[16], ascii.7 or char(12)."""
+    match = _LENGTH.search(normalised)
     if match is None:
         return None
-    word = word_of(plain[: match.start()])
+    word = word_of(normalised[: match.start()])
     if _KNOWN.get(word) == "string" or word in {"char", "chars"}:
         return Type("string", length=int(match[1]))
     return None
 
 
-def _described(plain: str) -> Type | None:
-    """Types in words: "16-bit unsigned integer", "Float (32 bit)", "unsigned int 2 bytes"."""
-    joined = word_of(plain)
-    numbers = {int(one) for one in re.findall(r"\d+", plain.replace("754", ""))}
+def _described(normalised: str) -> Type | None:
+    """Parse a spelled-out type, such as "16-bit unsigned integer", "Float (32 bit)" or "unsigned int 2
+    bytes".
+    """
+    joined = word_of(normalised)
+    numbers = {int(digits) for digits in re.findall(r"\d+", normalised.replace("754", ""))}
     if len(numbers) > 1:
         return None
     bits = numbers.pop() if numbers else 0
-    if re.search(r"\d\s*-?\s*(byte|octet)", plain):
+    if re.search(r"\d\s*-?\s*(byte|octet)", normalised):
         bits *= 8
-    elif re.search(r"\d\s*-?\s*(word|regist|mot\b)", plain):
+    elif re.search(r"\d\s*-?\s*(word|regist|mot\b)", normalised):
         bits *= 16
     rest = re.sub(r"\d+", "", joined)
-    if any(one in rest for one in _FLOATS):
+    if any(keyword in rest for keyword in _FLOATS):
         return _wide("float", bits) if bits else Type("float32", is_wide=False)
-    is_unsigned = any(word_of(one) in rest for one in _UNSIGNED)
-    is_signed = not is_unsigned and any(one in rest for one in _SIGNED)
-    is_whole = any(one in tokens_of(re.sub(r"\d+", " ", plain)) for one in _WHOLE) or is_signed or is_unsigned
-    if not is_whole:
+    is_unsigned = any(word_of(keyword) in rest for keyword in _UNSIGNED)
+    is_signed = not is_unsigned and any(keyword in rest for keyword in _SIGNED)
+    is_integer = (
+        any(keyword in tokens_of(re.sub(r"\d+", " ", normalised)) for keyword in _WHOLE)
+        or is_signed
+        or is_unsigned
+    )
+    if not is_integer:
         return None
-    is_int = any(one in rest for one in ("int", "entier", "ganz", "整", "long")) and "uint" not in rest
+    is_int = (
+        any(keyword in rest for keyword in ("int", "entier", "ganz", "整", "long")) and "uint" not in rest
+    )
     kind = "int" if is_signed or (is_int and not is_unsigned) else "uint"
     return _wide(kind, bits) if bits else Type(f"{kind}16", is_wide=False)
 
@@ -175,17 +189,19 @@ def _wide(kind: str, bits: int) -> Type | None:
     return Type(name) if name in _OURS else None
 
 
-def with_registers(found: Type, registers: int) -> Type | None:
-    """The type with so many registers, where its name leaves that open; None where both contradict."""
-    kind = found.name.rstrip("0123456789")
-    if found.name in {"string", "bool", "bits"} or registers < 1:
-        return found
-    if not found.is_wide and kind in {"int", "uint", "float", "bcd"}:
+def with_registers(base: Type, registers: int) -> Type | None:
+    """Return the type resized to `registers` if its name allows that, or None if the two contradict each
+    other.
+    """
+    kind = base.name.rstrip("0123456789")
+    if base.name in {"string", "bool", "bits"} or registers < 1:
+        return base
+    if not base.is_wide and kind in {"int", "uint", "float", "bcd"}:
         return _wide(kind, 16 * registers)
-    return found if registers_of(found.name) == registers else None
+    return base if registers_of(base.name) == registers else None
 
 
 def registers_of(name: str) -> int:
-    """How many registers a value of our type takes; 1 for what has no width of its own."""
+    """Return the number of registers that a type occupies, or 1 if it has no fixed width."""
     match = re.search(r"(\d+)$", name)
     return max(1, (int(match[1]) + 15) // 16) if match and name != "ti081" else 1

@@ -1,7 +1,8 @@
-"""The words by which headers name their columns, in the languages of makers and their customers.
+"""The column titles that are recognised in headers, in the languages of vendors and their customers.
 
-A word is a header in lower case with nothing but letters and digits: "Register Address" is `registeraddress`,
-"Größe" is `grosse`. The first word of a column is ours. docs/importing.md lists them.
+A word is a title normalised to lower-case letters and digits: "Register Address" is `registeraddress` and
+"Größe" is `grosse`. The first word of each column is the gateway's own name for it. docs/importing.md lists
+them all.
 """
 # ruff: noqa: RUF001 - letters and signs as they stand in tables
 
@@ -160,12 +161,12 @@ _WORDS: Final = {
     "invalid": "invalid novalue nan nanvalue invalidvalue",
 }
 
-COLUMNS: Final = {ours: tuple(dict.fromkeys(words.split())) for ours, words in _WORDS.items()}
-"""Ours → the words of a header for it."""
+COLUMNS: Final = {meaning: tuple(dict.fromkeys(words.split())) for meaning, words in _WORDS.items()}
+"""Column meaning → the header words that denote it."""
 
 
 def words(text: str) -> frozenset[str]:
-    """The words of a text, for lists that read better as text."""
+    """Split a text into a set of words, so that long word lists can be written as text."""
     return frozenset(text.split())
 
 
@@ -173,46 +174,50 @@ IGNORED: Final = words(
     """no nr id index pos position lfdnr 序号 番号 end endaddress lastaddress
     respectdatatype scaleddatatype clamplow clamphigh negatevalue"""
 )
-"""Columns that need no remark: numbers of rows, ends of ranges, and what the exports of other servers add."""
+"""Columns that are ignored without a remark: row numbers, ends of ranges, and extras in the exports of other
+servers.
+"""
 FILLERS: Final = words(
     """modbus register the of a in for to and or value data signal tcp rtu si eng phys contiguous
     dec hex decimal hexadecimal dez dezimal decimale esadecimale hexadezimal start starting first no nr number
     der die das des du de di do da del dei la le el il van"""
 )
-"""Words of a header that change nothing: "Modbus data type (IEC)"."""
+"""Words that do not change the meaning of a title, as in "Modbus data type (IEC)"."""
 _SPECIAL: Final = str.maketrans({"ß": "ss", "ø": "o", "æ": "ae", "œ": "oe", "ł": "l", "đ": "d", "ı": "i"})
 
 
 def letters(text: str) -> str:
-    """In lower case and without accents, which people leave out."""
+    """Return the text in lower case and without accents, which users often omit."""
     if text.isascii():
         return text.lower()
-    plain = unicodedata.normalize("NFKD", text.lower().translate(_SPECIAL))
-    return unicodedata.normalize("NFC", "".join(one for one in plain if not _is_accent(one)))
+    decomposed = unicodedata.normalize("NFKD", text.lower().translate(_SPECIAL))
+    return unicodedata.normalize(
+        "NFC", "".join(character for character in decomposed if not _is_accent(character))
+    )
 
 
 def word_of(text: str) -> str:
-    """The word that a header is: its letters and digits."""
-    return "".join(one for one in letters(text) if one.isalnum())
+    """Normalise a title to its lower-case letters and digits."""
+    return "".join(character for character in letters(text) if character.isalnum())
 
 
 def tokens_of(text: str) -> list[str]:
-    """The single words of a header."""
-    return [one for one in re.split(r"[\W_]+", letters(text)) if one]
+    """Split a title into normalised words."""
+    return [token for token in re.split(r"[\W_]+", letters(text)) if token]
 
 
 def _is_accent(letter: str) -> bool:
-    # Japanese and Korean letters are made of parts, too: only the accents of Latin, Greek and Cyrillic go.
+    # Japanese and Korean characters also decompose, so remove only Latin, Greek and Cyrillic accents.
     return "\u0300" <= letter <= "\u036f"
 
 
 def _meanings() -> dict[str, str]:
-    found: dict[str, str] = {}
-    for ours, words in COLUMNS.items():
+    meanings: dict[str, str] = {}
+    for meaning, words in COLUMNS.items():
         for word in words:
-            found.setdefault(word_of(word), ours)
-    return found
+            meanings.setdefault(word_of(word), meaning)
+    return meanings
 
 
 MEANINGS: Final = _meanings()
-"""A word → the column that it means; the first where several have it."""
+"""Header word → column meaning. If several columns list a word, the first one wins."""

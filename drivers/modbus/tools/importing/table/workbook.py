@@ -1,7 +1,7 @@
-"""Workbooks (xlsx, xlsm, xlsb, xls, ods) → sheets, read by a child process with a limit to its memory.
+"""Read workbooks (xlsx, xlsm, xlsb, xls, ods) as sheets, in a memory-limited child process.
 
-A few kilobytes can hold gigabytes of cells. Sizes are looked at first; what passes that and still is too much
-ends the child, not us. The library for workbooks is imported there only.
+A few kilobytes can expand to gigabytes of cells. Sizes are checked first, and a file that passes but is still
+too large kills only the child. The workbook library is imported only there.
 """
 
 from __future__ import annotations
@@ -22,15 +22,14 @@ from gateway.core.errors import ConfigError
 _ZIP: Final = b"PK\x03\x04"
 _OLE: Final = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"
 # Limit (Configuration): Unpacked size of an imported workbook.
-# Beyond: The file is refused.
-# Value: {} bytes
+# Beyond: The file is rejected.
 _UNPACKED_MAX: Final = 64 * 1024 * 1024
 _SECONDS_MAX: Final = 60
 _CHILD: Final = "drivers.modbus.tools.importing.table.workbook_child"
 
 
 class Answer(msgspec.Struct):
-    """What the child says: sheets as rows, or why there are none."""
+    """The child process's result: the rows of each sheet, or an error message."""
 
     sheets: list[tuple[str, list[Row]]] = []
     names: list[str] = []
@@ -38,23 +37,25 @@ class Answer(msgspec.Struct):
 
 
 def is_workbook(data: bytes) -> bool:
-    """Whether a file is a workbook, whatever its name is."""
+    """Return whether the data is a workbook, judging by its signature rather than the file name."""
     return data.startswith((_ZIP, _OLE))
 
 
-def read_workbook(data: bytes, file: str, wanted: str | None) -> list[Sheet]:
-    """All sheets, or the one that is wanted. Raises `ConfigError` for what cannot be read or is too large."""
+def read_workbook(data: bytes, file: str, sheet_name: str | None) -> list[Sheet]:
+    """Read all sheets, or only the named one. Raises `ConfigError` if the file is unreadable or too large."""
     start = f"{file}:1:1"
     if len(data) > FILE_BYTES_MAX:
         raise ConfigError(f"{start}: found {len(data)} bytes, expected at most {FILE_BYTES_MAX}")
     if data.startswith(_ZIP):
         _measure(data, start)
-    answer = _ask(data, wanted, start)
-    if wanted is not None and wanted not in answer.names:
-        raise ConfigError(f"{start}: found no sheet '{wanted}', expected one of {', '.join(answer.names)}")
-    if answer.fault:
-        raise ConfigError(f"{start}: {answer.fault}")
-    several = len(answer.names) > 1
+    result = _ask(data, sheet_name, start)
+    if sheet_name is not None and sheet_name not in result.names:
+        raise ConfigError(
+            f"{start}: found no sheet '{sheet_name}', expected one of {', '.join(result.names)}"
+        )
+    if result.fault:
+        raise ConfigError(f"{start}: {result.fault}")
+    several = len(result.names) > 1
     return [
         Sheet(
             f"{file} ({name})" if several else file,
@@ -63,32 +64,33 @@ def read_workbook(data: bytes, file: str, wanted: str | None) -> list[Sheet]:
             is_workbook=True,
             mark=decimal_mark(rows, DecimalMark.UNKNOWN),
         )
-        for name, rows in answer.sheets
+        for name, rows in result.sheets
     ]
 
 
 def _measure(data: bytes, start: str) -> None:
     try:
         with zipfile.ZipFile(io.BytesIO(data)) as archive:
-            size = sum(one.file_size for one in archive.infolist())
+            size = sum(member.file_size for member in archive.infolist())
     except (zipfile.BadZipFile, ValueError, OSError) as error:
         raise ConfigError(f"{start}: found a damaged workbook: {error}") from None
     if size > _UNPACKED_MAX:
         raise ConfigError(
             f"{start}: found a workbook of {size} bytes when unpacked, expected at most {_UNPACKED_MAX}: "
-            "delete the empty rows below its table, or save the sheet as CSV"
+            "delete the empty rows below the table, or save the sheet as CSV"
         )
 
 
-def _ask(data: bytes, wanted: str | None, start: str) -> Answer:
-    command = python_command("-m", _CHILD, wanted or "")
+def _ask(data: bytes, sheet_name: str | None, start: str) -> Answer:
+    command = python_command("-m", _CHILD, sheet_name or "")
     try:
-        done = subprocess.run(command, input=data, capture_output=True, check=False, timeout=_SECONDS_MAX)  # noqa: S603 - our own module
+        # our own module
+        done = subprocess.run(command, input=data, capture_output=True, check=False, timeout=_SECONDS_MAX)  # noqa: S603
     except subprocess.TimeoutExpired:
         done = None
     if done is None or done.returncode:
         raise ConfigError(
-            f"{start}: found a workbook that takes too much memory or time, expected at most {ROWS_MAX} "
-            "rows: delete what is far away from its table, or save the sheet as CSV"
+            f"{start}: found a workbook that needs too much memory or time, expected at most {ROWS_MAX} "
+            "rows: delete any cells far from the table, or save the sheet as CSV"
         )
     return msgspec.msgpack.decode(done.stdout, type=Answer)

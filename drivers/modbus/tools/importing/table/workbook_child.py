@@ -1,4 +1,4 @@
-"""The process that reads a workbook: the file comes in as standard input, an `Answer` goes out."""
+"""The child process that reads a workbook from standard input and writes an `Answer` to standard output."""
 
 from __future__ import annotations
 
@@ -25,34 +25,34 @@ def main() -> None:
     resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_MAX, _MEMORY_MAX))
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     try:
-        answer = read(sys.stdin.buffer.read(), sys.argv[1] or None)
+        result = read(sys.stdin.buffer.read(), sys.argv[1] or None)
     except PasswordError:
-        answer = Answer(fault="found a workbook with a password, expected one without")
+        result = Answer(fault="found a password-protected workbook, expected one without a password")
     except CalamineError as error:
-        answer = Answer(fault=f"found a workbook that cannot be read: {error}")
-    sys.stdout.buffer.write(msgspec.msgpack.encode(answer))
+        result = Answer(fault=f"found an unreadable workbook: {error}")
+    sys.stdout.buffer.write(msgspec.msgpack.encode(result))
 
 
-def read(data: bytes, wanted: str | None) -> Answer:
-    """The sheets with something in them."""
+def read(data: bytes, sheet_name: str | None) -> Answer:
+    """Read all worksheets, or only the named one."""
     book = CalamineWorkbook.from_filelike(io.BytesIO(data))
-    names = [one.name for one in book.sheets_metadata if one.typ is SheetTypeEnum.WorkSheet]
-    answer = Answer(names=names)
+    names = [metadata.name for metadata in book.sheets_metadata if metadata.typ is SheetTypeEnum.WorkSheet]
+    result = Answer(names=names)
     marked = marked_cells(data)
     for name in names:
-        if wanted not in {None, name}:
+        if sheet_name not in {None, name}:
             continue
         sheet = book.get_sheet_by_name(name)
         rows = _rows(sheet, marked.get(name, {}))
         if len(rows) > ROWS_MAX:
-            answer.fault = f"found more than {ROWS_MAX} rows in the sheet '{name}', expected at most so many"
-            return answer
-        answer.sheets.append((name, rows))
-    return answer
+            result.fault = f"found more than {ROWS_MAX} rows in sheet '{name}', expected at most that many"
+            return result
+        result.sheets.append((name, rows))
+    return result
 
 
 def _rows(sheet: Any, marked: dict[tuple[int, int], str]) -> list[Row]:
-    """The rows that have something in them; a merged cell stands in each of its rows and columns."""
+    """Return the non-empty rows. A merged cell's value is repeated in all its rows and columns."""
     rows: list[Row] = []
     for number, values in enumerate(sheet.iter_rows(), 1):
         cells = [_text(value) for value in values[:_COLUMNS_MAX]]
@@ -60,18 +60,21 @@ def _rows(sheet: Any, marked: dict[tuple[int, int], str]) -> list[Row]:
             rows.append(Row(number, cells))
             if len(rows) > ROWS_MAX:
                 return rows
-    known = {row.number: row.cells for row in rows}
+    cells_by_row = {row.number: row.cells for row in rows}
     for (number, column), mark in marked.items():
-        shown = known.get(number, [])
-        if column < len(shown):
-            is_share = mark == "%" and _is_number(shown[column])
-            shown[column] = f"{100 * float(shown[column]):.12g}%" if is_share else mark
+        row_cells = cells_by_row.get(number, [])
+        if column < len(row_cells):
+            is_percentage = mark == "%" and _is_number(row_cells[column])
+            row_cells[column] = f"{100 * float(row_cells[column]):.12g}%" if is_percentage else mark
     spread(rows, sheet.merged_cell_ranges or ())
     return rows
 
 
 def _text(value: object) -> str:
-    """A cell as a spreadsheet shows it: 40001, not 40001.0. A date says that it is one: it is no number."""
+    """Format a cell as a spreadsheet shows it: 40001, not 40001.0.
+
+    A date gets a prefix, so that it is not mistaken for a number.
+    """
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, float):
