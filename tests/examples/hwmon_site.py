@@ -40,7 +40,7 @@ FILES = {
 
 @pytest.fixture
 def site(tmp_path: Path) -> Path:
-    """A configuration, and a computer with a few sensors."""
+    """Create a configuration and a fake sysfs tree with a few sensors."""
     for name, text in FILES.items():
         (tmp_path / "sys" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "sys" / name).write_text(text)

@@ -1,4 +1,4 @@
-"""The deduplicator that receivers are given: against a set of everything that ever came."""
+"""Tests of the example deduplicator for receivers, compared with a set of all received messages."""
 
 from __future__ import annotations
 
@@ -26,136 +26,138 @@ MESSAGES = st.tuples(
 
 
 @given(st.lists(st.integers(0, 60), max_size=80), st.integers(0, 70), st.integers(0, 70))
-def test_ranges_are_a_set_in_few_runs(numbers: list[int], first: int, last: int) -> None:
+def test_ranges_behave_like_a_set_and_merge_adjacent_numbers(
+    numbers: list[int], first: int, last: int
+) -> None:
     ranges, model = Ranges(), set[int]()
     for number in numbers:
         assert ranges.add(number) is (number not in model)
         model.add(number)
     assert [number for number in range(-1, 80) if number in ranges] == sorted(model)
     runs = list(ranges)
-    assert all(one[1] + 1 < other[0] for one, other in pairwise(runs)), runs
+    assert all(run[1] + 1 < next_run[0] for run, next_run in pairwise(runs)), runs
     missing = [number for run in ranges.missing(first, last) for number in range(run[0], run[1] + 1)]
     assert missing == [number for number in range(first, last + 1) if number not in model]
 
 
 @settings(deadline=None)
 @given(st.lists(st.one_of(MESSAGES, st.just("restart")), max_size=150))
-def test_drops_exactly_what_came_before_in_any_order_and_over_restarts(story: list[object]) -> None:
-    known, model = Deduplicator(), set[object]()
+def test_drops_exactly_the_duplicates_in_any_order_and_across_restarts(story: list[object]) -> None:
+    deduplicator, model = Deduplicator(), set[object]()
     for message in story:
         if message == "restart":
-            known = Deduplicator.from_json(known.to_json())
+            deduplicator = Deduplicator.from_json(deduplicator.to_json())
             continue
         gateway, topic, epoch, seq, part = message  # type: ignore[misc]  # a tuple of MESSAGES
-        assert known.accept(gateway, topic, epoch, seq, part) is (message not in model)
+        assert deduplicator.accept(gateway, topic, epoch, seq, part) is (message not in model)
         model.add(message)
-    assert known.forgotten == 0
+    assert deduplicator.forgotten == 0
 
 
 @settings(deadline=None)
 @given(st.data())
-def test_what_is_settled_shrinks_and_stays_exact(data: st.DataObject) -> None:
-    """A gateway as it is: in order, some repeated whole after it was killed, `delivered` in between."""
-    known, model = Deduplicator(), set[object]()
+def test_delivered_records_are_compacted_and_still_deduplicated(data: st.DataObject) -> None:
+    """Simulate a real gateway: records in order, some resent after a crash, and `delivered` updates."""
+    deduplicator, model = Deduplicator(), set[object]()
     seq, delivered = 0, 0
     for _step in range(data.draw(st.integers(1, 20))):
         repeat_from = data.draw(st.integers(max(0, delivered - 3), seq))
         new_upto = seq + data.draw(st.integers(0, 4))
         for number in range(repeat_from + 1, new_upto + 1):
             topics = ["d/a", "d/b", "d/c"][: 1 + number % 3]
-            if data.draw(st.integers(0, 9)) == 0:  # the connection breaks in the middle of a record
+            if data.draw(st.integers(0, 9)) == 0:  # the connection drops in the middle of a record
                 topics = topics[:1]
             for topic in topics:
-                assert known.accept("gw", topic, 1, number) is ((topic, number) not in model)
+                assert deduplicator.accept("gw", topic, 1, number) is ((topic, number) not in model)
                 model.add((topic, number))
             if len(topics) < 1 + number % 3:
-                new_upto = number - 1  # not acknowledged: it will come again
+                new_upto = number - 1  # not acknowledged, so it will be resent
                 break
         seq = max(seq, new_upto)
         if data.draw(st.booleans()):
             delivered = max(delivered, new_upto)
-            known.status("gw", {"delivered": [1, new_upto], "committed": [1, seq]})
-    whole = {number for _topic, number in model if isinstance(number, int)}  # type: ignore[misc]  # pairs
-    assert not [gap for gap in known.gaps("gw") if set(range(gap.first, gap.last + 1)) & whole]
-    known.status("gw", {"delivered": [2, 0]})
-    epochs = json.loads(known.to_json())["gateways"].get("gw", {})
-    assert [one["open"] for one in epochs.values()] == [[]] * len(epochs)
+            deduplicator.status("gw", {"delivered": [1, new_upto], "committed": [1, seq]})
+    received = {number for _topic, number in model if isinstance(number, int)}  # type: ignore[misc]  # pairs
+    assert not [gap for gap in deduplicator.gaps("gw") if set(range(gap.first, gap.last + 1)) & received]
+    deduplicator.status("gw", {"delivered": [2, 0]})
+    epochs = json.loads(deduplicator.to_json())["gateways"].get("gw", {})
+    assert [epoch_state["open"] for epoch_state in epochs.values()] == [[]] * len(epochs)
     for topic, number in model:  # type: ignore[misc]  # pairs
-        assert not known.accept("gw", topic, 1, number), "it came before"
+        assert not deduplicator.accept("gw", topic, 1, number), "it came before"
 
 
-def test_a_record_that_first_comes_after_it_was_settled_is_taken_whole() -> None:
-    known = Deduplicator()
-    known.accept("gw", "a", 1, 1)
-    known.status("gw", {"delivered": [1, 5]})
-    assert known.accept("gw", "a", 1, 3), "lost on the way to us, and repeated after a crash"
-    known.status("gw", {"delivered": [1, 2]})  # of the next run, which knows less
-    assert known.accept("gw", "b", 1, 3)
-    assert not known.accept("gw", "b", 1, 3)
-    assert not known.accept("gw", "a", 1, 1)
+def test_late_record_below_delivered_is_accepted_on_all_topics() -> None:
+    deduplicator = Deduplicator()
+    deduplicator.accept("gw", "a", 1, 1)
+    deduplicator.status("gw", {"delivered": [1, 5]})
+    assert deduplicator.accept("gw", "a", 1, 3), "lost on the way to us, and repeated after a crash"
+    deduplicator.status("gw", {"delivered": [1, 2]})  # from the next run, which has an older position
+    assert deduplicator.accept("gw", "b", 1, 3)
+    assert not deduplicator.accept("gw", "b", 1, 3)
+    assert not deduplicator.accept("gw", "a", 1, 1)
 
 
-def test_a_retained_status_settles_nothing() -> None:
-    known = Deduplicator()
-    assert known.accept("gw", "a", 1, 1)
-    known.status("gw", {"delivered": [1, 9], "committed": [1, 9]}, is_retained=True)
-    assert known.accept("gw", "b", 1, 1), "the broker still had it in its queue for us"
+def test_retained_status_does_not_mark_records_as_delivered() -> None:
+    deduplicator = Deduplicator()
+    assert deduplicator.accept("gw", "a", 1, 1)
+    deduplicator.status("gw", {"delivered": [1, 9], "committed": [1, 9]}, is_retained=True)
+    assert deduplicator.accept("gw", "b", 1, 1), "the broker still had it in its queue for us"
 
 
-def test_gaps_are_told_below_what_is_committed_and_say_whether_they_are_final() -> None:
-    known = Deduplicator(one_message=True)
+def test_gaps_below_committed_are_reported_as_final_or_not() -> None:
+    deduplicator = Deduplicator(one_message=True)
     for seq in (1, 2, 5, 9, 12):
-        known.accept("gw", "a", 7, seq)
-    known.status("gw", {"committed": [7, 11], "delivered": [7, 6]})
-    assert [(gap.epoch, gap.first, gap.last, gap.is_final) for gap in known.gaps("gw")] == [
+        deduplicator.accept("gw", "a", 7, seq)
+    deduplicator.status("gw", {"committed": [7, 11], "delivered": [7, 6]})
+    assert [(gap.epoch, gap.first, gap.last, gap.is_final) for gap in deduplicator.gaps("gw")] == [
         (7, 3, 4, True),
         (7, 6, 6, True),
         (7, 7, 8, False),
         (7, 10, 11, False),
     ]
-    assert known.gaps("other") == []
-    known.status("gw", {"committed": [8, 0], "delivered": [8, 0]})
-    assert all(gap.is_final for gap in known.gaps("gw"))
+    assert deduplicator.gaps("other") == []
+    deduplicator.status("gw", {"committed": [8, 0], "delivered": [8, 0]})
+    assert all(gap.is_final for gap in deduplicator.gaps("gw"))
 
 
-def test_memory_is_that_of_the_gaps() -> None:
-    known = Deduplicator(one_message=True)
+def test_state_size_depends_only_on_the_gaps() -> None:
+    deduplicator = Deduplicator(one_message=True)
     for seq in range(1, 100_001):
-        assert known.accept("gw", f"plant/d{seq % 12}", 1, seq)
-    assert len(known.to_json()) < 200
-    assert not known.accept("gw", "plant/d1", 1, 50_000)
+        assert deduplicator.accept("gw", f"plant/d{seq % 12}", 1, seq)
+    assert len(deduplicator.to_json()) < 200
+    assert not deduplicator.accept("gw", "plant/d1", 1, 50_000)
 
 
-def test_limits_cost_duplicates_and_never_a_message() -> None:
-    known = Deduplicator(ranges_max=10, open_max=20, epochs_max=3)
+def test_exceeding_the_limits_risks_duplicates_but_never_drops_a_message() -> None:
+    deduplicator = Deduplicator(ranges_max=10, open_max=20, epochs_max=3)
     for epoch in range(1, 6):
-        for seq in range(2, 200, 2):  # nothing but gaps
-            assert known.accept("gw", "a", epoch, seq)
-    assert known.forgotten > 0
-    said = json.loads(known.to_json())
-    assert len(said["gateways"]["gw"]) == 3
-    assert sum(len(one["seen"]) for one in said["gateways"]["gw"].values()) <= 30
-    assert sum(len(one["open"]) for one in said["gateways"]["gw"].values()) <= 20
-    assert not known.accept("gw", "a", 5, 198), "what is recent is known"
+        for seq in range(2, 200, 2):  # a gap after every message
+            assert deduplicator.accept("gw", "a", epoch, seq)
+    assert deduplicator.forgotten > 0
+    state = json.loads(deduplicator.to_json())
+    assert len(state["gateways"]["gw"]) == 3
+    assert sum(len(epoch_state["seen"]) for epoch_state in state["gateways"]["gw"].values()) <= 30
+    assert sum(len(epoch_state["open"]) for epoch_state in state["gateways"]["gw"].values()) <= 20
+    assert not deduplicator.accept("gw", "a", 5, 198), "what is recent is known"
 
 
-def test_state_is_saved_in_one_step_and_refused_where_it_is_none(tmp_path: Path) -> None:
+def test_state_is_saved_atomically_and_invalid_state_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "known.json"
-    known = Deduplicator.load(str(path))
-    known.accept("gw", "a", 1, 1)
-    known.save(str(path))
-    known.accept("gw", "a", 1, 2)
-    known.save(str(path))
+    deduplicator = Deduplicator.load(str(path))
+    deduplicator.accept("gw", "a", 1, 1)
+    deduplicator.save(str(path))
+    deduplicator.accept("gw", "a", 1, 2)
+    deduplicator.save(str(path))
     assert [entry.name for entry in tmp_path.iterdir()] == ["known.json"]
-    again = Deduplicator.load(str(path))
-    assert not again.accept("gw", "a", 1, 2)
-    assert again.accept("gw", "a", 1, 3)
+    reloaded = Deduplicator.load(str(path))
+    assert not reloaded.accept("gw", "a", 1, 2)
+    assert reloaded.accept("gw", "a", 1, 3)
     path.write_text("[]")
-    with pytest.raises(ValueError, match="no state of a deduplicator"):
+    with pytest.raises(ValueError, match="expected a deduplicator state"):
         Deduplicator.load(str(path))
 
 
-def test_as_a_filter_behind_a_subscriber(tmp_path: Path) -> None:
+def test_script_filters_the_output_of_a_subscriber(tmp_path: Path) -> None:
     def line(topic: str, retained: int = 0, **payload: object) -> str:
         return f"{retained} {topic} {json.dumps(payload)}\n"
 
@@ -168,7 +170,11 @@ def test_as_a_filter_behind_a_subscriber(tmp_path: Path) -> None:
         command, input=first + status + "0 other plain text\n", capture_output=True, text=True, check=False,
         cwd=ROOT,
     )  # fmt: skip
-    assert [json.loads(one.split(" ", 2)[2])["n"] for one in io.StringIO(done.stdout) if "plant" in one] == [
+    assert [
+        json.loads(output_line.split(" ", 2)[2])["n"]
+        for output_line in io.StringIO(done.stdout)
+        if "plant" in output_line
+    ] == [
         1,
         3,
     ]
@@ -179,5 +185,5 @@ def test_as_a_filter_behind_a_subscriber(tmp_path: Path) -> None:
         command, input=first + line("plant/d1", v=5, e=1, n=2), capture_output=True, text=True, check=False,
         cwd=ROOT,
     )  # fmt: skip
-    assert [json.loads(one.split(" ", 2)[2])["n"] for one in io.StringIO(done.stdout)] == [2]
+    assert [json.loads(output_line.split(" ", 2)[2])["n"] for output_line in io.StringIO(done.stdout)] == [2]
     assert done.returncode == 0

@@ -1,4 +1,4 @@
-"""The example driver: read and published, and nobody else is stopped by its faults."""
+"""Tests of the example driver: sensors are read and published, and its errors affect no other link."""
 
 import asyncio
 from collections.abc import Callable
@@ -36,7 +36,8 @@ def test_sensors_are_read_and_published(site: Path, monkeypatch: pytest.MonkeyPa
         client.subscribe("cabinet/#", timeout_s=patience(5))
         asyncio.run(_run(site))
         published = {
-            one.topic: msgspec.json.decode(one.payload) for one in client.messages(wait_s=patience(1))
+            message.topic: msgspec.json.decode(message.payload)
+            for message in client.messages(wait_s=patience(1))
         }
         client.close()
     assert (published["cabinet/cpu"]["v"], published["cabinet/cpu"]["q"]) == (45.5, "good")
@@ -46,11 +47,11 @@ def test_sensors_are_read_and_published(site: Path, monkeypatch: pytest.MonkeyPa
 @pytest.mark.parametrize(
     ("lacking", "reason"),
     [
-        ("levels", "its driver, a HwmonDriver, lacks a part of LinkDriver"),
-        ("__init__", "its driver fails: TypeError: "),
+        ("levels", "the driver (HwmonDriver) does not fully implement LinkDriver"),
+        ("__init__", "the driver failed: TypeError: "),
     ],
 )
-def test_a_driver_that_cannot_be_made_stops_nobody_else(
+def test_driver_that_cannot_be_created_does_not_stop_other_links(
     site: Path, monkeypatch: pytest.MonkeyPatch, lacking: str, reason: str
 ) -> None:
     monkeypatch.syspath_prepend(str(EXAMPLE))
@@ -58,10 +59,10 @@ def test_a_driver_that_cannot_be_made_stops_nobody_else(
 
     async def main() -> None:
         running = Gateway(site / "gateway.yaml", state=site / "state", clock=SystemClock())
-        found = load(site / "gateway.yaml", kinds())
-        task = asyncio.get_running_loop().create_task(running.run(found))
+        loaded = load(site / "gateway.yaml", kinds())
+        task = asyncio.get_running_loop().create_task(running.run(loaded))
         await until(lambda: hasattr(running, "status") and len(running.status.status().links) == 2)
-        links = {one.name: one for one in running.status.status().links}
+        links = {link.name: link for link in running.status.status().links}
         assert links["board"].state == "down"
         assert links["board"].reason.startswith(reason)
         assert links["plc"].peer == f"127.0.0.1:{port}"
@@ -79,7 +80,7 @@ def test_a_driver_that_cannot_be_made_stops_nobody_else(
 
 
 class _Strange:
-    """What a driver may answer that nobody expects."""
+    """An unexpected report from a driver: reading its state raises an error."""
 
     @property
     def state(self) -> str:
@@ -89,13 +90,17 @@ class _Strange:
 @pytest.mark.parametrize(
     ("asked", "answer", "reason"),
     [
-        ("report", lambda _self, _now_ns: 1 / 0, "its driver fails to report: ZeroDivisionError: "),
-        ("report", lambda _self, _now_ns: _Strange(), "its driver fails to report: "),
+        (
+            "report",
+            lambda _self, _now_ns: 1 / 0,
+            "the driver failed to report its status: ZeroDivisionError: ",
+        ),
+        ("report", lambda _self, _now_ns: _Strange(), "the driver failed to report its status: "),
         ("levels", lambda _self: 1 / 0, ""),
         ("levels", lambda _self: (UNDER_WAY.at(1, 2),), ""),
     ],
 )
-def test_a_driver_that_fails_to_report_leaves_status_and_metrics_to_the_others(
+def test_failing_driver_report_does_not_break_status_or_metrics(
     site: Path, monkeypatch: pytest.MonkeyPatch, asked: str, answer: Callable[..., object], reason: str
 ) -> None:
     monkeypatch.syspath_prepend(str(EXAMPLE))
@@ -106,13 +111,13 @@ def test_a_driver_that_fails_to_report_leaves_status_and_metrics_to_the_others(
         task = asyncio.get_running_loop().create_task(running.run(load(site / "gateway.yaml", kinds())))
         await until(lambda: hasattr(running, "status") and len(running.status.status().links) == 2)
         running.status.each_second()
-        links = {one.name: one for one in running.status.status().links}
+        links = {link.name: link for link in running.status.status().links}
         assert links["plc"].peer == f"127.0.0.1:{port}"
         assert links["board"].reason.startswith(reason)
         assert links["board"].state == ("down" if reason else "up")
         assert running.status.line().startswith(f"links {0 if reason else 1} of 2 up")
         bounded = next(
-            one for one in running.status.families() if one.name == "gateway_link_in_flight_requests"
+            family for family in running.status.families() if family.name == "gateway_link_in_flight_requests"
         )
         assert [sample.labels for sample in bounded.samples] == [(("link", "plc"),)]
         running._stop.set()
@@ -130,14 +135,16 @@ def test_a_driver_that_fails_to_report_leaves_status_and_metrics_to_the_others(
 
 async def _run(site: Path) -> None:
     running = Gateway(site / "gateway.yaml", state=site / "state", clock=SystemClock())
-    found = load(site / "gateway.yaml", kinds())
-    task = asyncio.get_running_loop().create_task(running.run(found))
+    loaded = load(site / "gateway.yaml", kinds())
+    task = asyncio.get_running_loop().create_task(running.run(loaded))
 
-    def shown() -> dict[str, tuple[object, str]]:
-        return {one.name: (one.value, one.quality) for one in running.status.points(0)().points}
+    def current_values() -> dict[str, tuple[object, str]]:
+        return {point.name: (point.value, point.quality) for point in running.status.points(0)().points}
 
-    await until(lambda: hasattr(running, "status") and shown().get("cabinet/cpu", (0, ""))[1] == "good")
-    assert shown() == {
+    await until(
+        lambda: hasattr(running, "status") and current_values().get("cabinet/cpu", (0, ""))[1] == "good"
+    )
+    assert current_values() == {
         "cabinet/cpu": (45.5, "good"),
         "cabinet/fan": (1180.0, "good"),
         "cabinet/door": (-1.25, "good"),

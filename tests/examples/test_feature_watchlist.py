@@ -42,8 +42,8 @@ def test_the_example_adds_a_section_a_service_a_route_a_command_and_a_page(plant
     path = os.pathsep.join(map(str, (ROOT, EXAMPLE, tmp_path / "installed")))
     section = yaml.safe_load(BLOCKS["yaml"])
 
-    def run(*words):
-        command = [sys.executable, "-P", "-m", "gateway", *words]
+    def run(*args):
+        command = [sys.executable, "-P", "-m", "gateway", *args]
         environment = {**os.environ, "PYTHONPATH": path}
         return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
 
@@ -52,8 +52,8 @@ def test_the_example_adds_a_section_a_service_a_route_a_command_and_a_page(plant
     try:
         until(lambda: gateway.get("/v1/watchlist").json[0]["quality"] == "good", "a value")
         typed, *printed = BLOCKS["console"].split("$ ")[-1].splitlines()
-        shown = run(*shlex.split(typed)[1:], "--url", "http://{}:{}".format(*gateway.http))
-        assert shown.stdout.splitlines() == printed, shown.stderr
+        result = run(*shlex.split(typed)[1:], "--url", "http://{}:{}".format(*gateway.http))
+        assert result.stdout.splitlines() == printed, result.stderr
 
         viewer = console.client("vera")
         assert viewer("GET", "watchlist").json == gateway.get("/v1/watchlist").json

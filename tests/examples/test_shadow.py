@@ -1,4 +1,4 @@
-"""The other end of a shadow that users are given, against the gateway's own end, with random cuts."""
+"""Tests of the example shadow peer against the gateway's side, with random message loss."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.seeds import seeds
 
 
 class Line:
-    """Between both; it loses what it likes."""
+    """A lossy connection between the gateway and the example shadow."""
 
     def __init__(self, dice: random.Random) -> None:
         self.dice = dice
@@ -21,12 +21,12 @@ class Line:
         self.cloud = Shadow("cloud", now_ms=lambda: self.now_ms)
 
     def from_gateway(self, *, is_lost: bool = False) -> bool:
-        news = self.gateway.next_news()
-        if news is None:
+        update = self.gateway.next_news()
+        if update is None:
             return False
-        self.gateway.sent(news)
+        self.gateway.sent(update)
         if not is_lost:
-            self.cloud.hear(encode_news(news))
+            self.cloud.hear(encode_news(update))
         return True
 
     def from_cloud(self, *, is_lost: bool = False) -> bool:
@@ -34,30 +34,30 @@ class Line:
         if message is None:
             return False
         if not is_lost:
-            news = decode(message.encode())
-            assert isinstance(news, News)
-            self.gateway.hear(news)
+            update = decode(message.encode())
+            assert isinstance(update, News)
+            self.gateway.hear(update)
         return True
 
     def step(self) -> None:
         self.now_ms += self.dice.choice([0, 1, 500])
-        what, is_lost = self.dice.random(), self.dice.random() < 0.3
+        roll, is_lost = self.dice.random(), self.dice.random() < 0.3
         name, value = self.dice.choice("abc"), self.dice.choice([1, 2.5, "x", None])
-        if what < 0.2:
+        if roll < 0.2:
             self.cloud.want({name: value})
-        elif what < 0.4:
+        elif roll < 0.4:
             removed = [f"desired/{name}"] if value is None else []
             self.gateway.replica.write(
                 {} if removed else {f"desired/{name}": value}, self.now_ms, removed=removed
             )
-        elif what < 0.7:
+        elif roll < 0.7:
             self.from_gateway(is_lost=is_lost)
         else:
             self.from_cloud(is_lost=is_lost)
 
 
 @seeds(100, of=1_000)
-def test_both_ends_agree_after_any_cut(seed: int) -> None:
+def test_both_sides_converge_after_any_message_loss(seed: int) -> None:
     line = Line(random.Random(seed))
     for _ in range(line.dice.choice([3, 30])):
         line.step()
@@ -69,13 +69,15 @@ def test_both_ends_agree_after_any_cut(seed: int) -> None:
         assert count < 20
     replica = line.gateway.replica
     last = {path: replica.changes(path)[-1] for path in replica}
-    ours = {path.removeprefix("desired/"): one.value for path, one in last.items() if not one.is_removed}
-    assert line.cloud.desired == ours
+    desired = {
+        path.removeprefix("desired/"): change.value for path, change in last.items() if not change.is_removed
+    }
+    assert line.cloud.desired == desired
 
 
-def test_keeps_what_it_knows(tmp_path) -> None:
+def test_state_survives_save_and_load(tmp_path) -> None:
     shadow = Shadow("cloud")
     shadow.want({"sp": 80})
     shadow.save(str(tmp_path / "press.json"))
-    again = Shadow.load(str(tmp_path / "press.json"))
-    assert (again.site, again.desired, again.has) == ("cloud", {"sp": 80}, shadow.has)
+    reloaded = Shadow.load(str(tmp_path / "press.json"))
+    assert (reloaded.site, reloaded.desired, reloaded.has) == ("cloud", {"sp": 80}, shadow.has)

@@ -1,4 +1,4 @@
-"""Without any one folder of `gateway/features`, the gateway runs and names what its configuration lacks."""
+"""The gateway runs with any one folder of `gateway/features` removed, and reports the missing feature."""
 
 import os
 import subprocess
@@ -41,9 +41,9 @@ def test_the_gateway_runs_without_a_feature(name, plant, tmp_path):
     project = project_without(tmp_path / "project", f"gateway/features/{name}")
     missing = f"feature {name} is not installed"
 
-    def run(*words):
+    def run(*args):
         return subprocess.run(
-            [sys.executable, "-P", "-m", "gateway", *words],
+            [sys.executable, "-P", "-m", "gateway", *args],
             env={**os.environ, "PYTHONPATH": str(project)},
             capture_output=True,
             text=True,

@@ -1,4 +1,4 @@
-"""Builds the agent for Linux, with checks of memory and of undefined behaviour, and runs it as a board."""
+"""Build the agent for Linux with the address and undefined behaviour sanitisers, and run it as a board."""
 
 import atexit
 import shutil
@@ -45,13 +45,13 @@ def built() -> Path:
 
 
 def boiler_board(folder, key=KEY):
-    """As `running_board`, for the agent's example."""
+    """Run the agent's boiler example with `running_board`."""
     return running_board(built(), folder, *([key] if key else []))
 
 
 @contextmanager
 def running_board(program, folder, *arguments):
-    """The port on which it answers."""
+    """Start the board's program, and yield its port."""
     port = free_port()
     log = folder / "board.log"
     with log.open("wb") as out:

@@ -21,14 +21,14 @@ from tests.patience import patience
 async def client(port, key=KEY, **options):
     board = Board("boiler", UdpOpener(LOOPBACK, port), clock=SystemClock())
     is_open = asyncio.Event()
-    keeper = asyncio.create_task(board.keep(up=is_open.set))
+    connection_task = asyncio.create_task(board.keep(up=is_open.set))
     await is_open.wait()
     try:
         async with asyncio.timeout(patience(30)):
             yield board, AgentClient(board, key=key and bytes.fromhex(key), **options)
     finally:
-        keeper.cancel()
-        await asyncio.wait([keeper])
+        connection_task.cancel()
+        await asyncio.wait([connection_task])
 
 
 def asked(work, folder, key=KEY):
@@ -40,17 +40,19 @@ def asked(work, folder, key=KEY):
         asyncio.run(main(port))
 
 
-def call(*words):
-    done = CliRunner().invoke(imgtool, [str(word) for word in words])
+def call(*args):
+    done = CliRunner().invoke(imgtool, [str(arg) for arg in args])
     assert done.exit_code == 0, done.output
 
 
 @cache
 def made(kind):
-    """An image, and the public key of its maker."""
+    """Return a signed image and the vendor's public key."""
     with TemporaryDirectory() as name:
         folder = Path(name)
-        key, program, image, public = (folder / one for one in ("key.pem", "in.bin", "out.bin", "public.pem"))
+        key, program, image, public = (
+            folder / file_name for file_name in ("key.pem", "in.bin", "out.bin", "public.pem")
+        )
         program.write_bytes(bytes(range(256)) * 8)
         call("keygen", "--key", key, "--type", kind)
         call("getpub", "--key", key, "--encoding", "pem", "--output", public)

@@ -25,13 +25,13 @@ async def client(simulation, key=KEY):
     clock = LoopClock()
     board = Board("boiler", SimulatedOpener(simulation, clock), clock=clock)
     is_open = asyncio.Event()
-    keeper = asyncio.create_task(board.keep(up=is_open.set))
+    connection_task = asyncio.create_task(board.keep(up=is_open.set))
     await is_open.wait()
     try:
         yield board, AgentClient(board, key=key)
     finally:
-        keeper.cancel()
-        await asyncio.wait([keeper])
+        connection_task.cancel()
+        await asyncio.wait([connection_task])
 
 
 def asked(work, simulation=None, key=KEY):
@@ -49,7 +49,7 @@ ABOUT_IT = {
 
 
 class ForgetfulBoard:
-    """Refuses the first change, as one does that started anew or serves too many others."""
+    """A board that rejects the first change, as if it had restarted or evicted the session."""
 
     def __init__(self, code, *, times_sent, starts_anew, others=0):
         self.changes, self.start = 0, 1
@@ -61,7 +61,7 @@ class ForgetfulBoard:
         if command == ABOUT:
             return {**ABOUT_IT, "nonce": str(self.start), "sessions": self.sessions}
         if command == OPEN:
-            if self.others:  # have opened theirs since the client asked
+            if self.others:  # other clients opened sessions since this one asked
                 self.sessions, self.others = self.others, 0
                 raise BoardRefusal(Request(group=100, command=OPEN, error=(SESSION_OVER, None), times_sent=1))
             assert body == {"after": self.sessions}

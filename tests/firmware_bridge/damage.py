@@ -1,4 +1,4 @@
-"""Gives the agent in C messages with damage of all kinds."""
+"""Fuzz the C agent with corrupted messages."""
 
 import subprocess
 from pathlib import Path
@@ -8,7 +8,10 @@ from tests.firmware_bridge.desk_program import desk_program
 
 
 def damaged_messages(count: int, *, seed: int, within_s: float | None = None) -> str:
-    """What it answered; raises an error where it answered nonsense or a check of the compiler failed."""
+    """Run the fuzzer and return its summary.
+
+    Fail if a response is invalid or a sanitiser reports an error.
+    """
     with TemporaryDirectory(prefix="desk") as folder:
         program = desk_program(Path(folder), "damage", without="cbor.c")
         command = [program, str(count), str(seed)]

@@ -1,4 +1,4 @@
-"""Gives the client of boards answers with damage of all kinds, as a bad line or a faulty firmware would."""
+"""Fuzz the board client with corrupted responses, as from a noisy link or faulty firmware."""
 
 import asyncio
 import random
@@ -12,7 +12,7 @@ from gateway.core.errors import GatewayError
 
 
 class DamagedBoard:
-    """Answers what a simulated board answers, with some bytes changed, lost or added."""
+    """A simulated board whose responses have some bytes changed, dropped or added."""
 
     def __init__(self, chance):
         self.answers = 0
@@ -26,8 +26,8 @@ class DamagedBoard:
         session.ask(request)
         (sent,) = session.to_send(0)
         self._now_us += 1000
-        answer = self._simulation.answer(sent, self._now_us)
-        if answer is None or not session.receive(self._damaged(answer), 1):
+        response = self._simulation.answer(sent, self._now_us)
+        if response is None or not session.receive(self._damaged(response), 1):
             raise NoAnswer("nothing that can be used")
         self.answers += 1
         if request.error is not None:
@@ -37,8 +37,8 @@ class DamagedBoard:
     async def buffer_bytes(self):
         return 512
 
-    def _damaged(self, answer):
-        chance, damaged = self._chance, bytearray(answer)
+    def _damaged(self, response):
+        chance, damaged = self._chance, bytearray(response)
         for _ in range(chance.randrange(4)):
             first = 8 if chance.random() < 0.9 else 0
             damaged[chance.randrange(first, len(damaged))] = chance.randrange(256)
@@ -49,10 +49,13 @@ class DamagedBoard:
 
 
 def damaged_answers(count, *, seed):
-    """How many of them were understood; raises whatever is not one of the gateway's own errors."""
+    """Send `count` requests and return how many responses could be parsed.
+
+    Any exception other than `GatewayError` propagates.
+    """
     board = DamagedBoard(random.Random(seed))
     agent = AgentClient(board)
-    questions = [
+    requests = [
         agent.about, agent.tasks, agent.heaps, agent.pools, agent.interrupts, agent.jobs, agent.locks,
         agent.timers, agent.points, lambda: agent.values(0), lambda: agent.events(0), lambda: agent.log(0),
         lambda: agent.set_point(1, 50),
@@ -62,12 +65,12 @@ def damaged_answers(count, *, seed):
         lambda: files.read_setting(board, "a"),
     ]  # fmt: skip
 
-    async def ask():
+    async def send_requests():
         for number in range(count):
             try:
-                await questions[number % len(questions)]()
+                await requests[number % len(requests)]()
             except GatewayError:
                 pass
 
-    asyncio.run(ask())
+    asyncio.run(send_requests())
     return board.answers

@@ -1,4 +1,4 @@
-"""Builds the agent together with a program of `desk/`, with checks of memory and of undefined behaviour."""
+"""Build the agent with a test program from `desk/`, using the address and undefined behaviour sanitisers."""
 
 import subprocess
 from pathlib import Path
@@ -11,7 +11,10 @@ DESK = ROOT / "tests" / "firmware_bridge" / "desk"
 
 
 def desk_program(folder: Path, name: str, *, without: str) -> Path:
-    """`without`: the source that the program includes, to see its inside."""
+    """Build the program and return its path.
+
+    `without` is the source file that the program includes directly, to access its internals.
+    """
     program = folder / name
     sources = [DESK / f"{name}.c", DESK / "port.c", *(path for path in SOURCES if path.name != without)]
     checks = ["-g", "-O1", "-fsanitize=address,undefined", "-fno-sanitize-recover=all", f"-I{AGENT}"]

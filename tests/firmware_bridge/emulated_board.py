@@ -30,7 +30,7 @@ BYTE_NS = 86_806  # at 115,200 baud
 
 
 def build(folder, *options):
-    """The mixer's firmware."""
+    """Build the mixer's firmware and return its path."""
     program = folder / "mixer.elf"
     link = ["-nostdlib", "-Wl,--gc-sections", "-T", str(HERE / "board.ld"), "-o", str(program)]
     sources = [HERE / "board.c", HERE / "kernel.c", *SOURCES]
@@ -60,18 +60,18 @@ def started(program, *options):
 async def client(port):
     board = Board("mixer", TcpOpener(LOOPBACK, port), clock=SystemClock(), line_byte_ns=BYTE_NS)
     is_open = asyncio.Event()
-    keeper = asyncio.create_task(board.keep(up=is_open.set))
+    connection_task = asyncio.create_task(board.keep(up=is_open.set))
     try:
         async with asyncio.timeout(patience(60)):
             await is_open.wait()
             yield AgentClient(board)
     finally:
-        keeper.cancel()
-        await asyncio.wait([keeper])
+        connection_task.cancel()
+        await asyncio.wait([connection_task])
 
 
 async def missed_deadlines(folder, *, questions=100):
-    """How often a job that runs every 10 ms is late without questions, and with ten of them a second."""
+    """Return how often a 10 ms job misses its deadline: without requests, and with ten requests a second."""
 
     async def missed(agent, *, is_asked):
         (before,) = await agent.jobs()
@@ -89,7 +89,7 @@ async def missed_deadlines(folder, *, questions=100):
 
 
 class AgentSize(NamedTuple):
-    """In bytes, without the stack of its task and the firmware's own tables."""
+    """The agent's size in bytes, excluding its task's stack and the firmware's own tables."""
 
     flash_over_a_network: int
     flash_on_a_serial_port: int
@@ -97,17 +97,17 @@ class AgentSize(NamedTuple):
 
 
 def agent_size(folder):
-    """On a Cortex-M3."""
+    """Measure the agent's size on a Cortex-M3."""
     sizes = {}
     for source in SOURCES:
         compiled = folder / f"{source.stem}.o"
         subprocess.run([require("arm-none-eabi-gcc"), *TARGET, "-c", source, "-o", compiled], check=True)
-        told = subprocess.run(["arm-none-eabi-size", compiled], check=True, capture_output=True, text=True)
-        sizes[source.name] = [int(number) for number in told.stdout.splitlines()[1].split()[:3]]
+        result = subprocess.run(["arm-none-eabi-size", compiled], check=True, capture_output=True, text=True)
+        sizes[source.name] = [int(number) for number in result.stdout.splitlines()[1].split()[:3]]
     flash = {name: text + data for name, (text, data, _) in sizes.items()}
-    whole = sum(flash.values())
+    total = sum(flash.values())
     return AgentSize(
-        whole - flash["serial.c"],
-        whole - flash["key.c"] - flash["hmac.c"],
+        total - flash["serial.c"],
+        total - flash["key.c"] - flash["hmac.c"],
         sum(data + bss for _, data, bss in sizes.values()),
     )

@@ -1,4 +1,4 @@
-"""What a boiler's board has to do, whoever plays it: the agent in C, or the simulated one."""
+"""Scenarios that every boiler board must pass, both the C agent and the simulated board."""
 
 import asyncio
 
@@ -10,10 +10,10 @@ from firmware_bridge.board import BoardRefusal
 from gateway.core.errors import GatewayError
 
 
-async def until(ask, is_so):
-    while not is_so(found := await ask()):  # noqa: ASYNC110 - the board may be another process
+async def until(poll, condition):
+    while not condition(result := await poll()):  # noqa: ASYNC110 - the board may be another process
         await asyncio.sleep(0.02)
-    return found
+    return result
 
 
 def of_control(tasks):
@@ -51,19 +51,19 @@ async def only_what_changed_is_told_and_a_new_start_is_noticed(board, agent):
     await standard.reset(board)
     while True:
         try:
-            again = await agent.values(0)
+            restarted = await agent.values(0)
             break
         except GatewayError:
             await asyncio.sleep(0.05)
-    assert again.start != first.start
-    with pytest.raises(BoardRestarted):  # its points may have other numbers now
+    assert restarted.start != first.start
+    with pytest.raises(BoardRestarted):  # its points may have been renumbered
         await agent.set_point(1, 44)
     await agent.set_point(1, 44)
     assert (await agent.about()).uptime < 30_000
 
 
 async def only_what_the_firmware_allows_is_done(_board, agent):
-    for change, words in (
+    for change, message in (
         (agent.set_point(1, 300), "refuses this value"),
         (agent.set_point(1, True), "refuses this value"),
         (agent.set_point(0, 3), "access denied"),
@@ -74,7 +74,7 @@ async def only_what_the_firmware_allows_is_done(_board, agent):
         (agent.control("mask", 1, for_ms=1000), "no such entry"),
         (agent.control("suspend", 2, for_ms=10**7), "a wrong parameter"),
     ):
-        with pytest.raises(BoardRefusal, match=words):
+        with pytest.raises(BoardRefusal, match=message):
             await change
     await agent.start_job(1)
     await until(agent.jobs, lambda jobs: jobs[1].runs == 1)
@@ -90,7 +90,7 @@ async def a_priority_returns_with_the_end_of_its_lease(_board, agent):
 
 
 async def a_recipe_is_handed_over_in_a_buffer(_board, agent):
-    recipe = b"setpoint 71.5" + b" " * 900  # more than a message holds
+    recipe = b"setpoint 71.5" + b" " * 900  # more than fits in one message
     handle = await agent.fill_buffer(recipe, for_ms=60_000)
     assert await agent.read_buffer(handle) == recipe
     (number,) = [point.number for point in await agent.points() if point.name == "recipe"]

@@ -1,4 +1,4 @@
-"""`gateway simulate rtos` as a process of its own."""
+"""Run `gateway simulate rtos` in a subprocess."""
 
 import re
 import subprocess
@@ -11,15 +11,15 @@ from tests.system.waiting import ROOT
 
 
 @contextmanager
-def simulated_board(*words):
-    """The process, and the port on which it answers."""
+def simulated_board(*args):
+    """Start the simulator, and yield its process and port."""
     command = [
-        sys.executable, "-m", "gateway.cli.main", "simulate", "rtos", "--listen", f"{LOOPBACK}:0", *words
+        sys.executable, "-m", "gateway.cli.main", "simulate", "rtos", "--listen", f"{LOOPBACK}:0", *args
     ]  # fmt: skip
     board = subprocess.Popen(command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
     try:
-        said = board.stdout.readline()
-        yield board, int(re.search(r":(\d+), UDP", said)[1])
+        ready_line = board.stdout.readline()
+        yield board, int(re.search(r":(\d+), UDP", ready_line)[1])
     finally:
         board.kill()
         board.communicate(timeout=patience(10))

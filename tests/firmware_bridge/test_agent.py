@@ -1,4 +1,4 @@
-"""The agent in C as a board of its own, over UDP. gcc's checks of memory watch it meanwhile."""
+"""The C agent as a separate board process, over UDP and under gcc's sanitisers."""
 
 import asyncio
 import contextlib
@@ -18,13 +18,13 @@ from tests.patience import Limit, patience
 pytestmark = pytest.mark.interop
 
 
-@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda one: one.__name__)
-def test_it_does_what_a_board_has_to_do(scenario, tmp_path):
+@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
+def test_agent_passes_the_board_scenarios(scenario, tmp_path):
     asked(scenario, tmp_path)
 
 
-def test_changes_without_the_key_are_refused_and_a_recorded_one_is_done_once(tmp_path):
-    """Recorded bytes change nothing when they come again, and are refused with another value in them."""
+def test_changes_need_the_key_and_replays_have_no_effect(tmp_path):
+    """A replayed message changes nothing, and is rejected if its value was altered."""
 
     async def main(port):
         async with client(port, key="11" * 32) as (_, agent):
@@ -55,7 +55,7 @@ def test_changes_without_the_key_are_refused_and_a_recorded_one_is_done_once(tmp
         asyncio.run(main(port))
 
 
-def test_it_is_found_by_its_name_where_the_firmware_has_its_number_already(tmp_path):
+def test_agent_is_found_by_name_if_its_group_number_differs(tmp_path):
     async def main(port):
         async with client(port, group=70) as (_, agent):
             assert (await agent.about()).name == "boiler 1.4"
@@ -64,14 +64,14 @@ def test_it_is_found_by_its_name_where_the_firmware_has_its_number_already(tmp_p
         asyncio.run(main(port))
 
 
-def test_damaged_messages_do_the_agent_no_harm(tmp_path):
+def test_agent_survives_corrupted_messages(tmp_path):
     chance = random.Random(7)
     groups = [
         (group, command, operation)
         for group in (0, 100)
         for command in range(17)
         for operation in (0, 2)
-        if (group, command, operation) != (0, 5, 2)  # it would start anew
+        if (group, command, operation) != (0, 5, 2)  # this would reset the board
     ]
     with boiler_board(tmp_path, key=None) as port, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:
         other.connect((LOOPBACK, port))
@@ -91,10 +91,10 @@ def test_damaged_messages_do_the_agent_no_harm(tmp_path):
             other.send(message[: chance.randrange(len(message))] if chance.random() < 0.1 else message)
         other.settimeout(0.2)
         last = write_message(Message(0, 0, 0, 77, {"d": "still there"}), version=1)
-        answers = []
+        responses = []
         limit = Limit(20)
-        while {"r": "still there"} not in answers:  # what came too fast for it is lost
+        while {"r": "still there"} not in responses:  # datagrams sent too fast are dropped
             assert not limit.passed()
             other.send(last)
             with contextlib.suppress(TimeoutError):
-                answers.append(read_message(other.recv(600)).body)
+                responses.append(read_message(other.recv(600)).body)

@@ -1,4 +1,4 @@
-"""The agent in C on a desk: a system whose time and tasks the test sets, watched by the compiler's checks."""
+"""Unit tests of the C agent under the sanitisers, on a fake system whose time and tasks the test controls."""
 
 import re
 import subprocess
@@ -20,16 +20,16 @@ def checks(tmp_path_factory):
 
 
 @pytest.mark.parametrize("check", CHECKS)
-def test_what_the_agent_promises(checks, check):
+def test_c_unit_check_passes(checks, check):
     done = subprocess.run([checks, check], capture_output=True, text=True, timeout=patience(20), check=False)
     assert not done.returncode, done.stderr
 
 
 @pytest.mark.long
-def test_damaged_messages_get_an_error_or_silence():
-    """`script/torture --boards 1000000` gives it more of them."""
-    told = damaged_messages(20_000, seed=7, within_s=patience(20))
-    answers, changes, from_lines = (int(number) for number in re.findall(r"\d+", told))
-    assert answers > 10_000
+def test_corrupted_messages_get_an_error_or_no_response():
+    """`script/torture --boards 1000000` runs more iterations."""
+    summary = damaged_messages(20_000, seed=7, within_s=patience(20))
+    responses, changes, from_lines = (int(number) for number in re.findall(r"\d+", summary))
+    assert responses > 10_000
     assert changes > 100
     assert from_lines > 500

@@ -1,4 +1,4 @@
-"""The agent on an emulated Cortex-M3, beside tasks that miss deadlines and hold each other up."""
+"""The agent on an emulated Cortex-M3, alongside tasks that miss deadlines and block each other."""
 
 import asyncio
 
@@ -10,8 +10,8 @@ from tests.firmware_bridge.emulated_board import agent_size, build, client, miss
 pytestmark = [pytest.mark.interop, pytest.mark.long]
 
 
-def test_its_timing_is_seen_and_its_controls_return(tmp_path):
-    async def look(port):
+def test_timing_problems_are_reported_and_controls_expire(tmp_path):
+    async def inspect(port):
         async with client(port) as agent:
             tasks = await agent.tasks()
             assert [task.name for task in tasks] == ["mix", "answer", "radio", "record", "idle"]
@@ -28,7 +28,9 @@ def test_its_timing_is_seen_and_its_controls_return(tmp_path):
             assert lock.longest_wait_us > 1000
 
             async def pulses():
-                return next(one.count for one in await agent.interrupts() if one.name == "timer")
+                return next(
+                    interrupt.count for interrupt in await agent.interrupts() if interrupt.name == "timer"
+                )
 
             before = await pulses()
             while await pulses() == before:
@@ -38,7 +40,7 @@ def test_its_timing_is_seen_and_its_controls_return(tmp_path):
             await asyncio.sleep(0.2)
             assert await pulses() == still
             while await pulses() == still:
-                pass  # until its time is over
+                pass  # until the lease expires
             with pytest.raises(BoardRefusal, match="access denied"):
                 await agent.control("mask", 0, for_ms=1000)
             with pytest.raises(BoardRefusal, match="access denied"):
@@ -47,16 +49,16 @@ def test_its_timing_is_seen_and_its_controls_return(tmp_path):
             assert {value.number: value.value for value in (await agent.values(0)).values}[1] == 900
 
     with started(build(tmp_path)) as port:
-        asyncio.run(look(port))
+        asyncio.run(inspect(port))
 
 
-def test_questions_make_no_job_late(tmp_path):
-    """Time passes with the instructions of the board, however busy this machine is."""
+def test_requests_cause_no_missed_deadlines(tmp_path):
+    """The board's clock is driven by its instruction count, so the load on this machine has no effect."""
     assert asyncio.run(missed_deadlines(tmp_path)) == (0, 0)
 
 
-def test_it_is_small(tmp_path):
-    found = agent_size(tmp_path)
-    assert found.flash_over_a_network <= 10 * 1024
-    assert found.flash_on_a_serial_port <= 10 * 1024
-    assert found.memory <= 4 * 1024
+def test_agent_fits_its_flash_and_ram_budget(tmp_path):
+    size = agent_size(tmp_path)
+    assert size.flash_over_a_network <= 10 * 1024
+    assert size.flash_on_a_serial_port <= 10 * 1024
+    assert size.memory <= 4 * 1024

@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.long]
 
 BOARD = Path(__file__).with_name("freertos")
 CYCLES, PRIORITY, WORKERS, SKIP_S, DELETE_PUMP = range(5)
-LEASE_S = 600  # it ends when the test moves the board's clock
+LEASE_S = 600  # expires only when the test advances the board's clock
 
 
 @pytest.fixture(scope="module", params=[0, 1], ids=["plain", "xTaskGetHandle"])
@@ -102,7 +102,7 @@ def test_leases_end_however_many_tasks_there_are(program, tmp_path, workers):
     on_board(program, tmp_path, work)
 
 
-def test_the_leases_of_a_deleted_task_end_without_harm(program, tmp_path):
+def test_leases_of_a_deleted_task_expire_safely(program, tmp_path):
     async def work(_board, agent):
         pump = (await tasks(agent))["pump"]
         await agent.control("priority", pump.number, for_ms=LEASE_S * 1000, value=5)

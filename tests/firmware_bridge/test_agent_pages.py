@@ -1,4 +1,4 @@
-"""Lists that do not fit one message."""
+"""Pagination of lists that do not fit in one message."""
 
 import asyncio
 
@@ -15,7 +15,7 @@ class BoardWithManyHeaps:
         return PAGES[body["from"]]
 
 
-def test_heaps_and_pools_of_all_pages_are_there():
+def test_heaps_and_pools_are_collected_from_all_pages():
     agent = AgentClient(BoardWithManyHeaps())
     assert [heap.name for heap in asyncio.run(agent.heaps())] == ["main", "fast"]
     assert [pool.name for pool in asyncio.run(agent.pools())] == ["messages"]

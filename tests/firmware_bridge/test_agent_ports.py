@@ -1,5 +1,7 @@
-"""The agent's ports to systems that cannot run here: compiled without warnings against declarations written
-from public manuals, and run on stand-ins. Nothing of this shows that they run on the real systems.
+"""The agent's ports to systems that cannot run here.
+
+They are compiled without warnings against declarations written from public manuals, and run on stand-ins.
+This does not show that they run on the real systems.
 """
 
 import subprocess
@@ -18,18 +20,18 @@ pytestmark = pytest.mark.interop
 
 @pytest.mark.long
 @pytest.mark.parametrize("system", ["zephyr", "freertos", "vxworks", "qnx"])
-def test_port(system, tmp_path):
-    here = DECLARATIONS / system
+def test_port_compiles_and_runs_on_a_stand_in(system, tmp_path):
+    headers = DECLARATIONS / system
     options = [
         "-D_GNU_SOURCE",
         "-DEDGE_FREERTOS_HEAP_STATS",
         f"-I{AGENT}",
         "-isystem",
-        here,
+        headers,
         "-Wl,--wrap=open",
     ]
     checks = ["-g", "-O1", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"]
-    sources = [here / "standin.c", *(AGENT / "ports" / system).glob("*.c"), *SOURCES]
+    sources = [headers / "standin.c", *(AGENT / "ports" / system).glob("*.c"), *SOURCES]
     program = tmp_path / system
     subprocess.run([require("gcc"), *STRICT, *options, *checks, "-o", program, *sources], check=True)
     done = subprocess.run([program], capture_output=True, text=True, timeout=patience(20), check=False)

@@ -1,4 +1,4 @@
-"""The agent and the simulated board, asked by clients that nobody here wrote."""
+"""The agent and the simulated board, queried by third-party clients."""
 
 import asyncio
 from functools import partial
@@ -14,13 +14,13 @@ from tests.peers import require
 pytestmark = pytest.mark.interop
 
 
-def test_smpclient_asks_both(tmp_path):
+def test_smpclient_works_with_the_agent_and_the_simulated_board(tmp_path):
     require("smpclient")
     from smpclient import SMPClient
     from smpclient.requests import os_management as system
     from smpclient.transport.udp import SMPUDPTransport
 
-    async def ask(port):
+    async def query(port):
         transport = SMPUDPTransport()
         transport.connect = partial(transport.connect, port=port)
         async with asyncio.timeout(patience(20)), SMPClient(transport, LOOPBACK) as client:
@@ -28,14 +28,14 @@ def test_smpclient_asks_both(tmp_path):
             assert (await client.request(system.MCUMgrParametersRead())).buf_size == 512
             tasks = (await client.request(system.TaskStatisticsRead())).tasks
             assert set(tasks) >= {"agent", "control"}
-            refused = await client.request(system.ResetWrite())
-            assert refused.rc.name == "EACCESSDENIED"
+            rejected = await client.request(system.ResetWrite())
+            assert rejected.rc.name == "EACCESSDENIED"
 
     key = tmp_path / "board.key"
     key.write_text(KEY)
     with boiler_board(tmp_path) as port, simulated_board("--key", str(key)) as (_, simulated_port):
-        asyncio.run(ask(port))
-        asyncio.run(ask(simulated_port))
+        asyncio.run(query(port))
+        asyncio.run(query(simulated_port))
 
 
 def toolkit(port):
@@ -47,7 +47,7 @@ def toolkit(port):
     return client
 
 
-def test_mcumgr_toolkit_asks_the_agent(tmp_path):
+def test_mcumgr_toolkit_works_with_the_agent(tmp_path):
     with boiler_board(tmp_path) as port:
         client = toolkit(port)
         client.check_connection()
@@ -56,7 +56,7 @@ def test_mcumgr_toolkit_asks_the_agent(tmp_path):
             client.os_system_reset()
 
 
-def test_mcumgr_toolkit_uses_the_simulated_board():
+def test_mcumgr_toolkit_works_with_the_simulated_board():
     with simulated_board() as (_, port):
         client = toolkit(port)
         client.check_connection()
@@ -79,6 +79,6 @@ def test_mcumgr_toolkit_uses_the_simulated_board():
             try:
                 active, _ = client.image_get_state()
                 break
-            except RuntimeError:  # it still starts
+            except RuntimeError:  # still booting
                 pass
         assert (active.version, active.confirmed) == ("2.0.1", False)

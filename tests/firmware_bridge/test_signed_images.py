@@ -1,4 +1,4 @@
-"""Images are taken only if their maker signed them, for this kind of board. `imgtool` makes them."""
+"""An image is accepted only if its vendor signed it for this board model. The images come from `imgtool`."""
 
 import pytest
 
@@ -10,18 +10,18 @@ KINDS = ("ed25519", "ecdsa-p256", "rsa-2048", "rsa-3072")
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_signature_counts_only_with_its_key(kind):
+def test_signature_verifies_only_with_its_own_key(kind):
     data, key = made(kind)
     image = read_image(data)
     assert image.version == "1.4.0.7"
     check_signature(image, key)
     for other in KINDS:
         if other != kind:
-            with pytest.raises(ImageFault, match="not signed with the key"):
+            with pytest.raises(ImageFault, match="not signed with the configured key"):
                 check_signature(image, made(other)[1])
 
 
-def test_an_image_for_another_board_is_refused():
+def test_image_for_another_board_is_rejected():
     image = read_image(made("ed25519")[0])
     check_board(image, vendor="acme.com", model="boiler")
     with pytest.raises(ImageFault, match="not for the board mixer"):
@@ -30,7 +30,7 @@ def test_an_image_for_another_board_is_refused():
         check_board(image, vendor="other.com", model=None)
 
 
-def test_a_damaged_image_is_refused():
+def test_damaged_image_is_rejected():
     data, _ = made("ecdsa-p256")
     with pytest.raises(ImageFault, match="was damaged or cut off"):
         read_image(data[:500] + bytes((data[500] ^ 1,)) + data[501:])

@@ -1,4 +1,4 @@
-"""The simulated board, in virtual time: it does what the agent in C does, and has faults on request."""
+"""The simulated board, in virtual time: it behaves like the C agent and supports fault injection."""
 
 import asyncio
 import contextlib
@@ -32,8 +32,8 @@ from tests.firmware_bridge.scenarios import SCENARIOS
 from tests.virtual_time import run
 
 
-@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda one: one.__name__)
-def test_it_does_what_a_board_has_to_do(scenario):
+@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
+def test_simulated_board_passes_the_board_scenarios(scenario):
     asked(scenario)
 
 
@@ -57,7 +57,7 @@ def jobs_after(fault, seconds=10):
     return board
 
 
-def test_without_faults_its_jobs_are_in_time():
+def test_jobs_meet_their_deadlines_without_faults():
     board = jobs_after(None)
     (control, _) = board.kernel.jobs
     assert control.runs == 999  # the first one is due after 10 ms
@@ -65,31 +65,31 @@ def test_without_faults_its_jobs_are_in_time():
     assert board.boot == 1
 
 
-def test_a_job_that_takes_longer_misses_its_deadline():
+def test_overrunning_job_misses_its_deadline():
     board = jobs_after("overrun")
     assert board.kernel.jobs[0].missed > 100
     assert board.agent.events[-1][0] == 1
 
 
-def test_without_inheritance_an_urgent_job_waits_for_a_less_urgent_one():
-    """`record` holds the bus, and `radio`, which needs no bus, keeps it from going on."""
+def test_priority_inversion_occurs_without_priority_inheritance():
+    """`record` holds the bus and is preempted by `radio`, which does not need it."""
     waits = {fault: jobs_after(fault).kernel.locks[0].longest_wait_us for fault in (None, "inversion")}
     assert waits[None] <= 2_100
     assert waits["inversion"] > 10_000
 
 
-def test_a_job_that_hangs_wakes_the_watchdog_once():
+def test_hanging_job_triggers_the_watchdog_once():
     board = jobs_after("hang")
     assert board.boot == 2
     assert not board.faults
 
-    async def look(_board, agent):
+    async def inspect(_board, agent):
         assert (await agent.about()).reset == "watchdog"
 
-    asked(look, board)
+    asked(inspect, board)
 
 
-def test_a_silent_board_answers_nothing():
+def test_unresponsive_board_times_out():
     async def work(board, _agent):
         with pytest.raises(NoAnswer):
             await standard.read_tasks(board)
@@ -113,13 +113,15 @@ def update(board, new, *, health="", key=None):
         await allow()
         await standard.reset(board)
 
-    async def look():
+    async def check_health():
         return health
 
-    return Update(board, new, allow=allow, restart=restart, look=look, trial_s=10, tell=lambda _text: None)
+    return Update(
+        board, new, allow=allow, restart=restart, look=check_health, trial_s=10, tell=lambda _text: None
+    )
 
 
-def test_new_firmware_stays_where_it_is_healthy_and_else_the_one_before_returns():
+def test_healthy_firmware_is_confirmed_and_unhealthy_firmware_rolls_back():
     async def work(board, _agent):
         await update(board, image(2, 0, 1)).run()
         (active, other) = await images.read_slots(board)
@@ -134,12 +136,12 @@ def test_new_firmware_stays_where_it_is_healthy_and_else_the_one_before_returns(
     asked(work, key=None)
 
 
-def test_a_board_with_a_key_takes_new_firmware_from_those_who_have_it():
+def test_board_with_a_key_accepts_firmware_only_with_that_key():
     async def work(board, agent):
         with pytest.raises(BoardRefusal, match="access denied"):
             await images.upload(board, image(2, 0, 1))
         assert (await look_at_slots(board, agent))[0].version == "1.4.0"
-        with pytest.raises(BoardRefusal, match="access denied"):  # it was open for this question only
+        with pytest.raises(BoardRefusal, match="access denied"):  # access was granted for that request only
             await images.read_slots(board)
         await update(board, image(2, 0, 1), key=KEY).run()
         assert (await images.read_slots(board))[0].version == "2.0.1"
@@ -147,10 +149,10 @@ def test_a_board_with_a_key_takes_new_firmware_from_those_who_have_it():
     asked(work)
 
 
-def test_firmware_that_hangs_is_replaced_by_the_one_before():
+def test_firmware_that_hangs_is_rolled_back():
     async def work(board, _agent):
         new = update(board, image(2, 0, 0))
-        new._tell = lambda text: text.endswith("on trial") and simulation.set_fault("hang", is_there=True)
+        new._tell = lambda text: text.endswith("on probation") and simulation.set_fault("hang", is_there=True)
         with pytest.raises(UpdateFailed, match=r"version 2\.0\.0 failed: version 1\.4\.0 runs again"):
             await new.run()
         assert (await images.read_slots(board))[0].is_confirmed
@@ -169,13 +171,13 @@ def test_an_image_that_did_not_run_is_not_confirmed():
     asked(work, key=None)
 
 
-def test_damaged_answers_get_an_error_of_ours():
-    """`script/torture --boards 1000000` gives the client more of them."""
+def test_corrupted_responses_raise_only_gateway_errors():
+    """`script/torture --boards 1000000` runs more iterations."""
     assert damaged_answers(4000, seed=7) > 1000
 
 
 class Counting:
-    """An application that counts what is written to its only point."""
+    """An application that records the writes to its only point."""
 
     def __init__(self):
         self.written = []
@@ -188,23 +190,23 @@ class Counting:
         return True
 
 
-def test_a_fifth_of_all_messages_is_lost_and_nothing_is_done_twice():
+def test_no_write_is_duplicated_when_a_fifth_of_messages_is_lost():
     chance, application = random.Random(3), Counting()
     firmware = Firmware(name="any", points=(PointPlan(name="a", is_writable=True),))
     simulation = SimulatedBoard(firmware, lambda: application, random_bytes=chance.randbytes)
-    answer = simulation.answer
+    respond = simulation.answer
 
     def lossy(request, now_us):
         if chance.random() < 0.1:
             return None
-        reply = answer(request, now_us)
+        reply = respond(request, now_us)
         return None if chance.random() < 0.1 else reply
 
     simulation.answer = lossy
 
     async def work(board, agent):
         for number in range(200):
-            with contextlib.suppress(OutcomeUnknown, NoAnswer):  # four in a row
+            with contextlib.suppress(OutcomeUnknown, NoAnswer):  # four losses in a row
                 await agent.set_point(0, number)
         assert board.session.timeouts > 50
 
@@ -213,11 +215,11 @@ def test_a_fifth_of_all_messages_is_lost_and_nothing_is_done_twice():
     assert len(application.written) > 190
 
 
-def test_parts_fit_a_board_with_a_small_buffer():
+def test_upload_chunks_shrink_to_fit_a_small_buffer():
     simulation, longest = simulated(None), []
-    answer = simulation.answer
+    respond = simulation.answer
     simulation.answer = lambda request, now_us: (
-        answer(request, now_us) if len(request) <= 128 else longest.append(len(request))
+        respond(request, now_us) if len(request) <= 128 else longest.append(len(request))
     )
 
     async def work(board, _agent):
@@ -229,7 +231,7 @@ def test_parts_fit_a_board_with_a_small_buffer():
     assert len(longest) < 10, "it learns how much arrives"
 
 
-def test_an_image_that_nobody_confirms_ends_itself():
+def test_unconfirmed_image_rolls_back_automatically():
     async def work(board, _agent):
         new = image(2, 0, 0)
         await images.upload(board, new)
@@ -243,24 +245,24 @@ def test_an_image_that_nobody_confirms_ends_itself():
     asked(work, key=None)
 
 
-def test_an_interrupted_upload_goes_on_where_it_stopped():
+def test_interrupted_upload_resumes():
     def stop(sent):
         if sent > 1000:
             raise GatewayError("the line breaks")
 
     async def work(board, _agent):
-        new, told = image(2, 0, 0), []
+        new, offsets = image(2, 0, 0), []
         with pytest.raises(GatewayError, match="the line breaks"):
             await images.upload(board, new, progress=stop)
-        await images.upload(board, new, progress=told.append)
-        assert told[0] > 1000
+        await images.upload(board, new, progress=offsets.append)
+        assert offsets[0] > 1000
         assert (await images.read_slots(board))[1].hash == new.hash
 
     asked(work, key=None)
 
 
 class BoardWithMode:
-    """Tells how its bootloader works, and has no agent."""
+    """A board that reports its bootloader mode and has no agent."""
 
     def __init__(self, mode):
         self.mode = mode
@@ -272,27 +274,27 @@ class BoardWithMode:
         raise NoAgent("none")
 
 
-def test_what_a_board_cannot_do_for_an_update_is_known_before():
-    """Zephyr, "MCUboot mode": swaps, and direct XIP with revert, bring the image before back."""
-    found = [asyncio.run(can_return(BoardWithMode(mode))) for mode in range(10)]
-    assert [mode for mode, is_so in enumerate(found) if is_so] == [1, 3, 5, 9]
+def test_rollback_support_is_detected_before_an_update():
+    """Zephyr, "MCUboot mode": the swap modes and direct XIP with revert can restore the previous image."""
+    can_revert = [asyncio.run(can_return(BoardWithMode(mode))) for mode in range(10)]
+    assert [mode for mode, is_so in enumerate(can_revert) if is_so] == [1, 3, 5, 9]
     assert "restart it by hand" in asyncio.run(read_trial_warning(BoardWithMode(1)))
 
-    async def look(_board, agent):
+    async def inspect(_board, agent):
         assert await read_trial_warning(agent) == ""
 
-    asked(look)
+    asked(inspect)
 
 
-def test_an_upload_begins_anew_after_the_slot_was_erased():
+def test_upload_restarts_after_the_slot_was_erased():
     async def work(board, _agent):
         new = image(2, 0, 0)
         await images.upload(board, new)
         await images.erase(board)
         assert len(await images.read_slots(board)) == 1
-        told = []
-        await images.upload(board, new, progress=told.append)
-        assert told[0] < 512
+        offsets = []
+        await images.upload(board, new, progress=offsets.append)
+        assert offsets[0] < 512
         assert len(await images.read_slots(board)) == 2
 
     asked(work, key=None)
@@ -321,18 +323,18 @@ def kernel(*tasks, interrupts=()):
     return Kernel(tasks, ["bus"], interrupts, lambda *event: events.append(event)), events
 
 
-def test_an_interrupt_takes_its_time_from_a_task():
+def test_interrupts_lengthen_the_run_time_of_a_task():
     task = TaskPlan(name="a", priority=1, steps=(Run(1000),), period_us=10_000, is_job=True)
     alone, _ = kernel(task)
-    beside, _ = kernel(task, interrupts=[InterruptPlan(number=1, name="i", period_us=100, takes_us=50)])
-    for one in (alone, beside):
-        one.advance(1_000_000)
+    interrupted, _ = kernel(task, interrupts=[InterruptPlan(number=1, name="i", period_us=100, takes_us=50)])
+    for simulation in (alone, interrupted):
+        simulation.advance(1_000_000)
     assert alone.tasks[0].longest_us == 1000
-    assert 1900 <= beside.tasks[0].longest_us <= 2100
+    assert 1900 <= interrupted.tasks[0].longest_us <= 2100
 
 
-def test_the_worst_case_is_never_better_than_what_happens():
-    """Random jobs with a lock: none ends later behind its due moment than was calculated from its board."""
+def test_calculated_worst_case_bounds_the_observed_response_time():
+    """With random jobs that share a lock, none finishes later after its release than calculated."""
     chance, finite = random.Random(5), 0
 
     def plan(number):
@@ -351,14 +353,14 @@ def test_the_worst_case_is_never_better_than_what_happens():
         firmware = Firmware(name="any", tasks=tuple(plan(number) for number in range(4)), locks=("bus",))
         board = SimulatedBoard(firmware, random_bytes=chance.randbytes)
         board.advance(2_000_000)
-        found = []
+        results = []
 
-        async def look(_board, agent, found=found):
-            found.append(worst_cases(await agent.jobs(), await agent.tasks(), await agent.locks()))
+        async def inspect(_board, agent, results=results):
+            results.append(worst_cases(await agent.jobs(), await agent.tasks(), await agent.locks()))
 
-        asked(look, board, key=None)
+        asked(inspect, board, key=None)
         for task in board.kernel.jobs:
-            worst_us = found[0][task.plan.name].worst_us
+            worst_us = results[0][task.plan.name].worst_us
             finite += worst_us is not None
             assert worst_us is None or worst_us >= task.latest_end_us
     assert finite > 24
@@ -369,8 +371,8 @@ def job(name, task, **keys):
     return Job(name=name, task=task, runs=1, missed=0, **times)
 
 
-def test_which_job_can_be_late():
-    """Runs of 1, 2 and 3 ms every 4, 6 and 10 ms: by hand, the last one ends after 10 ms."""
+def test_response_time_analysis_finds_the_jobs_that_can_be_late():
+    """Jobs of 1, 2 and 3 ms with periods of 4, 6 and 10 ms: the last one has a worst case of 10 ms."""
     tasks = [Task(name=str(number), number=number, rank=number) for number in (1, 2, 3)]
     jobs = [
         job("quick", 1, longest_us=1000, period_us=4000, deadline_us=4000),
@@ -378,10 +380,10 @@ def test_which_job_can_be_late():
         job("slow", 3, longest_us=3000, period_us=10_000, deadline_us=9000),
     ]
     worst = worst_cases(jobs, tasks, [])
-    assert [worst[one.name].worst_us for one in jobs] == [1000, 3000, 10_000]
-    assert [worst[one.name].is_late(one) for one in jobs] == [False, False, True]
-    held = Lock(name="bus", owner=None, waiting=0, inversions=1, longest_wait_us=2500)
-    assert worst_cases(jobs, tasks, [held])["middle"].is_late(jobs[1]) is True
+    assert [worst[entry.name].worst_us for entry in jobs] == [1000, 3000, 10_000]
+    assert [worst[entry.name].is_late(entry) for entry in jobs] == [False, False, True]
+    lock = Lock(name="bus", owner=None, waiting=0, inversions=1, longest_wait_us=2500)
+    assert worst_cases(jobs, tasks, [lock])["middle"].is_late(jobs[1]) is True
     at_any_time = job("flush", 1, period_us=0, deadline_us=0)
     assert worst_cases([*jobs, at_any_time], tasks, [])["slow"].reason == "flush may come at any time"
     assert worst_cases([job("new", None)], tasks, [])["new"].reason == "it did not run yet"

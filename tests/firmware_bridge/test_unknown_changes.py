@@ -1,4 +1,4 @@
-"""A change whose answer was lost is never sent as a new one: the board may have carried it out."""
+"""A change whose response was lost is never resent as a new request: the board may have executed it."""
 
 import asyncio
 
@@ -22,7 +22,7 @@ from tests.virtual_time import run
         (ACCESS_DENIED, 1, False, BoardRefusal),
     ],
 )
-def test_it_is_told_and_not_repeated(code, times_sent, starts_anew, error):
+def test_failed_change_is_reported_and_not_repeated(code, times_sent, starts_anew, error):
     board = ForgetfulBoard(code, times_sent=times_sent, starts_anew=starts_anew)
     with pytest.raises(error):
         asyncio.run(AgentClient(board).set_point(0, 5))
@@ -30,15 +30,15 @@ def test_it_is_told_and_not_repeated(code, times_sent, starts_anew, error):
 
 
 @pytest.mark.parametrize("others", [0, 3])
-def test_a_change_that_cannot_have_been_done_is_sent_in_a_new_session(others):
-    """Also where others have just opened theirs."""
+def test_change_that_was_certainly_not_executed_is_resent_in_a_new_session(others):
+    """This also works if other clients have just opened sessions."""
     board = ForgetfulBoard(SESSION_OVER, times_sent=1, starts_anew=False, others=others)
     asyncio.run(AgentClient(board).set_point(0, 5))
     assert board.changes == 2
 
 
 class LockedBoard:
-    """One of its tasks holds a lock for some time, and is not suspended meanwhile."""
+    """A board with a task that holds a lock for some time, and cannot be suspended meanwhile."""
 
     def __init__(self, for_s):
         self.until_s = asyncio.get_running_loop().time() + for_s
@@ -55,8 +55,8 @@ class LockedBoard:
         return {}
 
 
-def test_a_task_stops_once_it_holds_no_lock():
-    """Each time under a new number, as a repeated one gets the first answer again."""
+def test_suspend_is_retried_until_the_task_releases_its_lock():
+    """Each retry uses a new number, because a repeated number gets the cached response."""
 
     async def main():
         board = LockedBoard(0.3)

@@ -1,4 +1,4 @@
-"""A room with alarms, and the examples of docs/alarms.md."""
+"""A test rig for the alarm service, and the examples in docs/alarms.md."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ DEVICES = (
 
 
 def blocks(language: str) -> list[str]:
-    return [found[2] for found in BLOCK.finditer(DOCUMENT.read_text()) if found[1] == language]
+    return [match[2] for match in BLOCK.finditer(DOCUMENT.read_text()) if match[1] == language]
 
 
 STATE = Path("/state")
@@ -66,7 +66,7 @@ def compiled(tmp_path: Path, text: str = SITE + PUBLISH) -> Compiled:
 
 
 class Room:
-    """A service with its hub, and a disk that does what it is told."""
+    """An alarm service with its hub and a fault-injecting file system."""
 
     def __init__(self, disk: FaultyFileSystem) -> None:
         self.rig = Rig(layouts=())
@@ -92,9 +92,9 @@ class Room:
         self.plan: AlarmPlan = site.plan(AlarmPlan)
         streams = list(self.service.connect(site.plan(AlarmPlan)))
         if site.plan(AlarmPlan).events is not None:
-            kept = Stream("cloud", ReportPolicy(), Priority.ALARM, {site.plan(AlarmPlan).events: (0,)})
+            stream = Stream("cloud", ReportPolicy(), Priority.ALARM, {site.plan(AlarmPlan).events: (0,)})
             box: Any = self.rig.box
-            streams.append((kept, (box,)))
+            streams.append((stream, (box,)))
         self.rig.hub.connect(streams, Image(site.layouts))
         self.layouts = {point.name: layout for layout in site.layouts for point in layout.points}
 
@@ -110,11 +110,11 @@ class Room:
         self.tasks.clear()
 
     def scan(self, *, quality: int = 0, **values: Any) -> None:
-        """A scan of the device: what is not said is 50, false and 0."""
+        """Publish one scan of the device. Tags that are not given have their normal values (50, false, 0)."""
         usual = {"level": 50, "door": False, "mode": 0, "plain": 0}
         for layout in dict.fromkeys(self.layouts.values()):
-            found = tuple({**usual, **values}[point.tag] for point in layout.points)
-            self.rig.put(layout, *(found if not quality else [None] * len(found)), quality=quality)
+            row = tuple({**usual, **values}[point.tag] for point in layout.points)
+            self.rig.put(layout, *(row if not quality else [None] * len(row)), quality=quality)
 
     async def seconds(self, count: int) -> None:
         for _ in range(count):
@@ -123,10 +123,10 @@ class Room:
             await self.settle()
 
     def listed(self) -> dict[str, AlarmState]:
-        return {one.name: one for one in self.service.current()}
+        return {alarm.name: alarm for alarm in self.service.current()}
 
     async def sent(self) -> list[Any]:
-        await asyncio.sleep(0)  # it is kept once the hub is done with the values
+        await asyncio.sleep(0)  # events are stored only after the hub has processed the values
         return [
             msgspec.json.decode(str(value))
             for _lane, _stream, batch in self.rig.paper.records

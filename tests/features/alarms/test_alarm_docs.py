@@ -1,4 +1,4 @@
-"""docs/alarms.md: its examples are sound, and messages and lists look as it says."""
+"""The examples in docs/alarms.md are valid, and messages and lists match the documented output."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ HIGH = AlarmState(
 
 
 @pytest.mark.parametrize("text", blocks("yaml"))
-def test_every_example_is_sound(text: str, tmp_path: Path) -> None:
+def test_every_yaml_example_is_valid(text: str, tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(AROUND + text + ("" if "devices:" in text else DEVICES))
     for name in re.findall(r"credential:(\w+)", text):
         (tmp_path / "credentials").mkdir(exist_ok=True)
@@ -48,7 +48,7 @@ def test_every_example_is_sound(text: str, tmp_path: Path) -> None:
     assert compile_site(report.site).plan(AlarmPlan) is not None
 
 
-def test_a_message_is_as_it_says() -> None:
+def test_message_matches_the_documented_json() -> None:
     [text] = blocks("json")
     assert json.loads(text) == to_json(HIGH)
 
@@ -57,7 +57,7 @@ def to_json(state: AlarmState) -> object:
     return msgspec.json.decode(msgspec.json.encode(alarm_view(state)))
 
 
-def test_the_list_is_as_it_says() -> None:
+def test_alarm_list_matches_the_documented_output() -> None:
     urgent = msgspec.structs.replace(
         HIGH,
         condition="high_high",

@@ -1,4 +1,4 @@
-"""What people read of the past of alarms."""
+"""Tests of the alarm history summary."""
 
 from __future__ import annotations
 
@@ -13,27 +13,30 @@ MINUTE = 60_000
 
 
 def onset(minute: float, name: str = "tank/level:high", **fields: Any) -> Any:
-    known = {"active": True, "priority": 2, "text": "Too full", "value": 91, "unit": "%"}
-    return SimpleNamespace(time_ms=int(minute * MINUTE), name=name, **{**known, **fields})
+    defaults = {"active": True, "priority": 2, "text": "Too full", "value": 91, "unit": "%"}
+    return SimpleNamespace(time_ms=int(minute * MINUTE), name=name, **{**defaults, **fields})
 
 
 @pytest.mark.parametrize(
     ("minutes", "most"),
     [
         ([], 0),
-        ([8, 9, 9.5, 10.5, 11, 12], 6),  # on both sides of a round time
-        ([0, 4, 9.9, 10, 14, 19.9], 3),  # what is ten minutes apart is not within them
+        ([8, 9, 9.5, 10.5, 11, 12], 6),  # the window spans a multiple of ten minutes
+        ([0, 4, 9.9, 10, 14, 19.9], 3),  # alarms exactly ten minutes apart are not in one window
         ([0, 30, 60], 1),
     ],
 )
-def test_the_most_alarms_are_counted_in_any_ten_minutes(minutes: list[float], most: int) -> None:
+def test_peak_alarm_count_uses_a_sliding_ten_minute_window(minutes: list[float], most: int) -> None:
     assert summed_up(map(onset, minutes), 24, now_ms=0).most_in_ten_minutes == most
 
 
-def test_the_most_frequent_come_first_and_the_newest_changes_too() -> None:
+def test_summary_sorts_alarms_by_frequency_and_changes_newest_first() -> None:
     changes = [onset(1), onset(2, active=False), onset(3, "pump:silent"), onset(4)]
-    found = summed_up(changes, 24, now_ms=13 * MINUTE)
-    assert found.last_ten_minutes == 1
-    assert [(one.name, one.count) for one in found.frequent] == [("tank/level:high", 2), ("pump:silent", 1)]
-    assert found.count == 3
-    assert [one.time_ms // MINUTE for one in found.changes] == [4, 3, 2, 1]
+    summary = summed_up(changes, 24, now_ms=13 * MINUTE)
+    assert summary.last_ten_minutes == 1
+    assert [(alarm.name, alarm.count) for alarm in summary.frequent] == [
+        ("tank/level:high", 2),
+        ("pump:silent", 1),
+    ]
+    assert summary.count == 3
+    assert [change.time_ms // MINUTE for change in summary.changes] == [4, 3, 2, 1]

@@ -1,4 +1,4 @@
-"""Alarms of a configuration from the hub to the list, to uplinks and to the disk, whatever that does."""
+"""Tests of the alarm service, from the hub to the alarm list, uplinks and disk, including disk failures."""
 
 from __future__ import annotations
 
@@ -23,47 +23,47 @@ from tests.loaded_modules import COMPILE_SITE, assert_not_loaded, modules_loaded
 from tests.virtual_time import run
 
 
-def test_what_a_configuration_says_is_raised_listed_and_sent(tmp_path: Path) -> None:
+def test_configured_alarms_are_raised_listed_and_published(tmp_path: Path) -> None:
     site = compiled(tmp_path)
 
     async def main() -> None:
-        room = await Room(FaultyFileSystem()).started(site)
-        heard: list[str] = []
-        end = room.service.subscribe(lambda state: heard.append(state.name))
-        room.scan()
-        room.scan(level=91, mode=2, door=True)
-        assert list(room.listed()) == ["tank/mode:state", "tank/door:state", "tank/level:high"]
-        assert room.listed()["tank/level:high"].text == "Feed tank above 90 %"
-        room.scan(level=89)
-        room.scan(quality=BAD | COMM_LOST)
-        assert room.listed()["tank/level:high"].is_active
-        assert not room.listed()["tank/mode:state"].is_active
+        rig = await Room(FaultyFileSystem()).started(site)
+        notified: list[str] = []
+        end = rig.service.subscribe(lambda state: notified.append(state.name))
+        rig.scan()
+        rig.scan(level=91, mode=2, door=True)
+        assert list(rig.listed()) == ["tank/mode:state", "tank/door:state", "tank/level:high"]
+        assert rig.listed()["tank/level:high"].text == "Feed tank above 90 %"
+        rig.scan(level=89)
+        rig.scan(quality=BAD | COMM_LOST)
+        assert rig.listed()["tank/level:high"].is_active
+        assert not rig.listed()["tank/mode:state"].is_active
         end()
-        await room.seconds(31)
-        assert next(iter(room.listed())) == "tank:silent"
-        room.scan(level=50)
-        await room.seconds(1)
-        assert not room.listed()["tank:silent"].is_active
-        assert [one["name"] for one in (await room.sent())][: len(heard)] == heard
-        assert {lane for lane, _, _ in room.rig.paper.records} == {Priority.ALARM}
+        await rig.seconds(31)
+        assert next(iter(rig.listed())) == "tank:silent"
+        rig.scan(level=50)
+        await rig.seconds(1)
+        assert not rig.listed()["tank:silent"].is_active
+        assert [event["name"] for event in (await rig.sent())][: len(notified)] == notified
+        assert {lane for lane, _, _ in rig.rig.paper.records} == {Priority.ALARM}
         [rule] = alarms_of(site.site).rules
-        say = AlarmMessages(rule, {"gateway": "gw", "site": "north"}).messages
+        encode = AlarmMessages(rule, {"gateway": "gw", "site": "north"}).messages
         topics = [
-            topic for _, _, batch in room.rig.paper.records for topic, _ in say(batch, historical=False)
+            topic for _, _, batch in rig.rig.paper.records for topic, _ in encode(batch, historical=False)
         ]
         assert b"a/tank/level/high" in topics
-        assert b"a/tank/silent" in topics  # without a tag there is no level for it
+        assert b"a/tank/silent" in topics  # a device alarm has no tag level in its topic
 
     run(main())
 
 
-def test_an_acknowledgement_that_was_confirmed_is_there_after_any_power_cut(tmp_path: Path) -> None:
+def test_successful_acknowledgement_survives_any_power_cut(tmp_path: Path) -> None:
     site = compiled(tmp_path)
 
-    async def acknowledge(room: Room) -> str:
-        room.scan(level=95)
-        await room.seconds(2)  # the alarm itself is saved by then
-        return await room.service.acknowledge("tank/level:high", by="anna", comment="seen")
+    async def acknowledge(rig: Room) -> str:
+        rig.scan(level=95)
+        await rig.seconds(2)  # long enough for the alarm itself to be saved
+        return await rig.service.acknowledge("tank/level:high", by="anna", comment="seen")
 
     async def after(disk: FaultyFileSystem, *, is_confirmed: bool) -> None:
         for seed in range(4):
@@ -87,72 +87,72 @@ def test_an_acknowledgement_that_was_confirmed_is_there_after_any_power_cut(tmp_
     run(main())
 
 
-def test_a_full_disk_refuses_what_people_do_and_goes_on_watching(tmp_path: Path) -> None:
+def test_full_disk_rejects_operator_actions_but_alarms_are_still_evaluated(tmp_path: Path) -> None:
     site = compiled(tmp_path)
 
     async def main() -> None:
         disk = FaultyFileSystem()
-        room = await Room(disk).started(site)
-        room.scan(level=95)
+        rig = await Room(disk).started(site)
+        rig.scan(level=95)
         disk.sync_error = errno.ENOSPC
-        why = await room.service.acknowledge("tank/level:high", by="anna")
-        assert "nothing was changed" in why
-        assert not room.listed()["tank/level:high"].is_acknowledged
-        await room.seconds(1)
-        assert "not kept" in room.service.health().warnings[0]
-        room.scan(level=50)
+        reason = await rig.service.acknowledge("tank/level:high", by="anna")
+        assert "nothing was changed" in reason
+        assert not rig.listed()["tank/level:high"].is_acknowledged
+        await rig.seconds(1)
+        assert "cannot save the alarm list" in rig.service.health().warnings[0]
+        rig.scan(level=50)
         disk.sync_error = 0
-        assert await room.service.acknowledge("tank/level:high", by="anna") == ""
-        assert room.listed() == {}
-        await room.seconds(2)
-        assert room.service.health().warnings == ()
+        assert await rig.service.acknowledge("tank/level:high", by="anna") == ""
+        assert rig.listed() == {}
+        await rig.seconds(2)
+        assert rig.service.health().warnings == ()
 
     run(main())
 
 
-def test_what_the_plant_does_while_the_disk_writes_is_not_acknowledged_unseen(tmp_path: Path) -> None:
+def test_onset_during_the_disk_write_is_not_acknowledged(tmp_path: Path) -> None:
     site = compiled(tmp_path)
 
     async def main() -> None:
-        room = await Room(FaultyFileSystem()).started(site)
-        room.scan(level=95)
-        room.before_write = lambda: room.scan(level=50)
-        assert await room.service.acknowledge("tank/level:high", by="anna") == ""
-        assert room.listed() == {}
+        rig = await Room(FaultyFileSystem()).started(site)
+        rig.scan(level=95)
+        rig.before_write = lambda: rig.scan(level=50)
+        assert await rig.service.acknowledge("tank/level:high", by="anna") == ""
+        assert rig.listed() == {}
 
-        room.scan(level=95)
+        rig.scan(level=95)
 
         def comes_again() -> None:
-            room.scan(level=50)
-            room.scan(level=95)
+            rig.scan(level=50)
+            rig.scan(level=95)
 
-        room.before_write = comes_again
-        assert "again" in await room.service.acknowledge("tank/level:high", by="anna")
-        assert not room.listed()["tank/level:high"].is_acknowledged
+        rig.before_write = comes_again
+        assert "again" in await rig.service.acknowledge("tank/level:high", by="anna")
+        assert not rig.listed()["tank/level:high"].is_acknowledged
 
     run(main())
 
 
-def test_changes_wait_while_the_journal_takes_nothing(tmp_path: Path) -> None:
+def test_events_are_queued_while_the_journal_is_blocked(tmp_path: Path) -> None:
     site = compiled(tmp_path)
 
     async def main() -> None:
-        room = await Room(FaultyFileSystem()).started(site)
-        room.scan(level=95)
-        await room.sent()
-        room.rig.paper.blocked = True
-        assert await room.service.acknowledge("tank/level:high", by="anna") == ""
-        assert await room.service.comment("tank/level:high", "valve stuck", by="ben") == ""
-        assert [one["state"] for one in (await room.sent())] == ["active"]
-        room.rig.paper.blocked = False
-        await room.seconds(1)
-        assert [one["state"] for one in (await room.sent())] == ["active", "acknowledged", "acknowledged"]
-        assert ((await room.sent())[-1]["comment"], (await room.sent())[-1]["by"]) == ("valve stuck", "ben")
+        rig = await Room(FaultyFileSystem()).started(site)
+        rig.scan(level=95)
+        await rig.sent()
+        rig.rig.paper.blocked = True
+        assert await rig.service.acknowledge("tank/level:high", by="anna") == ""
+        assert await rig.service.comment("tank/level:high", "valve stuck", by="ben") == ""
+        assert [event["state"] for event in (await rig.sent())] == ["active"]
+        rig.rig.paper.blocked = False
+        await rig.seconds(1)
+        assert [event["state"] for event in (await rig.sent())] == ["active", "acknowledged", "acknowledged"]
+        assert ((await rig.sent())[-1]["comment"], (await rig.sent())[-1]["by"]) == ("valve stuck", "ben")
 
     run(main())
 
 
-def test_faults_that_devices_report_are_alarms_for_as_long_as_they_report_them(tmp_path: Path) -> None:
+def test_device_faults_are_active_alarms_while_they_are_reported(tmp_path: Path) -> None:
     site = compiled(tmp_path)
     assert site.plan(AlarmPlan) is not None
     site.plans = {
@@ -163,23 +163,23 @@ def test_faults_that_devices_report_are_alarms_for_as_long_as_they_report_them(t
 
     async def main() -> None:
         disk = FaultyFileSystem()
-        room = await Room(disk).started(site)
+        rig = await Room(disk).started(site)
         for _ in range(3):
-            room.service.report("engine", [hot, low], part="ecu 0")
-            room.service.report("engine", [low], part="ecu 3")
-        assert list(room.listed()) == [
+            rig.service.report("engine", [hot, low], part="ecu 0")
+            rig.service.report("engine", [low], part="ecu 3")
+        assert list(rig.listed()) == [
             "engine:ecu 0 spn 110 fmi 0",
             "engine:ecu 0 spn 100 fmi 1",
             "engine:ecu 3 spn 100 fmi 1",
         ]
-        assert len(await room.sent()) == 3
-        room.service.lost("engine")
-        assert {one.quality for one in room.listed().values()} == {BAD | COMM_LOST}
-        await room.seconds(2)
+        assert len(await rig.sent()) == 3
+        rig.service.lost("engine")
+        assert {alarm.quality for alarm in rig.listed().values()} == {BAD | COMM_LOST}
+        await rig.seconds(2)
         after = await Room(disk.after_crash(1)).started(site)
         after.service.report("engine", [low], part="ecu 0")
-        found = {name: one.is_active for name, one in after.listed().items()}
-        assert found == {
+        is_active = {name: alarm.is_active for name, alarm in after.listed().items()}
+        assert is_active == {
             "engine:ecu 0 spn 110 fmi 0": False,
             "engine:ecu 0 spn 100 fmi 1": True,
             "engine:ecu 3 spn 100 fmi 1": True,
@@ -187,67 +187,67 @@ def test_faults_that_devices_report_are_alarms_for_as_long_as_they_report_them(t
         assert await after.service.acknowledge("engine:ecu 0 spn 110 fmi 0", by="anna") == ""
         await after.seconds(1)
         assert after.service.find("engine:ecu 0 spn 110 fmi 0") is None
-        after.use(compiled(tmp_path))  # without the engine
+        after.use(compiled(tmp_path))  # a configuration without the device "engine"
         await after.service.reload(after.plan)
         assert after.listed() == {}
 
     run(main())
 
 
-def test_a_reload_keeps_states_and_ends_alarms_that_are_gone(tmp_path: Path) -> None:
+def test_reload_keeps_alarm_states_and_clears_removed_alarms(tmp_path: Path) -> None:
     site = compiled(tmp_path)
 
     async def main() -> None:
-        room = await Room(FaultyFileSystem()).started(site)
-        room.scan(level=95, door=True)
-        await room.service.acknowledge("tank/level:high", by="anna")
+        rig = await Room(FaultyFileSystem()).started(site)
+        rig.scan(level=95, door=True)
+        await rig.service.acknowledge("tank/level:high", by="anna")
         (tmp_path / "gateway.yaml").write_text((SITE + PUBLISH).replace("when: true, ", "when: false, "))
         text = (SITE + PUBLISH).replace("high: 90, ", "high: {limit: 90, priority: urgent}, ")
-        room.use(compiled(tmp_path, text.replace(", alarm: {when: true, text: Door open, latch: true}", "")))
-        await room.service.reload(room.plan)
-        [state] = room.listed().values()
+        rig.use(compiled(tmp_path, text.replace(", alarm: {when: true, text: Door open, latch: true}", "")))
+        await rig.service.reload(rig.plan)
+        [state] = rig.listed().values()
         assert (state.name, state.is_acknowledged, state.priority) == (
             "tank/level:high",
             True,
             AlarmPriority.URGENT,
         )
-        gone = (await room.sent())[-1]
-        assert (gone["name"], gone["state"]) == ("tank/door:state", "normal")
-        assert gone["comment"] == "the configuration has it no longer"
+        removal = (await rig.sent())[-1]
+        assert (removal["name"], removal["state"]) == ("tank/door:state", "normal")
+        assert removal["comment"] == "the configuration has it no longer"
 
     run(main())
 
 
-def test_people_ask_over_the_socket_for_one_or_many(tmp_path: Path) -> None:
+def test_operator_actions_over_the_socket_apply_to_one_or_many_alarms(tmp_path: Path) -> None:
     site = compiled(tmp_path)
 
     async def main() -> None:
-        room = await Room(FaultyFileSystem()).started(site)
-        room.scan(level=95, door=True, mode=2)
+        rig = await Room(FaultyFileSystem()).started(site)
+        rig.scan(level=95, door=True, mode=2)
 
-        async def ask(method: bytes, query: str = "", who: str = "anna") -> tuple[int, bytes]:
-            router = router_of(routes(ports_with(room.service)))
+        async def request(method: bytes, query: str = "", who: str = "anna") -> tuple[int, bytes]:
+            router = router_of(routes(ports_with(rig.service)))
             response = send(router, method.decode(), f"/v1/alarms?{query}", who=who)
-            await room.settle()
+            await rig.settle()
             return (await response).code, (await response).body
 
-        code, body = await ask(b"GET", who="")
+        code, body = await request(b"GET", who="")
         assert (code, len(msgspec.json.decode(body, type=AlarmList).alarms)) == (200, 3)
-        assert (await ask(b"PUT", "do=acknowledge&name=tank", who=""))[0] == 403
-        assert (await ask(b"PUT", "do=shelve&name=tank&why=works"))[0] == 400  # until when?
-        code, body = await ask(b"PUT", "do=shelve&for=1h&name=tank&why=+")
-        assert (code, b"why: found none, expected the reason" in body) == (400, True)
-        assert (await ask(b"PUT", "do=destroy&name=tank"))[0] == 400
-        assert (await ask(b"PUT", "do=acknowledge"))[0] == 400
-        code, body = await ask(
+        assert (await request(b"PUT", "do=acknowledge&name=tank", who=""))[0] == 403
+        assert (await request(b"PUT", "do=shelve&name=tank&why=works"))[0] == 400  # the duration is missing
+        code, body = await request(b"PUT", "do=shelve&for=1h&name=tank&why=+")
+        assert (code, b"why: found none, expected a reason" in body) == (400, True)
+        assert (await request(b"PUT", "do=destroy&name=tank"))[0] == 400
+        assert (await request(b"PUT", "do=acknowledge"))[0] == 400
+        code, body = await request(
             b"PUT", "do=acknowledge&name=tank/level&name=nobody&name=tank/mode:state&why=seen"
         )
         done = msgspec.json.decode(body, type=AlarmsDone)
-        assert [one.name for one in done.alarms] == ["tank/level:high", "tank/mode:state"]
+        assert [alarm.name for alarm in done.alarms] == ["tank/level:high", "tank/mode:state"]
         assert "no alarm nobody" in done.refused[0]
-        assert (await ask(b"PUT", "do=acknowledge&name=tank/l*"))[0] == 409
-        code, body = await ask(b"PUT", "do=shelve&for=1h&name=tank&why=works")
-        names = {one.name for one in msgspec.json.decode(body, type=AlarmsDone).alarms}
+        assert (await request(b"PUT", "do=acknowledge&name=tank/l*"))[0] == 409
+        code, body = await request(b"PUT", "do=shelve&for=1h&name=tank&why=works")
+        names = {alarm.name for alarm in msgspec.json.decode(body, type=AlarmsDone).alarms}
         assert names == {
             "tank:silent",
             "tank/level:high",
@@ -255,11 +255,11 @@ def test_people_ask_over_the_socket_for_one_or_many(tmp_path: Path) -> None:
             "tank/door:state",
             "tank/mode:state",
         }
-        room.scan()  # silenced: nobody is told
-        assert (await room.sent())[-1]["state"] == "shelved"
-        count = len(await room.sent())
-        room.scan(level=95)
-        assert len(await room.sent()) == count
+        rig.scan()  # shelved, so no event is published
+        assert (await rig.sent())[-1]["state"] == "shelved"
+        count = len(await rig.sent())
+        rig.scan(level=95)
+        assert len(await rig.sent()) == count
 
     run(main())
 
@@ -274,14 +274,14 @@ def test_a_site_without_alarms_has_no_engine(tmp_path: Path) -> None:
     )
 
 
-def test_a_damaged_file_is_told_and_the_list_begins_anew(tmp_path: Path) -> None:
+def test_damaged_file_is_reported_and_the_alarm_list_starts_empty(tmp_path: Path) -> None:
     site = compiled(tmp_path)
 
     async def main() -> None:
         disk = FaultyFileSystem()
-        room = await Room(disk).started(site)
-        room.scan(level=95)
-        await room.seconds(2)
+        rig = await Room(disk).started(site)
+        rig.scan(level=95)
+        await rig.seconds(2)
         disk.entries[STATE / "alarms"].content[-3] ^= 1
         after = await Room(disk).started(site)
         assert "damaged" in after.service.health().warnings[0]
@@ -291,14 +291,14 @@ def test_a_damaged_file_is_told_and_the_list_begins_anew(tmp_path: Path) -> None
     run(main())
 
 
-def test_a_site_without_alarms_does_not_load_their_engine(tmp_path: Path) -> None:
+def test_site_without_alarms_does_not_import_the_alarm_engine(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text("version: 1\ngateway: {name: gw}\n")
     engine = [f"gateway.features.alarms.{name}" for name in ("plan", "service", "register", "notifications")]
     assert_not_loaded(engine, modules_loaded_by(COMPILE_SITE, tmp_path))
 
 
-def test_a_device_that_never_answered_since_the_start_is_silent(tmp_path: Path) -> None:
-    """influxdata/kapacitor#1784: what was gone before a reboot raised no alarm, as nobody saw it stop."""
+def test_device_that_never_responded_since_startup_raises_a_no_data_alarm(tmp_path: Path) -> None:
+    """influxdata/kapacitor#1784: a source that stopped before a reboot never raised an alarm."""
     text = """
 version: 1
 gateway: {name: gw}
@@ -310,16 +310,16 @@ devices:
     site = compiled(tmp_path, text)
 
     async def main() -> None:
-        room = await Room(FaultyFileSystem()).started(site)
-        await room.seconds(25)
-        assert room.listed() == {}
-        await room.seconds(20)
-        assert list(room.listed()) == ["meter:silent"]
+        rig = await Room(FaultyFileSystem()).started(site)
+        await rig.seconds(25)
+        assert rig.listed() == {}
+        await rig.seconds(20)
+        assert list(rig.listed()) == ["meter:silent"]
 
     run(main())
 
 
-def test_a_slow_device_is_not_silent_and_a_tag_can_be(tmp_path: Path) -> None:
+def test_no_data_alarm_allows_for_slow_scans_and_works_per_tag(tmp_path: Path) -> None:
     text = """
 version: 1
 gateway: {name: gw}
@@ -336,31 +336,31 @@ devices:
     site = compiled(tmp_path, text)
 
     async def main() -> None:
-        room = await Room(FaultyFileSystem()).started(site)
+        rig = await Room(FaultyFileSystem()).started(site)
         [layout] = site.layouts
-        for _ in range(3):  # a value a minute is all that there is
-            room.rig.put(layout, 1, 2)
-            await room.seconds(60)
-        assert room.listed() == {}
-        room.rig.put(layout, None, 2, quality=(BAD | COMM_LOST, 0))
-        await room.seconds(6)
-        assert list(room.listed()) == ["meter/one:silent"]
-        room.rig.put(layout, None, None, quality=BAD | COMM_LOST)
-        await room.seconds(9)
-        assert len(room.listed()) == 1
-        await room.seconds(2)
-        assert set(room.listed()) == {"meter/one:silent", "meter:silent"}
-        room.rig.put(layout, 1, 2)
-        await room.seconds(190)  # nobody reads any more: what was read last is old now
-        assert {name: one.is_active for name, one in room.listed().items()}["meter:silent"] is False
-        await room.seconds(10)
-        assert room.listed()["meter:silent"].is_active
+        for _ in range(3):  # the device is only scanned once a minute
+            rig.rig.put(layout, 1, 2)
+            await rig.seconds(60)
+        assert rig.listed() == {}
+        rig.rig.put(layout, None, 2, quality=(BAD | COMM_LOST, 0))
+        await rig.seconds(6)
+        assert list(rig.listed()) == ["meter/one:silent"]
+        rig.rig.put(layout, None, None, quality=BAD | COMM_LOST)
+        await rig.seconds(9)
+        assert len(rig.listed()) == 1
+        await rig.seconds(2)
+        assert set(rig.listed()) == {"meter/one:silent", "meter:silent"}
+        rig.rig.put(layout, 1, 2)
+        await rig.seconds(190)  # scanning has stopped, so the last value becomes stale
+        assert {name: alarm.is_active for name, alarm in rig.listed().items()}["meter:silent"] is False
+        await rig.seconds(10)
+        assert rig.listed()["meter:silent"].is_active
 
     run(main())
 
 
-def test_each_text_says_what_it_is_about(tmp_path: Path) -> None:
-    """A pager shows nothing else."""
+def test_default_alarm_text_names_its_source(tmp_path: Path) -> None:
+    """A pager shows only the text."""
     text = (SITE + PUBLISH).replace(", description: Feed tank", "").replace("text: Door open, ", "")
     plan = compiled(tmp_path, text).plan(AlarmPlan)
     assert plan is not None

@@ -1,4 +1,4 @@
-"""A locked session learns whether the horn sounds, and nothing else."""
+"""A locked session can read whether the horn is sounding, and nothing else."""
 
 from __future__ import annotations
 
@@ -28,17 +28,17 @@ class Counts:
 
 def get(path: str, caller: Caller, alarms: Counts | None) -> tuple[int, Any]:
     routes = AlarmRoutes(alarms=lambda: alarms, notifying=lambda: None, clock=SystemClock()).routes()
-    answer = asyncio.run(Router(routes).answer(Request(caller=caller, method="GET", path=path)))
-    return answer.code, json.loads(answer.body)
+    response = asyncio.run(Router(routes).answer(Request(caller=caller, method="GET", path=path)))
+    return response.code, json.loads(response.body)
 
 
-def test_a_locked_session_gets_one_bit() -> None:
+def test_locked_session_only_gets_the_horn_state() -> None:
     assert get("/alarms/horn", LOCKED, Counts(2)) == (200, {"sounding": True, "unacknowledged": None})
     assert get("/alarms/horn", LOCKED, Counts(0)) == (200, {"sounding": False, "unacknowledged": None})
     assert get("/alarms/history", LOCKED, Counts(2))[0] == 401
 
 
-def test_a_viewer_gets_the_count_and_a_stranger_nothing() -> None:
+def test_viewer_gets_the_count_and_anonymous_caller_is_rejected() -> None:
     viewer = Caller(name="vera", role=Role.VIEWER)
     assert get("/alarms/horn", viewer, Counts(2)) == (200, {"sounding": True, "unacknowledged": 2})
     assert get("/alarms/horn", viewer, None) == (200, {"sounding": False, "unacknowledged": 0})

@@ -1,4 +1,4 @@
-"""Whole scans are compared with ranges in which no alarm changes: that finds what looking at each does."""
+"""Comparing scans with the ranges in which no alarm changes is equivalent to evaluating every value."""
 
 from __future__ import annotations
 
@@ -45,9 +45,11 @@ class Room:
     def __init__(self, on_delay_ns: int) -> None:
         self.told: list[tuple[str, bool, Any, int]] = []
         self.register = AlarmRegister(self._tell)
-        own = [specs(column, on_delay_ns) for column in range(COUNT)]
-        self.register.set([one for each in own for one in each], ClockReading(0, 0))
-        alarms = [[self.register.get(one.name) for one in each] for each in own]
+        specs_by_column = [specs(column, on_delay_ns) for column in range(COUNT)]
+        self.register.set(
+            [spec for column_specs in specs_by_column for spec in column_specs], ClockReading(0, 0)
+        )
+        alarms = [[self.register.get(spec.name) for spec in column_specs] for column_specs in specs_by_column]
         self.layout = LayoutAlarms(self.register, range(COUNT), alarms)
 
     def _tell(self, state: AlarmState, _before: AlarmState) -> None:
@@ -55,7 +57,7 @@ class Room:
 
 
 class EachByItself(Room):
-    """Looks at every value of every scan."""
+    """The reference implementation, which evaluates every value of every scan."""
 
     def take(self, batch: Batch, now: ClockReading) -> None:
         columns = batch.columns or range(COUNT)
@@ -70,14 +72,14 @@ EVENT = st.tuples(st.integers(0, COUNT - 1), VALUES, QUALITIES).map(lambda cell:
 
 
 @given(st.lists(st.one_of(SCAN, SCAN, EVENT), max_size=25), st.sampled_from([0, S]))
-def test_nothing_is_missed(steps: list[Any], on_delay_ns: int) -> None:
+def test_range_comparison_matches_evaluating_every_value(steps: list[Any], on_delay_ns: int) -> None:
     quick, slow = Room(on_delay_ns), EachByItself(on_delay_ns)
-    for number, (kind, what) in enumerate(steps, 1):
+    for number, (kind, payload) in enumerate(steps, 1):
         now = ClockReading(number * S, number * S)
         if kind == "scan":
-            cells, columns = what, None
+            cells, columns = payload, None
         else:
-            cells, columns = [what[1:]], (what[0],)
+            cells, columns = [payload[1:]], (payload[0],)
         qualities = tuple(quality for _, quality in cells)
         batch = Batch(
             layout=LAYOUT,
@@ -95,24 +97,24 @@ def test_nothing_is_missed(steps: list[Any], on_delay_ns: int) -> None:
         assert quick.told == slow.told
 
 
-def test_a_text_and_a_value_of_another_type_stop_nobody() -> None:
-    told: list[AlarmState] = []
-    register = AlarmRegister(lambda state, _: told.append(state))
+def test_string_state_alarm_tolerates_values_of_other_types() -> None:
+    changes: list[AlarmState] = []
+    register = AlarmRegister(lambda state, _: changes.append(state))
     spec = AlarmSpec(source="d/t", condition="state", check=State(values=("fault", "")))
     register.set([spec], ClockReading(0, 0))
     layout = LayoutAlarms(register, [0], [[register.get(spec.name)]])
     for number, value in enumerate(["ok", "fault", "ok", 5, "fault", float("nan"), float("nan"), None, ""]):
         batch = Batch(layout=LAYOUT, values=(value,), received_ns=0, quality=LOST if value is None else 0)
         layout.take(batch, lambda number=number: ClockReading(number, number))
-    assert len(told) == 5  # bad values are told once
-    assert [(one.value, one.is_active) for one in told[:4]] == [
+    assert len(changes) == 5  # consecutive bad values are reported once
+    assert [(change.value, change.is_active) for change in changes[:4]] == [
         ("fault", True), ("ok", False), ("fault", True), ("fault", True)
     ]  # fmt: skip
 
 
-def test_a_rate_is_over_once_the_value_stood_still_for_its_time() -> None:
-    told: list[AlarmState] = []
-    register = AlarmRegister(lambda state, _: told.append(state))
+def test_rate_alarm_clears_when_the_value_is_steady_for_its_window() -> None:
+    changes: list[AlarmState] = []
+    register = AlarmRegister(lambda state, _: changes.append(state))
     spec = AlarmSpec(source="d/t", condition="rate", check=Rate(limit=5, over_ns=60 * S))
     register.set([spec], ClockReading(0, 0))
     layout = LayoutAlarms(register, [0], [[register.get(spec.name)]])
@@ -122,18 +124,18 @@ def test_a_rate_is_over_once_the_value_stood_still_for_its_time() -> None:
         layout.take(batch, lambda: ClockReading(seconds * S, seconds * S))
 
     for second in range(0, 120, 10):
-        event(second * 0.05, second)  # 3 in a minute
-    assert told == []
+        event(second * 0.05, second)  # 3 per minute
+    assert changes == []
     event(12.0, 120)
-    assert [one.is_active for one in told] == [True]
+    assert [change.is_active for change in changes] == [True]
     for second in range(121, 200):
         layout.each_second(ClockReading(second * S, second * S))
-    assert [one.is_active for one in told] == [True, False]
-    assert 179 * S <= told[1].changed_ns <= 182 * S
+    assert [change.is_active for change in changes] == [True, False]
+    assert 179 * S <= changes[1].changed_ns <= 182 * S
 
 
-def test_a_value_that_moved_slowly_while_nobody_could_read_it_is_no_fast_change() -> None:
-    """A tank cools by 20 °C in an hour without connection."""
+def test_slow_change_during_an_outage_raises_no_rate_alarm() -> None:
+    """A tank cools by 20 °C during a one-hour connection loss."""
     register = AlarmRegister(lambda _state, _before: None)
     spec = AlarmSpec(source="d/t", condition="rate", check=Rate(limit=5, over_ns=60 * S))
     register.set([spec], ClockReading(0, 0))

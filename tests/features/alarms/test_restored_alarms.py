@@ -1,4 +1,4 @@
-"""A system alarm of the previous run stays until its subject is verified ok for the hold time."""
+"""A system alarm from the previous run stays active until its component is healthy for the hold time."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ def restarted(tmp_path: Path, source: str, part: str, *codes: str) -> Surroundin
 
 
 def stays(gateway: Surroundings, seconds: int, *components: Component) -> set[str]:
-    """Return the alarms that are active throughout a time with only these components."""
+    """Return the alarms that stay active for all of `seconds` with only these components."""
     gateway.components = lambda: iter(components)
     return set.intersection(*[gateway.after(1) for _ in range(seconds)])
 
 
 @COMPONENTS
-def test_it_stays_while_the_component_fails_again(
+def test_restored_alarm_stays_while_the_component_fails_again(
     tmp_path: Path, source: str, part: str, code: str, kind: Kind, name: str, failing: State
 ) -> None:
     gateway, alarm = restarted(tmp_path, source, part, code), {f"{source}:{code}"}
@@ -49,7 +49,7 @@ def test_it_stays_while_the_component_fails_again(
 
 
 @COMPONENTS
-def test_it_clears_after_the_hold_time(
+def test_restored_alarm_clears_after_the_hold_time(
     tmp_path: Path, source: str, part: str, code: str, kind: Kind, name: str, failing: State
 ) -> None:
     gateway = restarted(tmp_path, source, part, code)
@@ -65,20 +65,20 @@ def test_alarms_of_one_group_clear_separately(tmp_path: Path, is_synchronised: b
     assert all(gateway.after(5) == left for _ in range(200))
 
 
-def test_pending_work_without_progress_verifies_nothing(tmp_path: Path) -> None:
+def test_pending_work_without_progress_does_not_clear_the_alarm(tmp_path: Path) -> None:
     gateway = restarted(tmp_path, "link plc", "", "degraded")
     server = Component(kind=Kind.SERVER, name="plc", pending=3, progress=1, stall_ns=300 * S)
     assert stays(gateway, 400, server) == {"link plc:degraded"}
 
 
-def test_slow_progress_verifies_a_component(tmp_path: Path) -> None:
+def test_slow_progress_clears_the_alarm(tmp_path: Path) -> None:
     gateway = restarted(tmp_path, "link plc", "", "degraded")
     for progress in range(3):
         stays(gateway, 20, Component(kind=Kind.LINK, name="plc", pending=3, progress=progress))
     assert gateway.after(1) == set()
 
 
-def test_another_alarm_of_the_component_replaces_it(tmp_path: Path) -> None:
+def test_new_alarm_of_the_component_replaces_the_restored_one(tmp_path: Path) -> None:
     gateway = restarted(tmp_path, "uplink cloud", "line", "degraded")
     gateway.uplink = "down"
     assert gateway.after(295) == {"uplink cloud:degraded"}

@@ -28,7 +28,7 @@ uplinks:
 
 
 class Box:
-    """A gateway's directories."""
+    """A gateway's configuration and state directories, which `fill` populates with a real journal."""
 
     def __init__(self, folder: Path) -> None:
         self.config = folder / "config"
@@ -88,19 +88,19 @@ def batch(epoch: int, seq: int) -> Batch:
 
 
 def seqs(state: Path) -> list[int]:
-    """What a reader finds behind the cursor, from a copy."""
+    """Return the sequence numbers of the records after the cursor, read from a copy of the state."""
     scratch = state.with_name("scratch")
     shutil.rmtree(scratch, ignore_errors=True)
     shutil.copytree(state, scratch)
     journal = open_journal(scratch)
     cursor = journal.cursor("c", lane=Priority.NORMAL, streams=frozenset("a"), **BOUNDS)
     reader = journal.reader(cursor, cursor.low)
-    found: list[int] = []
+    numbers: list[int] = []
     while not reader.is_at_end:
-        found += [record.position[1] for record in reader.read()]
+        numbers += [record.position[1] for record in reader.read()]
     reader.close()
     journal.close()
-    return found
+    return numbers
 
 
 def tree(directory: Path) -> dict[str, bytes]:
@@ -116,10 +116,10 @@ BROKER = PLAIN + "uplinks: {up: {kind: mqtt, url: 'mqtt://127.0.0.1:1', username
 
 
 class Machine:
-    """The directories of a gateway."""
+    """A gateway's directories, with a minimal configuration and stub state files."""
 
-    def __init__(self, home: Path) -> None:
-        self.home, self.config, self.state = home, home / "config", home / "state"
+    def __init__(self, base_dir: Path) -> None:
+        self.home, self.config, self.state = base_dir, base_dir / "config", base_dir / "state"
         self.write({"config/gateway.yaml": PLAIN, "state/journal/x": "", "state/audit/a.jsonl": ""})
 
     def write(self, files: dict[str, str]) -> None:

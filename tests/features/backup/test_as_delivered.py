@@ -1,4 +1,6 @@
-"""Back to as delivered: nothing of the site is left, and nothing that is not the gateway's is touched."""
+"""Tests of the factory reset: all site data is removed, and files that are not the gateway's
+are left alone.
+"""
 
 from __future__ import annotations
 
@@ -27,8 +29,8 @@ def files_below(folder: Path) -> set[str]:
     return {path.relative_to(folder).as_posix() for path in folder.rglob("*") if path.is_file()}
 
 
-def test_nothing_of_the_site_is_left(tmp_path: Path) -> None:
-    home, state = tmp_path / "etc", tmp_path / "state"
+def test_factory_reset_removes_all_site_data(tmp_path: Path) -> None:
+    config_dir, state = tmp_path / "etc", tmp_path / "state"
     for name, text in {
         "etc/gateway.yaml": SITE.replace("../elsewhere", str(tmp_path / "elsewhere")),
         "etc/devices/oven.yaml": "scan: {a: 1s}\n",
@@ -46,41 +48,41 @@ def test_nothing_of_the_site_is_left(tmp_path: Path) -> None:
     request = RestoreRequest(backup="", by="user:anna", peer="10.0.0.1")
     write_request(state, request)
 
-    restore_at_start(home, state)
+    restore_at_start(config_dir, state)
 
-    assert files_below(home) == {"gateway.yaml", "notes.txt", "credentials/broker"}
-    assert (home / "gateway.yaml").read_bytes() == DELIVERED.read_bytes()
-    assert not (home / "devices").exists()
+    assert files_below(config_dir) == {"gateway.yaml", "notes.txt", "credentials/broker"}
+    assert (config_dir / "gateway.yaml").read_bytes() == DELIVERED.read_bytes()
+    assert not (config_dir / "devices").exists()
     assert files_below(tmp_path / "elsewhere") == {"other"}
     left = files_below(state) - {"lock"}
     assert {Path(name).parts[0] for name in left} == {"audit"}
-    said = "".join((state / name).read_text() for name in left)
-    assert "back-to-as-delivered" in said
-    assert "user:anna" in said
+    audit_log = "".join((state / name).read_text() for name in left)
+    assert "back-to-as-delivered" in audit_log
+    assert "user:anna" in audit_log
 
 
-def test_a_request_is_on_the_disk_before_the_gateway_restarts(
+def test_restore_request_is_synced_to_disk_before_the_restart(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     synced: list[str] = []
 
-    def note(file: int) -> None:
+    def record_sync(file: int) -> None:
         synced.append(Path(f"/proc/self/fd/{file}").readlink().name)
 
-    monkeypatch.setattr(os, "fsync", note)
-    monkeypatch.setattr(os, "fdatasync", note)
+    monkeypatch.setattr(os, "fsync", record_sync)
+    monkeypatch.setattr(os, "fdatasync", record_sync)
     write_request(tmp_path, RestoreRequest(backup="a.backup", by="user:anna"))
     assert synced == [f"{RESTORE_REQUEST}.new", tmp_path.name]
     assert b"a.backup" in (tmp_path / RESTORE_REQUEST).read_bytes()
 
 
-def test_who_asked_for_a_restore_that_is_refused_is_told_why(tmp_path: Path) -> None:
-    home, state = tmp_path / "etc", tmp_path / "state"
-    home.mkdir()
+def test_failed_restore_request_records_the_reason(tmp_path: Path) -> None:
+    config_dir, state = tmp_path / "etc", tmp_path / "state"
+    config_dir.mkdir()
     state.mkdir()
     request = RestoreRequest(backup=str(tmp_path / "gone.backup"), by="anna", job="7f", begun_ms=5)
     (state / RESTORE_REQUEST).write_bytes(msgspec.json.encode(request))
-    restore_at_start(home, state)
+    restore_at_start(config_dir, state)
     ended = msgspec.json.decode((state / RESTORE_RESULT).read_bytes(), type=EndedJob)
     assert (ended.id, ended.by, ended.state, ended.begun_ms) == ("7f", "anna", "failed", 5)
     assert "gone.backup: cannot be opened" in ended.lines[0]

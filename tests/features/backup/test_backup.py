@@ -1,4 +1,8 @@
-"""Backups: whole or refused, nothing changed before all is known to be sound, old or new after a crash."""
+"""Tests of backup and restore.
+
+A backup is complete or rejected, a restore changes nothing until the backup is verified, and a crash leaves
+either the old or the new state.
+"""
 
 from __future__ import annotations
 
@@ -28,14 +32,14 @@ from tests.features.backup.backup_rig import CONFIG, NOW_NS, Box, open_journal, 
 
 
 class Crash(BaseException):
-    """The power went."""
+    """A simulated power cut."""
 
 
 @pytest.fixture
 def box(tmp_path: Path) -> Box:
-    made = Box(tmp_path / "a")
-    made.fill()
-    return made
+    filled = Box(tmp_path / "a")
+    filled.fill()
+    return filled
 
 
 @pytest.fixture
@@ -49,11 +53,11 @@ def file(box: Box, tmp_path: Path) -> Path:
     return tmp_path / "gw.backup"
 
 
-def test_what_was_saved_is_what_comes_back(box: Box, other: Box, file: Path) -> None:
+def test_restore_reproduces_the_saved_files(box: Box, other: Box, file: Path) -> None:
     done = other.restore(file)
     config, restored = tree(box.config), tree(other.config)
-    for gone in ("secrets/password", "both.pem", "from-windows.PFX", ".git/config"):
-        del config[gone]
+    for excluded in ("secrets/password", "both.pem", "from-windows.PFX", ".git/config"):
+        del config[excluded]
     outside = [name for name in restored if name.startswith("outside/")]
     assert [Path(name).name for name in outside] == ["common.yaml"]
     assert {name: data for name, data in restored.items() if name not in outside} == config
@@ -69,7 +73,9 @@ def test_what_was_saved_is_what_comes_back(box: Box, other: Box, file: Path) -> 
     assert file.stat().st_mode & 0o777 == 0o600
 
 
-def test_the_directory_of_a_service_stays_and_all_in_it_is_replaced(box: Box, other: Box, file: Path) -> None:
+def test_in_place_restore_keeps_the_directory_and_replaces_its_contents(
+    box: Box, other: Box, file: Path
+) -> None:
     other.fill(batches=3)
     (other.config / "gateway.yaml").write_text("version: 1\ngateway: {name: another}\n")
     (other.config / "own.yaml").write_text("scan: {}\n")
@@ -86,18 +92,18 @@ def test_the_directory_of_a_service_stays_and_all_in_it_is_replaced(box: Box, ot
     outside = str((box.config.parent / "shared/common.yaml").resolve()).lstrip("/")
     assert (other.config / "outside" / outside).read_text() == "scan: {fast: 100ms}\n"
     assert not (other.config / "own.yaml").exists()
-    aside = {Path(path).name.partition(".before-")[0] for path in done.aside}
-    assert {"gateway.yaml", "own.yaml", "devices", "journal"} <= aside
-    assert "credentials" not in aside
+    moved = {Path(path).name.partition(".before-")[0] for path in done.aside}
+    assert {"gateway.yaml", "own.yaml", "devices", "journal"} <= moved
+    assert "credentials" not in moved
     assert seqs(other.state) == seqs(box.state)
 
 
-def test_a_database_that_is_being_written_comes_back_whole(box: Box, other: Box, tmp_path: Path) -> None:
+def test_database_that_is_being_written_is_restored_completely(box: Box, other: Box, tmp_path: Path) -> None:
     (box.state / "orders").mkdir()
     database = sqlite3.connect(box.state / "orders/worklist", isolation_level=None)
     database.execute("PRAGMA journal_mode=WAL")
     database.execute("CREATE TABLE steps (number INTEGER)")
-    database.execute("INSERT INTO steps VALUES (4711)")  # stands in the file beside it only
+    database.execute("INSERT INTO steps VALUES (4711)")  # so far only in the write-ahead log
     box.save(tmp_path / "gw")
     other.restore(tmp_path / "gw")
     database.close()
@@ -106,7 +112,7 @@ def test_a_database_that_is_being_written_comes_back_whole(box: Box, other: Box,
         assert restored.execute("SELECT number FROM steps").fetchall() == [(4711,)]
 
 
-def test_secrets_are_copied_only_when_asked_for(box: Box, other: Box, tmp_path: Path) -> None:
+def test_secrets_are_copied_only_on_request(box: Box, other: Box, tmp_path: Path) -> None:
     box.save(tmp_path / "with", with_secrets=True)
     done = other.restore(tmp_path / "with")
     assert not done.head.secrets
@@ -114,7 +120,7 @@ def test_secrets_are_copied_only_when_asked_for(box: Box, other: Box, tmp_path: 
     assert (other.config / "secrets/password").stat().st_mode & 0o777 == 0o600
 
 
-def test_secrets_in_the_state_are_copied_only_when_asked_for(box: Box, other: Box, tmp_path: Path) -> None:
+def test_secrets_in_the_state_are_copied_only_on_request(box: Box, other: Box, tmp_path: Path) -> None:
     key = box.state / "opcua/mes/own/key.pem"
     key.parent.mkdir(parents=True)
     key.write_text("-----BEGIN PRIVATE KEY-----\n")
@@ -123,7 +129,7 @@ def test_secrets_in_the_state_are_copied_only_when_asked_for(box: Box, other: Bo
     box.save(tmp_path / "without")
     secrets = other.restore(tmp_path / "without").head.secrets
     assert secrets["state/opcua/mes/own/key.pem"] == "holds a private key"
-    assert secrets["state/users.json"] == "passwords of users"
+    assert secrets["state/users.json"] == "user passwords"
     names = set(tree(other.state))
     assert "opcua/mes/own/certificate.der" in names
     assert not names & {"opcua/mes/own/key.pem", "users.json"}
@@ -133,10 +139,10 @@ def test_secrets_in_the_state_are_copied_only_when_asked_for(box: Box, other: Bo
 
 
 def test_membership_in_a_fleet_is_neither_saved_nor_replaced(box: Box, other: Box, tmp_path: Path) -> None:
-    for one, key in ((box, "of the first"), (other, "of the second")):
-        (one.state / "fleet/inbox").mkdir(parents=True)
-        (one.state / "fleet/key.pem").write_text(key)
-        (one.state / "fleet/inbox" / key).write_text("a piece")
+    for gateway, key in ((box, "of the first"), (other, "of the second")):
+        (gateway.state / "fleet/inbox").mkdir(parents=True)
+        (gateway.state / "fleet/key.pem").write_text(key)
+        (gateway.state / "fleet/inbox" / key).write_text("a piece")
     (box.state / "fleet-server").mkdir()
     (box.state / "fleet-server/records.sqlite").write_text("the registry")
     os.mknod(box.state / "fleet-server/socket", stat.S_IFSOCK | 0o600)
@@ -147,23 +153,23 @@ def test_membership_in_a_fleet_is_neither_saved_nor_replaced(box: Box, other: Bo
     assert (other.state / "fleet-server/records.sqlite").read_text() == "the registry"
 
 
-def test_secrets_are_not_guessed_where_the_configuration_cannot_be_read(box: Box, tmp_path: Path) -> None:
+def test_backup_fails_if_the_configuration_cannot_be_parsed_for_secrets(box: Box, tmp_path: Path) -> None:
     (box.config / "gateway.yaml").write_text("version: [1")
-    with pytest.raises(Exception, match=r"gateway\.yaml:1:10: found \[ that is not closed"):
+    with pytest.raises(Exception, match=r"gateway\.yaml:1:10: found \[ that is still unclosed"):
         box.save(tmp_path / "gw")
     assert not (tmp_path / "gw").exists()
 
 
-def test_a_configuration_with_faults_is_saved_too(box: Box, tmp_path: Path) -> None:
+def test_invalid_configuration_is_still_saved(box: Box, tmp_path: Path) -> None:
     (box.config / "gateway.yaml").write_text(CONFIG + "unknown: 1\n")
     assert "secrets/password" in box.save(tmp_path / "gw").head.secrets
 
 
-def test_tools_of_others_read_it(file: Path, tmp_path: Path) -> None:
+def test_backup_is_readable_by_tar_and_zstd(file: Path, tmp_path: Path) -> None:
     with file.open("rb") as raw:
         data = zstandard.ZstdDecompressor().stream_reader(raw, read_across_frames=True).read()
-    with tarfile.open(fileobj=io.BytesIO(data)) as found:
-        names = found.getnames()
+    with tarfile.open(fileobj=io.BytesIO(data)) as tar:
+        names = tar.getnames()
     assert names[0] == "backup.json"
     assert names[-1] == "manifest.json"
     if shutil.which("zstd") and shutil.which("tar"):
@@ -173,7 +179,7 @@ def test_tools_of_others_read_it(file: Path, tmp_path: Path) -> None:
         assert listed.stdout.split() == names
 
 
-def test_the_next_epoch_is_above_all_that_were_used_since(box: Box, other: Box, file: Path) -> None:
+def test_restored_epoch_is_higher_than_any_used_since_the_backup(box: Box, other: Box, file: Path) -> None:
     done = other.restore(file)
     for _ in range(3):
         original = open_journal(box.state)
@@ -186,27 +192,31 @@ def test_the_next_epoch_is_above_all_that_were_used_since(box: Box, other: Box, 
 @pytest.mark.parametrize(
     ("epoch", "created_s", "now_s", "expected"),
     [
-        (1_600_000_000, 1_700_000_000, 1_700_000_100, 1_700_000_100),  # the usual: seconds now
-        (1_800_000_000, 1_700_000_000, 1_700_000_100, 1_800_000_100),  # its first clock was ahead
+        # the usual case: the current time in seconds
+        (1_600_000_000, 1_700_000_000, 1_700_000_100, 1_700_000_100),
+        # the original gateway's clock was ahead
+        (1_800_000_000, 1_700_000_000, 1_700_000_100, 1_800_000_100),
         (1_700_000_000, 1_700_000_000, 50, 1_700_000_000),  # this clock is behind
         (0, 1_700_000_000, 1_700_000_000, 1_700_000_000),
     ],
 )
-def test_epochs_with_right_and_wrong_clocks(epoch: int, created_s: int, now_s: int, expected: int) -> None:
+def test_next_epoch_with_correct_and_wrong_clocks(
+    epoch: int, created_s: int, now_s: int, expected: int
+) -> None:
     head = Head(version="", gateway="", created_ns=created_s * 10**9, epoch=epoch, journal_directory=None)
     assert next_epoch(head, now_s * 10**9) == expected + EPOCHS_SPARE
 
 
-def test_a_clock_beyond_all_epochs_is_said() -> None:
+def test_clock_beyond_the_maximum_epoch_is_an_error() -> None:
     head = Head(version="", gateway="", created_ns=0, epoch=1, journal_directory=None)
-    with pytest.raises(BackupError, match="set this machine's clock"):
+    with pytest.raises(BackupError, match="correct this machine's clock"):
         next_epoch(head, (1 << 32) * 10**9)
 
 
-# What is deleted, written and cut meanwhile
+# Files that are deleted, written or truncated during a backup
 
 
-def test_deleted_meanwhile_does_not_matter(
+def test_segments_deleted_during_the_backup_are_still_saved(
     box: Box, other: Box, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     add = ArchiveWriter.add
@@ -222,57 +232,61 @@ def test_deleted_meanwhile_does_not_matter(
     assert seqs(other.state) == list(range(6, 41))
 
 
-def test_a_segment_that_another_one_replaces_is_not_missed(
+def test_segment_replaced_during_the_backup_is_not_missed(
     box: Box, other: Box, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its name is read, then it is gone, and its content stands under a name that was not there."""
+    """The segment is listed, then disappears, and its content is in a file that was not listed."""
     opened, lane = collect._open, box.state / "journal/normal"
     first = min(lane.glob("*.log"))
     index, salt = first.stem.split("-")
     replaced = lane / f"{index}-{int(salt, 16) ^ 1:08x}.log"
 
-    def gone(name: str, path: Path, **options: bool) -> Any:
+    def rename_then_open(name: str, path: Path, **options: bool) -> Any:
         if path == first and first.exists():
             first.rename(replaced)
         return opened(name, path, **options)
 
-    monkeypatch.setattr(collect, "_open", gone)
+    monkeypatch.setattr(collect, "_open", rename_then_open)
     box.save(tmp_path / "gw")
-    names = {item.name for item in verify(tmp_path / "gw").manifest.files}  # type: ignore[union-attr]  # verified
+    # verified
+    names = {item.name for item in verify(tmp_path / "gw").manifest.files}  # type: ignore[union-attr]
     assert f"journal/normal/{first.name}" not in names
     assert f"journal/normal/{replaced.name}" in names
     assert len(names) == len(set(names))
 
 
-def test_files_that_never_stand_still_are_said(
+def test_files_that_keep_changing_are_an_error(
     box: Box, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     opened = collect._open
 
-    def gone(name: str, path: Path, **options: bool) -> Any:
+    def open_missing(name: str, path: Path, **options: bool) -> Any:
         if path.suffix == ".log":
             raise FileNotFoundError(2, "gone", str(path))
         return opened(name, path, **options)
 
-    monkeypatch.setattr(collect, "_open", gone)
-    with pytest.raises(BackupError, match="come and go"):
+    monkeypatch.setattr(collect, "_open", open_missing)
+    with pytest.raises(BackupError, match="files are changing faster"):
         box.save(tmp_path / "gw")
 
 
 @pytest.mark.parametrize("cut", [1, 100])
-def test_a_file_cut_meanwhile_keeps_its_announced_length(
+def test_file_truncated_during_the_backup_keeps_its_announced_length(
     box: Box, other: Box, tmp_path: Path, cut: int
 ) -> None:
-    """A full disk makes the writer cut what nobody was promised: the copy ends in zeros, a torn end."""
+    """On a full disk the writer truncates uncommitted data.
+
+    The copy then ends in zeros, like a torn write.
+    """
     last = max((box.state / "journal/normal").glob("*.log"))
     with last.open("ab") as log:
         log.write(b"\xe9\x67" + bytes(98))
-    kept, size = collect.OpenFile.chunks, last.stat().st_size
+    original_chunks, size = collect.OpenFile.chunks, last.stat().st_size
 
     def chunks(self: collect.OpenFile) -> Iterator[bytes]:
         if self.size == size and last.name in self.name:
             os.truncate(last, size - cut)
-        return kept(self)
+        return original_chunks(self)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(collect.OpenFile, "chunks", chunks)
@@ -281,15 +295,15 @@ def test_a_file_cut_meanwhile_keeps_its_announced_length(
     assert seqs(other.state)[-1] == 40
 
 
-def test_no_state_is_said(box: Box, tmp_path: Path) -> None:
+def test_missing_state_directory_is_an_error(box: Box, tmp_path: Path) -> None:
     shutil.rmtree(box.state)
-    with pytest.raises(BackupError, match=r"no state in .*--state"):
+    with pytest.raises(BackupError, match=r"no gateway state found in .*--state"):
         box.save(tmp_path / "gw")
 
 
-def test_another_file_is_not_overwritten_and_an_older_backup_is(box: Box, file: Path, tmp_path: Path) -> None:
+def test_only_an_existing_backup_is_overwritten(box: Box, file: Path, tmp_path: Path) -> None:
     (tmp_path / "letter").write_text("dear")
-    with pytest.raises(BackupError, match="is no backup"):
+    with pytest.raises(BackupError, match="is not a backup"):
         box.save(tmp_path / "letter")
     before = file.read_bytes()
     (box.config / "more.yaml").write_text("x: 1\n")
@@ -298,7 +312,7 @@ def test_another_file_is_not_overwritten_and_an_older_backup_is(box: Box, file: 
     assert not list(tmp_path.glob("*.partial"))
 
 
-def test_a_backup_that_fails_leaves_the_one_before(
+def test_failed_backup_keeps_the_previous_one(
     box: Box, file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = file.read_bytes()
@@ -313,17 +327,17 @@ def test_a_backup_that_fails_leaves_the_one_before(
     assert not list(tmp_path.glob("*.partial"))
 
 
-def test_two_backups_to_one_file_do_not_mix(box: Box, file: Path) -> None:
+def test_concurrent_backup_to_the_same_file_is_rejected(box: Box, file: Path) -> None:
     lock = RealFileSystem().lock(file.with_name("gw.backup.partial"))
     with pytest.raises(BackupError, match="another backup"):
         box.save(file)
     lock.close()
 
 
-# Restoring over something
+# Restoring over an existing gateway
 
 
-def test_what_is_there_is_replaced_only_by_force_and_kept(box: Box, other: Box, file: Path) -> None:
+def test_existing_files_are_replaced_only_with_force_and_are_kept(box: Box, other: Box, file: Path) -> None:
     other.fill(batches=3)
     before = tree(other.config), tree(other.state)
     with pytest.raises(BackupError, match="--force"):
@@ -333,13 +347,13 @@ def test_what_is_there_is_replaced_only_by_force_and_kept(box: Box, other: Box, 
     done = other.restore(file, force=True)
     assert len(seqs(other.state)) == 35
     assert not (other.state / "extra").exists()
-    kept = {path.rpartition("/")[2].partition(".before-")[0]: Path(path) for path in done.aside}
-    assert kept.keys() == {"config", "journal", "audit", "extra"}
-    assert tree(kept["config"]) == before[0]
-    other.restore(file, force=True)  # once more in the same second
+    moved = {path.rpartition("/")[2].partition(".before-")[0]: Path(path) for path in done.aside}
+    assert moved.keys() == {"config", "journal", "audit", "extra"}
+    assert tree(moved["config"]) == before[0]
+    other.restore(file, force=True)  # a second restore within the same second
 
 
-def test_a_running_gateway_is_left_alone(box: Box, other: Box, file: Path) -> None:
+def test_restore_over_a_running_gateway_is_rejected(box: Box, other: Box, file: Path) -> None:
     other.fill()
     journal = open_journal(other.state)
     before = tree(other.state)
@@ -351,16 +365,16 @@ def test_a_running_gateway_is_left_alone(box: Box, other: Box, file: Path) -> No
         other.restore(file, force=True)
 
 
-def test_a_directory_of_somebody_else_is_left_alone(other: Box, file: Path) -> None:
+def test_restore_into_an_unrelated_directory_is_rejected(other: Box, file: Path) -> None:
     other.state.mkdir(parents=True)
     (other.state / "photos").mkdir()
-    with pytest.raises(BackupError, match="no state of a gateway"):
+    with pytest.raises(BackupError, match="not a gateway's state directory"):
         other.restore(file, force=True)
 
 
-def test_a_state_within_the_configuration_is_refused(other: Box, file: Path) -> None:
+def test_state_directory_inside_the_configuration_is_rejected(other: Box, file: Path) -> None:
     other.state = other.config / "state"
-    with pytest.raises(BackupError, match="lies in the other"):
+    with pytest.raises(BackupError, match="are nested"):
         other.restore(file)
 
 
@@ -369,14 +383,14 @@ def test_a_segment_of_a_newer_format_changes_nothing(
 ) -> None:
     box.save(tmp_path / "gw")
     monkeypatch.setattr("gateway.disk.segment.FORMAT", 0)
-    with pytest.raises(BackupError, match=r"log format \d+, this program reads"):
+    with pytest.raises(BackupError, match=r"log format \d+, this version reads"):
         other.restore(tmp_path / "gw")
     assert not other.config.exists()
     assert tree(other.state) == {}
 
 
 class Stopping(RealFileSystem):
-    """The power goes at the n-th change."""
+    """A file system that simulates a power cut at the n-th change."""
 
     def __init__(self, at: int) -> None:
         self.left = at
@@ -399,7 +413,7 @@ class Stopping(RealFileSystem):
         super().sync_directory(directory)
 
 
-def test_a_crash_at_any_moment_leaves_the_old_or_the_new(
+def test_crash_at_any_step_leaves_the_old_or_the_new_state(
     box: Box, file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     outcomes = []
@@ -423,13 +437,13 @@ def test_a_crash_at_any_moment_leaves_the_old_or_the_new(
         assert (other.state / "audit/commands-000001.jsonl").exists()
         assert len(seqs(other.state)) == {"old": 0, "new": 35}[outcome]
         outcomes.append(outcome)
-        other.restore(file, force=True)  # and nothing is in the way of the next one
+        other.restore(file, force=True)  # the next restore is not blocked
     assert is_done
     assert outcomes == sorted(outcomes, reverse=True), "once it is new it stays new"
     assert {"old", "new"} == set(outcomes)
 
 
-def test_a_run_finishes_what_a_restore_was_stopped_in(
+def test_gateway_run_finishes_an_interrupted_restore(
     box: Box, other: Box, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def stop(_state: Path) -> None:
@@ -448,16 +462,16 @@ def test_a_run_finishes_what_a_restore_was_stopped_in(
     assert "gateway.yaml" in str(ran.exception), "and then the configuration is read: its secrets are missing"
 
 
-def test_a_file_that_changes_while_it_is_read_changes_nothing(
+def test_restore_changes_nothing_if_the_backup_changes_while_being_read(
     box: Box, other: Box, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (box.config / "more.yaml").write_text("x: 1\n")
     box.save(file.with_name("later"))
 
     def replaced(path: Path, **options: Any) -> ArchiveReader:
-        found = verify(path, **options)
+        reader = verify(path, **options)
         shutil.copy(file.with_name("later"), path)
-        return found
+        return reader
 
     monkeypatch.setattr("gateway.features.backup.restore.verify", replaced)
     with pytest.raises(BackupError, match="changed while it was read"):
@@ -466,27 +480,27 @@ def test_a_file_that_changes_while_it_is_read_changes_nothing(
     assert tree(other.state) == {}
 
 
-# What people see
+# Command output
 
 
-def test_what_the_commands_print(
+def test_backup_and_restore_command_output(
     box: Box, other: Box, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     steps: list[int] = []
     monkeypatch.setattr("gateway.features.backup.cli.os.nice", steps.append)
     file = tmp_path / "gw.backup"
-    where = ["--config", str(box.config), "--state", str(box.state)]
-    made = CliRunner().invoke(cli, ["backup", str(file), *where], catch_exceptions=False)
+    options = ["--config", str(box.config), "--state", str(box.state)]
+    result = CliRunner().invoke(cli, ["backup", str(file), *options], catch_exceptions=False)
     assert steps == [10], "the gateway's work goes first"
-    assert "gw, epoch 1000: 5 configuration files, " in made.output
-    assert "  secrets/password (uplinks.broker.password_file)" in made.output
+    assert "gw, epoch 1000: 5 configuration files, " in result.output
+    assert "  secrets/password (uplinks.broker.password_file)" in result.output
     listed = CliRunner().invoke(cli, ["backup", "--list", str(file)], catch_exceptions=False).output
-    assert "all sound" in listed
+    assert "all verified" in listed
     assert "config/gateway.yaml" in listed
-    where = ["--config", str(other.config), "--state", str(other.state)]
-    back = CliRunner().invoke(cli, ["restore", str(file), *where], catch_exceptions=False).output
+    options = ["--config", str(other.config), "--state", str(other.state)]
+    back = CliRunner().invoke(cli, ["restore", str(file), *options], catch_exceptions=False).output
     assert f"  {other.config}" in back
-    assert "above every one used before" in back
-    assert "put it back yourself" in back
-    finished = CliRunner().invoke(cli, ["restore", "--finish", *where], catch_exceptions=False).output
+    assert "higher than any used before" in back
+    assert "move it back manually" in back
+    finished = CliRunner().invoke(cli, ["restore", "--finish", *options], catch_exceptions=False).output
     assert finished == "nothing to finish\n"

@@ -1,4 +1,4 @@
-"""A backup that is cut, changed or made to do harm is refused."""
+"""Truncated, modified and malicious backups are rejected."""
 
 from __future__ import annotations
 
@@ -29,16 +29,16 @@ def small_backup(path: Path) -> bytes:
 
 
 @pytest.mark.long
-def test_a_backup_cut_at_any_byte_or_with_any_byte_changed_is_refused(tmp_path: Path) -> None:
+def test_backup_truncated_or_modified_at_any_byte_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "small"
-    whole = small_backup(path)
+    intact = small_backup(path)
     verify(path)
-    for cut in range(len(whole)):
-        path.write_bytes(whole[:cut])
+    for cut in range(len(intact)):
+        path.write_bytes(intact[:cut])
         with pytest.raises(BackupError):
             verify(path)
-    for at in range(len(whole)):
-        damaged = bytearray(whole)
+    for at in range(len(intact)):
+        damaged = bytearray(intact)
         damaged[at] ^= 1 << at % 8
         path.write_bytes(damaged)
         with pytest.raises(BackupError):
@@ -47,8 +47,8 @@ def test_a_backup_cut_at_any_byte_or_with_any_byte_changed_is_refused(tmp_path: 
 
 @settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(data=st.data())
-def test_anything_at_all_is_a_backup_or_refused(tmp_path: Path, data: st.DataObject) -> None:
-    """Also where the sums are right: what stands inside is arbitrary then."""
+def test_arbitrary_content_is_rejected_with_backup_error(tmp_path: Path, data: st.DataObject) -> None:
+    """This includes arbitrary content with a valid checksum."""
     path = tmp_path / "any"
     blocks = data.draw(
         st.lists(st.binary(max_size=600) | st.integers(1, 3).map(lambda n: bytes(512 * n)), max_size=6)
@@ -69,15 +69,15 @@ def test_anything_at_all_is_a_backup_or_refused(tmp_path: Path, data: st.DataObj
 
 
 def sealed(content: bytes) -> bytes:
-    """Head and foot of ours around it."""
+    """Wrap `content` in a valid backup header and footer."""
     before = archive._head(archive.FORMAT) + content
     digest = archive.hashlib.sha256(before).digest()
     foot = archive._FOOT.pack(archive._FOOT_MAGIC, len(before), digest)
     return before + archive._FRAME.pack(archive._SKIPPABLE, archive._FOOT.size) + foot
 
 
-def test_a_bomb_needs_no_memory(tmp_path: Path) -> None:
-    """Zeros without end, or a first member of gigabytes: refused by the first header."""
+def test_decompression_bomb_is_rejected_at_the_first_header(tmp_path: Path) -> None:
+    """The bombs are a long run of zeros, and a first member of several gigabytes."""
     (tmp_path / "bomb").write_bytes(sealed(zstandard.ZstdCompressor(level=19).compress(bytes(64 << 20))))
     with pytest.raises(BackupError, match=r"backup\.json"):
         verify(tmp_path / "bomb")
@@ -90,11 +90,11 @@ def test_a_bomb_needs_no_memory(tmp_path: Path) -> None:
         verify(tmp_path / "bomb")
 
 
-def test_a_newer_format_is_refused_by_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_newer_format_is_rejected_with_its_version(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as patch:
         patch.setattr(archive, "FORMAT", 2)
         small_backup(tmp_path / "new")
-    with pytest.raises(BackupError, match=r"format 2, this program reads 1: use a newer program"):
+    with pytest.raises(BackupError, match=r"format 2, expected 1: use a newer gateway version"):
         verify(tmp_path / "new")
 
 
@@ -113,9 +113,7 @@ def test_a_newer_format_is_refused_by_name(tmp_path: Path, monkeypatch: pytest.M
         "x" * 300,
     ],
 )
-def test_names_that_lead_elsewhere_are_refused(
-    name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_unsafe_member_names_are_rejected(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert name_problem(name)
     path = tmp_path / "evil"
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT)
@@ -160,7 +158,7 @@ def _any_header(self: ArchiveWriter, name: str, size: int, mode: int) -> None:
         (["journal/epoch"], {}),  # no configuration
     ],
 )
-def test_what_belongs_nowhere_is_refused(
+def test_invalid_archive_layout_is_rejected(
     members: list[str], directories: dict[str, int], tmp_path: Path
 ) -> None:
     path = tmp_path / "odd"

@@ -1,4 +1,4 @@
-"""A factory reset leaves no configuration or key, also where only root can delete them."""
+"""A factory reset leaves no configuration or key behind, including those that only root can delete."""
 
 from __future__ import annotations
 
@@ -23,19 +23,19 @@ LEFTOVERS = (
 )
 
 
-def plant(home: Path, *names: str) -> None:
+def plant(base_dir: Path, *names: str) -> None:
     for name in names:
-        (home / name).parent.mkdir(parents=True, exist_ok=True)
-        (home / name).write_text(MARK)
-    (home / "etc/gateway.yaml").write_text("version: 1\ngateway: {name: gw}\n")
+        (base_dir / name).parent.mkdir(parents=True, exist_ok=True)
+        (base_dir / name).write_text(MARK)
+    (base_dir / "etc/gateway.yaml").write_text("version: 1\ngateway: {name: gw}\n")
 
 
-def marked(home: Path) -> set[str]:
-    files = [path for path in home.rglob("*") if path.is_file() and MARK in path.read_text()]
-    return {str(path.relative_to(home)) for path in files}
+def marked(base_dir: Path) -> set[str]:
+    files = [path for path in base_dir.rglob("*") if path.is_file() and MARK in path.read_text()]
+    return {str(path.relative_to(base_dir)) for path in files}
 
 
-def test_only_credentials_stay(tmp_path: Path) -> None:
+def test_reset_deletes_everything_except_credentials(tmp_path: Path) -> None:
     keys = ("state/console-files/authority.key", "state/fleet-updates/decryption.key")
     plant(tmp_path, *LEFTOVERS, *keys, "etc/credentials/broker")
     assert back_to_as_delivered(tmp_path / "etc", tmp_path / "state") == []
@@ -54,14 +54,22 @@ def test_root_finishes_the_reset_of_an_installed_gateway(
     monkeypatch.setattr(as_delivered, "INSTALLED_CONFIG", config)
     monkeypatch.setattr(as_delivered, "console_home", lambda _state: tmp_path / "console")
     monkeypatch.setattr(as_delivered, "storage_home", lambda _state: tmp_path / "storage")
-    monkeypatch.setattr("os.sync", lambda: None)  # it would wait for the files of all other tests
-    stays = {"etc/credentials/broker", "updates/formats.env", "opt/releases/1/bin"}
-    of_root = ("updates/identity.json", "updates/installer/snapshots/1", "opt/unpacked/1/map.yaml")
-    plant(tmp_path, *LEFTOVERS, *stays, *of_root, "etc/notes.txt", "console/own.key", "storage/objects/ab/1")
+    monkeypatch.setattr("os.sync", lambda: None)  # a real sync would wait for the files of all other tests
+    preserved = {"etc/credentials/broker", "updates/formats.env", "opt/releases/1/bin"}
+    root_owned = ("updates/identity.json", "updates/installer/snapshots/1", "opt/unpacked/1/map.yaml")
+    plant(
+        tmp_path,
+        *LEFTOVERS,
+        *preserved,
+        *root_owned,
+        "etc/notes.txt",
+        "console/own.key",
+        "storage/objects/ab/1",
+    )
     assert finish_reset(config, state) is None, "root deletes nothing without a request"
     assert back_to_as_delivered(config, state) == []
-    (state / "users.json").write_text("{}")  # the gateway runs again meanwhile
+    (state / "users.json").write_text("{}")  # the gateway has restarted in the meantime
     assert finish_reset(config, state) == []
-    assert marked(tmp_path) == stays
+    assert marked(tmp_path) == preserved
     assert (state / "users.json").exists()
     assert finish_reset(config, state) is None

@@ -50,15 +50,18 @@ def installed(tmp_path: Path) -> Iterator[None]:
         yield
 
 
-def round_trip(home: Path, files: dict[str, str], *, with_secrets: bool) -> tuple[dict, dict[str, str]]:
-    """Back up these files and restore them elsewhere. Return what is listed as left out, and what arrives."""
-    old, new = Box(home / "old"), Box(home / "new")
+def round_trip(base_dir: Path, files: dict[str, str], *, with_secrets: bool) -> tuple[dict, dict[str, str]]:
+    """Back up these files and restore them elsewhere.
+
+    Return the files that are listed as omitted secrets, and the files that were restored.
+    """
+    old, new = Box(base_dir / "old"), Box(base_dir / "new")
     old.fill(batches=5)
     for name, text in files.items():
         (old.state / name).parent.mkdir(parents=True, exist_ok=True)
         (old.state / name).write_text(text)
-    secrets = old.save(home / "backup", with_secrets=with_secrets).head.secrets
-    new.restore(home / "backup")
+    secrets = old.save(base_dir / "backup", with_secrets=with_secrets).head.secrets
+    new.restore(base_dir / "backup")
     arrived = {name: (new.state / name).read_text() for name in files if (new.state / name).exists()}
     return {name: secrets[f"state/{name}"] for name in files if f"state/{name}" in secrets}, arrived
 
@@ -69,11 +72,11 @@ def test_the_state_of_an_installed_feature_is_restored_without_its_secrets(tmp_p
     assert arrived == {"features/meter/count": "7", "features/meter/mixed": "public"}
     assert left_out == {
         "features/meter/token": "the token of the meter",
-        "features/meter/broken": "cannot be searched for secrets: feature meter fails with AttributeError",
+        "features/meter/broken": "cannot be searched for secrets: feature meter failed with AttributeError",
     }
 
 
-def test_the_state_of_missing_features_is_secret_as_a_whole(
+def test_all_state_of_a_missing_feature_is_treated_as_secret(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     files = {**STATE, "shadows": "secret", "shared/configuration/a": "secret"}
@@ -86,7 +89,7 @@ def test_the_state_of_missing_features_is_secret_as_a_whole(
         assert round_trip(tmp_path / "whole", files, with_secrets=True) == ({}, files)
 
 
-def test_a_reset_deletes_what_a_feature_names_and_reports_the_rest(
+def test_reset_deletes_the_files_of_a_feature_and_reports_feature_errors(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     state = tmp_path / "state"
@@ -96,7 +99,7 @@ def test_a_reset_deletes_what_a_feature_names_and_reports_the_rest(
     write_package(tmp_path / "packages", "meter", PACKAGE)
     monkeypatch.setattr(search, "SHIPPED_FEATURES", {"gateway.features.gone": ()})
     monkeypatch.setattr(as_delivered, "is_installed", lambda _state: True)
-    monkeypatch.setattr("os.sync", lambda: None)  # it would wait for the files of all other tests
+    monkeypatch.setattr("os.sync", lambda: None)  # a real sync would wait for the files of all other tests
     with on_path(tmp_path / "packages"):
         missing, failed = as_delivered.finish_reset(tmp_path / "etc", state)
     assert missing.startswith("feature gone is not installed")

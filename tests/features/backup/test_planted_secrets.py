@@ -1,4 +1,4 @@
-"""A marker in every declared secret appears in no export."""
+"""A marker is planted in every declared secret, and must not appear in any export."""
 
 from __future__ import annotations
 
@@ -42,11 +42,11 @@ def markers(data: bytes | str) -> set[str]:
 
 @pytest.fixture
 def config(tmp_path: Path) -> Path:
-    """The main file includes all sections from a file that has no suffix."""
+    """Create a configuration whose main file includes all sections from a file without a suffix."""
     tree, files = planted()
-    own = {key: tree.pop(key) for key in ("version", "gateway")}
+    main_keys = {key: tree.pop(key) for key in ("version", "gateway")}
     files |= {
-        "gateway.yaml": yaml.safe_dump({**own, "include": "more/sections"}),
+        "gateway.yaml": yaml.safe_dump({**main_keys, "include": "more/sections"}),
         "more/sections": yaml.safe_dump(tree),
         "gateway.yaml.by-hand": WEBHOOK,
         ".gateway.yaml.swp": WEBHOOK,
@@ -83,8 +83,8 @@ def test_no_marker_is_in_a_default_backup(config: Path, tmp_path: Path) -> None:
         )
     }
     ShadowStorage(RealFileSystem(), state).save(SavedShadows(sides))
-    whole = markers(backup(config, state, with_secrets=True))
-    assert len(whole) > sum(bool(field.mark) for field in schema_fields()) > 40
+    all_markers = markers(backup(config, state, with_secrets=True))
+    assert len(all_markers) > sum(bool(field.mark) for field in schema_fields()) > 40
     default = backup(config, state, with_secrets=False)
     assert markers(default) == set()
     assert b"wanted-speed" in default
@@ -93,12 +93,13 @@ def test_no_marker_is_in_a_default_backup(config: Path, tmp_path: Path) -> None:
 def test_no_marker_is_in_a_support_file(
     config: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The log stands for a plug-in that quotes its secrets."""
+    """The log simulates a plug-in that logs its secrets."""
     tree, files = planted()
     quoted = [*files.values(), f"{MARKER}-credential", *re.findall(r"https://127\S+", yaml.safe_dump(tree))]
     write(tmp_path / "log", "\n".join(["failed with", *quoted]))
     monkeypatch.setattr("gateway.cli.support._COMMANDS", {"log.txt": ("cat", str(tmp_path / "log"))})
-    monkeypatch.setattr("gateway.cli.support.sys.executable", "true")  # the next test has the check
+    # the next test covers the output of `gateway check`
+    monkeypatch.setattr("gateway.cli.support.sys.executable", "true")
     write_support(tmp_path / "support.zip", config=config, url=f"http://127.0.0.1:{dead_port()}")
     with zipfile.ZipFile(tmp_path / "support.zip") as archive:
         members = {name: archive.read(name) for name in archive.namelist()}
@@ -119,15 +120,15 @@ def test_no_marker_is_in_an_error(config: Path) -> None:
 def test_no_marker_is_in_the_editor(tmp_path: Path, is_flow: bool) -> None:
     write(tmp_path / "gateway.yaml", yaml.safe_dump(planted()[0], default_flow_style=is_flow))
     files = ConfigurationFiles(RealFileSystem(), tmp_path, tmp_path / "state")
-    shown = files.text("gateway.yaml")
-    assert markers(msgspec.json.encode([shown, files.versions("gateway.yaml", "", "")])) == set()
-    there = files.read()
-    assert files.wanted({"gateway.yaml": shown.text + "# new\n"}, there) == {
-        "gateway.yaml": there["gateway.yaml"] + b"# new\n"
+    displayed = files.text("gateway.yaml")
+    assert markers(msgspec.json.encode([displayed, files.versions("gateway.yaml", "", "")])) == set()
+    on_disk = files.read()
+    assert files.wanted({"gateway.yaml": displayed.text + "# new\n"}, on_disk) == {
+        "gateway.yaml": on_disk["gateway.yaml"] + b"# new\n"
     }
 
 
-def test_each_inline_secret_alone_has_a_configuration_encrypted(tmp_path: Path) -> None:
+def test_any_single_inline_secret_marks_a_configuration_as_secret(tmp_path: Path) -> None:
     values = {"value": "https://h/p", "url": "https://h/p?a=b", "entries": {"routing_key": "a"}}
     for field in schema_fields():
         if field.mark in values:
@@ -137,7 +138,7 @@ def test_each_inline_secret_alone_has_a_configuration_encrypted(tmp_path: Path) 
             folder = ConfigurationFolder(
                 tmp_path / "site", None, ConfigurationChecker(tmp_path, tmp_path, ())
             )
-            assert folder.secret() == "gateway.yaml holds a secret", field.path
+            assert folder.secret() == "gateway.yaml contains a secret", field.path
 
 
 def test_the_log_hides_logins_and_tokens_in_urls() -> None:

@@ -1,4 +1,6 @@
-"""A restore keeps what the backup lacks, checks the gateway before it switches, and lists what is missing."""
+"""A restore keeps files that the backup lacks, checks the result before switching, and lists
+what is missing.
+"""
 
 from __future__ import annotations
 
@@ -68,7 +70,9 @@ LEFT_OUT = {
 
 @both_ways
 @pytest.mark.parametrize("existed", [True, False], ids=["older than the backup", "newer"])
-def test_the_same_gateway_keeps_what_the_backup_lacks(old: Machine, *, in_place: bool, existed: bool) -> None:
+def test_restore_on_the_same_gateway_keeps_files_that_the_backup_lacks(
+    old: Machine, *, in_place: bool, existed: bool
+) -> None:
     site = {"config/gateway.yaml": BROKER % "certs/password", "config/certs/ca.pem": "then"}
     old.write(site | (LEFT_OUT if existed else {}))
     file = old.save()
@@ -93,14 +97,14 @@ def test_a_kept_key_keeps_its_certificate(old: Machine) -> None:
     assert old.read(*renewed) == renewed
 
 
-def test_a_link_to_a_folder_of_secrets_stays_a_link(old: Machine) -> None:
+def test_symlink_to_a_secrets_directory_stays_a_symlink(old: Machine) -> None:
     old.write({"vault/password": "secret", "config/gateway.yaml": BROKER % "secrets/password"})
     (old.config / "secrets").symlink_to(old.home / "vault")
     old.restore(old.save())
     assert (old.config / "secrets").readlink() == old.home / "vault"
 
 
-def test_accounts_are_merged_and_returning_access_is_reported(old: Machine) -> None:
+def test_accounts_are_merged_and_restored_access_is_reported(old: Machine) -> None:
     old.write(accounts("users", anna="1", fired="1") | accounts("tokens", leaked="1", rotated="1"))
     file = old.save(with_secrets=True)
     old.write(accounts("users", anna="2", hired="1") | accounts("tokens", rotated="2", new="1"))
@@ -120,7 +124,7 @@ def test_accounts_are_merged_and_returning_access_is_reported(old: Machine) -> N
     ]
 
 
-def test_inline_secrets_return_only_on_their_own_gateway(old: Machine, spare: Machine) -> None:
+def test_inline_secrets_are_restored_only_on_the_same_gateway(old: Machine, spare: Machine) -> None:
     text = PLAIN + "notify: {to: {chat: {webhook: 'https://chat.example/hooks/%s'}}}\n"
     old.write({"config/gateway.yaml": text % "T0PSECRET"})
     spare.write({"config/gateway.yaml": text.replace("name: gw", "name: other") % "OTHER"})
@@ -133,7 +137,9 @@ def test_inline_secrets_return_only_on_their_own_gateway(old: Machine, spare: Ma
 
 
 @pytest.mark.parametrize("with_secrets", [False, True])
-def test_a_replacement_lists_what_is_missing(old: Machine, spare: Machine, *, with_secrets: bool) -> None:
+def test_restore_on_a_replacement_lists_the_missing_secrets(
+    old: Machine, spare: Machine, *, with_secrets: bool
+) -> None:
     secrets = {
         "state/credentials/mail": "secret",
         "state/console-files/authority.key": KEY,
@@ -144,23 +150,23 @@ def test_a_replacement_lists_what_is_missing(old: Machine, spare: Machine, *, wi
     old.write(secrets | {"state/fleet-updates/identity.json": identity})
     missing = "\n".join(spare.restore(old.save(with_secrets=with_secrets)).missing)
     assert "the fleet identity" in missing
-    for thing in ("credentials/mail", "the console's certificate", "the fleet (its"):
-        assert (thing in missing) != with_secrets
+    for description in ("credentials/mail", "the console's certificate", "the fleet (its"):
+        assert (description in missing) != with_secrets
     assert [(spare.home / name).exists() for name in secrets] == [with_secrets] * len(secrets)
 
 
 @pytest.mark.parametrize("options", [[], ["--with-secrets"]])
-def test_the_backup_of_a_fleet_server_warns(
+def test_fleet_server_backup_without_secrets_warns(
     old: Machine, options: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("gateway.features.backup.cli.NICE", 0)
     old.write({"state/fleet-server/records.sqlite": "the registry"})
-    words = ["backup", str(old.home / "b"), "--config", str(old.config), "--state", str(old.state), *options]
-    output = CliRunner().invoke(cli, words, catch_exceptions=False).output
+    args = ["backup", str(old.home / "b"), "--config", str(old.config), "--state", str(old.state), *options]
+    output = CliRunner().invoke(cli, args, catch_exceptions=False).output
     assert ("cannot restore the fleet" in output) == (not options)
 
 
-def test_the_console_puts_roots_credentials_where_it_may_write(old: Machine, spare: Machine) -> None:
+def test_console_restores_root_credentials_into_the_state_directory(old: Machine, spare: Machine) -> None:
     old.write({"config/credentials/broker": "of root", "state/credentials/broker": "hidden by it"})
     spare.restore(old.save(with_secrets=True), in_place=True)
     assert (spare.state / "credentials/broker").read_text() == "of root"
@@ -198,7 +204,7 @@ def test_a_console_restore_that_would_not_start_changes_nothing(old: Machine, sp
 
 @pytest.mark.long
 @both_ways
-def test_the_check_sees_the_files_as_they_will_be(old: Machine, *, in_place: bool) -> None:
+def test_start_check_uses_the_restored_files(old: Machine, *, in_place: bool) -> None:
     text = (
         BROKER % "credential:broker" + f"include: [parts/**/*.yaml, ../shared.yaml, {old.config}/more.yaml]\n"
     )
@@ -218,9 +224,11 @@ def test_the_check_sees_the_files_as_they_will_be(old: Machine, *, in_place: boo
 
 
 @pytest.mark.long
-def test_the_command_accepts_missing_secrets_and_refuses_other_errors(old: Machine, spare: Machine) -> None:
+def test_restore_command_accepts_missing_secrets_but_rejects_other_errors(
+    old: Machine, spare: Machine
+) -> None:
     old.write({"config/gateway.yaml": BROKER % "credential:broker", "state/credentials/broker": "secret"})
-    words = [
+    args = [
         "restore",
         str(old.save()),
         "--config",
@@ -229,15 +237,15 @@ def test_the_command_accepts_missing_secrets_and_refuses_other_errors(old: Machi
         str(spare.state),
         "--force",
     ]
-    output = CliRunner().invoke(cli, words, catch_exceptions=False).output
+    output = CliRunner().invoke(cli, args, catch_exceptions=False).output
     assert "still missing:\n  state/credentials/broker" in output
     assert "will not start until" in output
     old.write({"config/gateway.yaml": PLAIN + "unknown: 1\n"})
     old.save()
     before = spare.files()
-    assert "--no-check" in str(CliRunner().invoke(cli, words).exception)
+    assert "--no-check" in str(CliRunner().invoke(cli, args).exception)
     assert spare.files() == before
-    assert CliRunner().invoke(cli, [*words, "--no-check"]).exit_code == 0
+    assert CliRunner().invoke(cli, [*args, "--no-check"]).exit_code == 0
 
 
 @pytest.mark.long
@@ -257,7 +265,7 @@ def test_an_address_in_use_stops_a_console_restore(old: Machine, spare: Machine)
 
 @pytest.fixture
 def installed() -> Iterator[tuple[Machine, Machine]]:
-    """Two machines with the owners that the package sets; `nobody` is the gateway's user."""
+    """Create two machines with the file owners that the package sets. `nobody` is the service user."""
     user = pwd.getpwnam("nobody")
     with tempfile.TemporaryDirectory() as folder:
         Path(folder).chmod(0o755)
@@ -276,13 +284,13 @@ def installed() -> Iterator[tuple[Machine, Machine]]:
 
 @needs_root
 @pytest.mark.parametrize("has_owners", [True, False], ids=["this release", "earlier releases"])
-def test_owners_and_modes_return(
+def test_owners_and_modes_are_restored(
     installed: tuple[Machine, Machine], monkeypatch: pytest.MonkeyPatch, *, has_owners: bool
 ) -> None:
     def rights(machine: Machine) -> dict[Path, tuple[int, int, int]]:
         paths = [path for path in machine.home.rglob("*") if ".before-" not in str(path)]
-        found = {path.relative_to(machine.home): path.stat() for path in paths}
-        return {name: (status.st_uid, status.st_gid, status.st_mode) for name, status in found.items()}
+        stats = {path.relative_to(machine.home): path.stat() for path in paths}
+        return {name: (status.st_uid, status.st_gid, status.st_mode) for name, status in stats.items()}
 
     old, spare = installed
     if not has_owners:
@@ -294,7 +302,7 @@ def test_owners_and_modes_return(
 
 @needs_root
 @pytest.mark.long
-def test_the_check_has_the_rights_of_the_gateways_user(installed: tuple[Machine, Machine]) -> None:
+def test_start_check_runs_as_the_service_user(installed: tuple[Machine, Machine]) -> None:
     old, spare = installed
     if not service_user(spare.state).is_another:
         pytest.skip("the user nobody cannot run this Python")
@@ -307,7 +315,7 @@ def test_the_check_has_the_rights_of_the_gateways_user(installed: tuple[Machine,
 
 
 @needs_root
-def test_the_installed_user_cannot_make_root_read_for_it(
+def test_service_user_cannot_make_the_check_run_as_root(
     installed: tuple[Machine, Machine], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     state = installed[0].state

@@ -1,4 +1,4 @@
-"""A restore and a factory reset that root runs change nothing through links of the gateway's user."""
+"""When run as root, a restore or factory reset never writes through the service user's symlinks."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ def machine(tmp_path: Path) -> Machine:
 
 @pytest.fixture
 def private(tmp_path: Path) -> Iterator[Path]:
-    """A directory of root that must be unchanged after the test."""
+    """Yield a root-owned directory, and check that it is unchanged after the test."""
     folder = tmp_path / "private"
     (folder / "journal").mkdir(parents=True)
     (folder / "file").write_text("of root")
 
     def snapshot() -> dict[Path, tuple[int, ...]]:
-        found = {path: path.lstat() for path in (folder, *folder.rglob("*"))}
-        return {path: (s.st_uid, s.st_mode, s.st_size, s.st_ctime_ns) for path, s in found.items()}
+        stats = {path: path.lstat() for path in (folder, *folder.rglob("*"))}
+        return {path: (s.st_uid, s.st_mode, s.st_size, s.st_ctime_ns) for path, s in stats.items()}
 
     before = snapshot()
     yield folder
@@ -49,7 +49,9 @@ def private(tmp_path: Path) -> Iterator[Path]:
 
 @pytest.mark.parametrize("name", ["lock", "restore.json.restoring", "audit.restoring", "journal.restoring"])
 @pytest.mark.parametrize("target", [".", "file", "new"])
-def test_a_link_in_place_of_a_working_file(machine: Machine, private: Path, name: str, target: str) -> None:
+def test_symlink_in_place_of_a_working_file_is_not_followed(
+    machine: Machine, private: Path, name: str, target: str
+) -> None:
     file = machine.save()
     link(machine.state / name, private / target)
     if name == "lock":
@@ -61,7 +63,9 @@ def test_a_link_in_place_of_a_working_file(machine: Machine, private: Path, name
 
 
 @pytest.mark.parametrize("name", ["state", "config"])
-def test_a_link_in_place_of_a_whole_directory(machine: Machine, private: Path, name: str) -> None:
+def test_symlink_in_place_of_a_top_level_directory_is_rejected(
+    machine: Machine, private: Path, name: str
+) -> None:
     file = machine.save()
     (machine.home / name).rename(machine.home / "moved")
     link(machine.home / name, private)
@@ -72,7 +76,7 @@ def test_a_link_in_place_of_a_whole_directory(machine: Machine, private: Path, n
 
 
 @pytest.mark.parametrize("staged", ["audit", "audit/old", "journal"])
-def test_a_staged_directory_that_becomes_a_link(
+def test_staged_directory_replaced_by_a_symlink_is_rejected(
     machine: Machine, private: Path, staged: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     make: Callable[[Staging, str], None] = Staging._make_directory
@@ -90,7 +94,7 @@ def test_a_staged_directory_that_becomes_a_link(
         machine.restore(file)
 
 
-def test_a_directory_that_is_replaced_after_the_check(machine: Machine, private: Path) -> None:
+def test_pinned_path_is_unaffected_by_a_later_symlink(machine: Machine, private: Path) -> None:
     with pinned(machine.state / "audit/new") as alias:
         (machine.state / "audit").rename(machine.state / "moved")
         link(machine.state / "audit", private)
@@ -100,7 +104,7 @@ def test_a_directory_that_is_replaced_after_the_check(machine: Machine, private:
         open_file(machine.state / "audit/file", os.O_WRONLY | os.O_TRUNC)
 
 
-def test_the_users_intent_has_only_the_users_rights(machine: Machine, private: Path) -> None:
+def test_user_owned_restore_intent_runs_with_the_users_permissions(machine: Machine, private: Path) -> None:
     swap = Swap(place=str(private / "file"), aside=str(machine.state / "taken"), staged=None)
     (machine.state / INTENT).write_bytes(msgspec.json.encode(Intent(backup="b", swaps=(swap,))))
     os.chown(machine.state / INTENT, USER, USER)
@@ -108,25 +112,29 @@ def test_the_users_intent_has_only_the_users_rights(machine: Machine, private: P
         finish_if_begun(machine.state)
 
 
-def test_roots_part_of_a_reset(machine: Machine, private: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    home = machine.home
-    locations = Locations(programs=home / "opt", updates=home / "updates", state=machine.state)
+def test_reset_by_root_follows_only_trusted_symlinks(
+    machine: Machine, private: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    base_dir = machine.home
+    locations = Locations(programs=base_dir / "opt", updates=base_dir / "updates", state=machine.state)
     monkeypatch.setattr(Locations, "of", lambda _state: locations)
     monkeypatch.setattr(Locations, "is_installed", True)
     monkeypatch.setattr("gateway.features.backup.as_delivered.is_installed", lambda _state: True)
     monkeypatch.setattr("os.sync", lambda: None)
     machine.write({f"state/{RESET_REQUEST}": "", "disk/objects/ab/1": ""})
     link(machine.state / "fleet", private)
-    link(machine.state / "storage-files", home / "disk", owner=0)
+    link(machine.state / "storage-files", base_dir / "disk", owner=0)
     link(machine.state / "console-files", private)
     assert finish_reset(machine.config, machine.state) == [f"{machine.state}/console-files: {UNSAFE_LINK}"]
     (machine.state / "console-files").unlink()
     assert finish_reset(machine.config, machine.state) == []
-    assert not any((home / "disk").iterdir())
+    assert not any((base_dir / "disk").iterdir())
 
 
 @pytest.mark.parametrize(("owner", "target"), [(0, "{}/disk"), (0, "../machine/disk"), (USER, "disk")])
-def test_a_state_on_another_disk(machine: Machine, owner: int, target: str) -> None:
+def test_state_directory_may_be_a_safe_symlink_to_another_disk(
+    machine: Machine, owner: int, target: str
+) -> None:
     file = machine.save()
     machine.state.rename(machine.home / "disk")
     link(machine.state, target.format(machine.home), owner)
@@ -138,7 +146,7 @@ def test_a_state_on_another_disk(machine: Machine, owner: int, target: str) -> N
     assert [path.name for path in (machine.home / "disk").iterdir()] == ["lock"]
 
 
-def test_links_that_root_must_not_trust(machine: Machine, private: Path) -> None:
+def test_untrusted_symlinks_and_loops_are_rejected(machine: Machine, private: Path) -> None:
     link(machine.state / "movable", "../../private", owner=0)
     make_link(machine.state / "copied", str(private), (USER, USER))
     link(machine.state / "chain", machine.state / "copied", owner=0)

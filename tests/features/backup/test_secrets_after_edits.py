@@ -1,4 +1,4 @@
-"""Secrets neither leak nor get lost when the configuration was edited by hand, with or without errors."""
+"""Secrets are neither leaked nor lost after manual edits of the configuration, valid or not."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ LEAKS = [
 
 
 @pytest.mark.parametrize("text", LEAKS)
-def test_a_secret_is_left_out_and_put_back(text: str) -> None:
+def test_inline_secret_is_removed_and_restored(text: str) -> None:
     saved, _keys = leave_out(text.encode(), kinds())
     assert b"s3cret" not in saved
     restored, keys = put_back(saved, [b"version: 1\n" + text.encode()], kinds())
     assert (restored.count(b"s3cret"), keys) == (text.count("s3cret"), ())
 
 
-def test_templates_and_other_entries_of_a_body_stay() -> None:
+def test_placeholders_and_non_secret_body_entries_are_kept() -> None:
     text = BODY + """'{"dedupKey": "{id}", "authorization": "Bearer {token}", "author": "gw"}'\n"""
     assert leave_out(text.encode(), kinds()) == (text.encode(), ())
 
@@ -85,13 +85,13 @@ def test_a_restore_recovers_secrets_from_a_revision(site: Machine) -> None:
 @pytest.mark.parametrize(
     "edited",
     [
-        PLAIN + HOOK.replace(" a:", " vendor:"),  # a new name may be another party
+        PLAIN + HOOK.replace(" a:", " vendor:"),  # a renamed recipient may be a different party
         PLAIN + HOOK.replace(" a:", " b:") + "    c: {webhook: 'https://h/other'}\n",
         PLAIN.replace("gw", "other") + HOOK + "devices: [\n",
         PLAIN + HOOK.replace("https", '"https') + '    c: {webhook: "https://h/other"}\n',
     ],
 )
-def test_an_uncertain_secret_is_named_with_the_previous_file(
+def test_ambiguous_secret_is_reported_with_the_path_of_the_previous_file(
     site: Machine, edited: str, *, in_place: bool
 ) -> None:
     file = site.save()
@@ -101,7 +101,7 @@ def test_an_uncertain_secret_is_named_with_the_previous_file(
     assert "https://h/" not in site.read(MAIN)[MAIN]
 
 
-def test_a_secret_file_that_a_broken_configuration_names_stays(site: Machine) -> None:
+def test_secret_file_referenced_by_a_broken_configuration_is_kept(site: Machine) -> None:
     file = site.save()
     site.write({MAIN: "devices: [\n" + BROKER % "broker.txt", "config/broker.txt": "s3cret"})
     site.restore(file)
@@ -131,7 +131,7 @@ def test_a_factory_reset_deletes_copies_and_the_secrets_of_a_broken_configuratio
     assert sorted(path.name for path in site.config.iterdir()) == ["gateway.yaml", "notes.txt"]
 
 
-def test_the_backup_of_a_broken_configuration_says_what_to_do(site: Machine) -> None:
+def test_backup_of_a_broken_configuration_fails_with_advice(site: Machine) -> None:
     site.write({MAIN: PLAIN + "devices: [\n"})
     with pytest.raises(GatewayError, match=r"(?s)gateway.yaml:\d.*no backup was made.*correct"):
         site.save()

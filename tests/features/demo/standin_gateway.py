@@ -1,7 +1,7 @@
-"""Not a gateway: publishes a few registers of the demo plant, so that the demo can be tested without one.
+"""A stand-in for the gateway in demo tests. It publishes a few registers of the demo plant.
 
-`python standin_gateway.py DIR [die | mute | deaf | late]`: die after a second, publish nothing, take no
-command, or answer commands without writing them.
+Usage: `python standin_gateway.py DIR [die | mute | deaf | late]`. The modes exit after a second, publish
+nothing, ignore commands, or acknowledge commands without writing them.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ ROOT = "plant/hall/"
 class StandIn:
     def __init__(self, directory: Path, mode: str) -> None:
         text = (directory / "gateway.yaml").read_text()
-        found = re.findall(r"127\.0\.0\.1:(\d+)", text)
-        self.http, _console, self.modbus, self.mqtt = (int(port) for port in found[:4])
+        ports = re.findall(r"127\.0\.0\.1:(\d+)", text)
+        self.http, _console, self.modbus, self.mqtt = (int(port) for port in ports[:4])
         self.mode = mode
         self.plant = socket.create_connection(("127.0.0.1", self.modbus))
         self.broker = MqttClient(host="127.0.0.1", port=self.mqtt, client_id="standin")
@@ -79,15 +79,15 @@ class StandIn:
             raw = round(float(str(fields["v"])) * 10)
             self.ask(1, struct.pack(">BHH", 6, 0, raw))
         for outcome in ("accepted", "sent", "verified"):
-            answer = {"id": fields["id"], "outcome": outcome}
-            self.broker.publish(topic.removesuffix("set") + "ack", json.dumps(answer).encode())
+            ack = {"id": fields["id"], "outcome": outcome}
+            self.broker.publish(topic.removesuffix("set") + "ack", json.dumps(ack).encode())
 
     def health(self) -> Health:
         return Health(ok=True)
 
     def points(self, since: int) -> Callable[[], Points]:
-        found = [point for point in self.view if point.changed > since]
-        return lambda: Points(epoch=1, counter=self.seq, points=found)
+        changed = [point for point in self.view if point.changed > since]
+        return lambda: Points(epoch=1, counter=self.seq, points=changed)
 
     def status(self) -> Status:
         return Status(

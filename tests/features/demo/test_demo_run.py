@@ -1,4 +1,4 @@
-"""`gateway demo` as a whole, with a stand-in for the gateway; and that nothing outlives it."""
+"""End-to-end tests of `gateway demo` with a stand-in gateway, including that no process outlives it."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.kills
 
 
 def run_demo(mode: str, *, for_s: float, broker: BrokerKind | None = None) -> tuple[int, str]:
-    """`for_s`: of an idle machine."""
+    """Run the demo, and return its exit code and output. `for_s` is the duration on an idle machine."""
     console = Console(file=io.StringIO(), width=120)
     code = demo(
         for_s * slowness(),
@@ -39,7 +39,7 @@ def run_demo(mode: str, *, for_s: float, broker: BrokerKind | None = None) -> tu
 
 @pytest.fixture(autouse=True)
 def _own_ports_and_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Other ports than a demo that runs beside the tests, and no litter."""
+    """Avoid the ports of a demo that may be running, and keep all files in `tmp_path`."""
     monkeypatch.setattr("gateway.features.demo.ports._is_free", lambda _port: False)
     monkeypatch.setattr(running.tempfile, "mkdtemp", lambda prefix: _made(tmp_path / f"{prefix}test"))
     monkeypatch.setenv("STATE_DIRECTORY", str(tmp_path))
@@ -51,7 +51,7 @@ def _made(path: Path) -> str:
 
 
 @pytest.mark.interop
-def test_a_run_that_works_ends_with_0_and_a_summary(tmp_path: Path) -> None:
+def test_successful_run_exits_with_0_and_a_summary(tmp_path: Path) -> None:
     require("mosquitto")
     code, text = run_demo("", for_s=4.0, broker=BrokerKind.MOSQUITTO)
     assert code == 0, text
@@ -63,7 +63,7 @@ def test_a_run_that_works_ends_with_0_and_a_summary(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_the_embedded_broker_does_too() -> None:
+def test_demo_works_with_the_embedded_broker() -> None:
     pytest.importorskip("iotcore")
     code, text = run_demo("", for_s=3.0, broker=BrokerKind.EMBEDDED)
     assert code == 0, text
@@ -75,10 +75,10 @@ def test_the_embedded_broker_does_too() -> None:
     [
         ("die", r"gateway \| standin: giving up, as told"),
         ("mute", "no value arrived at the broker"),
-        ("late", "the set-point was not verified|the write-back failed"),  # by how long it had time
+        ("late", "the set-point was not verified|the write-back failed"),  # depends on timing
     ],
 )
-def test_what_fails_is_said_with_the_last_words(mode: str, words: str, tmp_path: Path) -> None:
+def test_failure_is_reported_with_the_last_log_lines(mode: str, words: str, tmp_path: Path) -> None:
     code, text = run_demo(mode, for_s=2.5)
     assert code == 1
     assert re.search(words, text), text
@@ -86,7 +86,7 @@ def test_what_fails_is_said_with_the_last_words(mode: str, words: str, tmp_path:
     assert (tmp_path / "gateway-demo-test" / "gateway.log").exists()
 
 
-def test_a_gateway_that_does_not_start_is_said() -> None:
+def test_gateway_that_does_not_start_is_reported() -> None:
     console = Console(file=io.StringIO(), width=120)
     code = demo(
         5.0,
@@ -95,11 +95,11 @@ def test_a_gateway_that_does_not_start_is_said() -> None:
     )
     text = console.file.getvalue()  # type: ignore[attr-defined]  # a StringIO
     assert code == 1
-    assert "gateway ended with exit code 1" in text
+    assert "gateway exited with code 1" in text
     assert "gateway | bad map" in text
 
 
-def test_without_any_broker_it_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_broker_is_reported_with_installation_advice(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.features.demo.broker._mosquitto", lambda: None)
     assert choose() is BrokerKind.EMBEDDED
     monkeypatch.setattr("gateway.features.demo.broker.importlib.util.find_spec", lambda _name: None)
@@ -140,7 +140,9 @@ def test_no_orphan_even_after_kill_9(tmp_path: Path) -> None:
         time.sleep(0.02)
 
 
-def test_a_stubborn_child_is_killed_after_its_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_child_that_ignores_sigterm_is_killed_after_the_grace_period(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     guard = tmp_path / "guard.py"
     source = Path(running.__file__).with_name("guard.py").read_text()
     assert "GRACE_S: Final = 6.0" in source
@@ -153,19 +155,19 @@ def test_a_stubborn_child_is_killed_after_its_time(tmp_path: Path, monkeypatch: 
     assert child.stop() == 128 + signal.SIGKILL
 
 
-def test_a_child_that_ends_by_itself_is_noticed_with_its_last_words(tmp_path: Path) -> None:
+def test_child_that_exits_is_reported_with_its_last_output(tmp_path: Path) -> None:
     child = Child(
         "brief", [sys.executable, "-c", "print('last words'); raise SystemExit(3)"], log=tmp_path / "log"
     )
     limit = Limit(10.0)
     while child.is_running and not limit.passed():
         time.sleep(0.01)
-    with pytest.raises(ChildFailed, match=r"brief ended with exit code 3:\n  brief \| last words"):
+    with pytest.raises(ChildFailed, match=r"brief exited with code 3:\n  brief \| last words"):
         child.require_running()
     assert child.stop() == 3
 
 
-def test_a_command_that_does_not_exist_is_said(tmp_path: Path) -> None:
+def test_missing_command_is_reported(tmp_path: Path) -> None:
     child = Child("ghost", [str(tmp_path / "no-such-program")], log=tmp_path / "log")
     assert child.stop() == 127
     assert "No such file" in child.last_words()

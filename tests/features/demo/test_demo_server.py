@@ -1,4 +1,6 @@
-"""The plant's server as a process: ready line, a client nobody here wrote, garbage, SIGTERM."""
+"""Tests of the demo plant's server process: the ready line, a third-party client, garbage
+input and SIGTERM.
+"""
 
 from __future__ import annotations
 
@@ -22,13 +24,13 @@ COMMAND = [sys.executable, "-m", "gateway.features.demo.server", "--seed", "1", 
 
 @contextlib.contextmanager
 def plant() -> Iterator[tuple[subprocess.Popen[bytes], int]]:
-    """A running plant and its port."""
+    """Start the plant, and yield its process and port."""
     with subprocess.Popen([*COMMAND, "0"], stdout=subprocess.PIPE) as process:
         try:
             assert process.stdout is not None
-            found = re.fullmatch(rb"ready 127\.0\.0\.1:(\d+)\n", process.stdout.readline())
-            assert found
-            yield process, int(found[1])
+            match = re.fullmatch(rb"ready 127\.0\.0\.1:(\d+)\n", process.stdout.readline())
+            assert match
+            yield process, int(match[1])
         finally:
             process.kill()
 
@@ -53,8 +55,8 @@ def test_mbpoll_reads_and_writes_the_plant() -> None:
         assert re.findall(r"0x([0-9A-F]{4})", serial) == ["454D", "3334", "302D", "3037"], serial  # EM340-07
         assert "Written 1 references" in mbpoll(port, "-a", "1", "-r", "0", "-t", "4", "127.0.0.1", "750")
         assert re.search(r"\[0\]:\s+750", mbpoll(port, "-a", "1", "-r", "0", "-t", "4", "127.0.0.1"))
-        refused = mbpoll(port, "-a", "1", "-r", "0", "-t", "4", "127.0.0.1", "950")
-        assert "Illegal data value" in refused
+        rejected = mbpoll(port, "-a", "1", "-r", "0", "-t", "4", "127.0.0.1", "950")
+        assert "Illegal data value" in rejected
 
 
 def test_the_water_follows_a_written_setpoint() -> None:
@@ -81,16 +83,16 @@ def test_garbage_closes_one_connection_and_no_other() -> None:
         with socket.create_connection(("127.0.0.1", port), timeout=patience(10)) as bad:
             request = bytes.fromhex("0001 0000 0006 01 03 0000 0001".replace(" ", ""))
             bad.sendall(request + b"\xff" * 300)
-            answers = b""
+            responses = b""
             with contextlib.suppress(ConnectionResetError):
                 while data := bad.recv(1024):
-                    answers += data
-            assert answers[:2] == b"\x00\x01", "what came before the garbage is answered"
+                    responses += data
+            assert responses[:2] == b"\x00\x01", "what came before the garbage is answered"
         assert ask(good, 2, struct.pack(">BHH", 3, 0, 1))[:2] == b"\x03\x02"
         assert ask(good, 9, struct.pack(">BHH", 3, 0, 1)) == b"\x83\x0b"
 
 
-def test_sigterm_ends_it_with_0() -> None:
+def test_sigterm_exits_with_0() -> None:
     with plant() as (process, port):
         process.send_signal(signal.SIGTERM)
         assert process.wait(patience(10)) == 0
@@ -98,9 +100,9 @@ def test_sigterm_ends_it_with_0() -> None:
             socket.create_connection(("127.0.0.1", port), timeout=patience(1))
 
 
-def test_a_busy_port_is_said() -> None:
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        port = taken.getsockname()[1]
+def test_busy_port_is_reported() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as occupied:
+        port = occupied.getsockname()[1]
         done = subprocess.run(
             [*COMMAND, str(port)], capture_output=True, text=True, timeout=patience(20), check=False
         )

@@ -1,4 +1,4 @@
-"""The plant's configuration, and that its subscriber notices each kind of wrong and missing thing."""
+"""Tests of the demo plant's configuration, and of the checker that detects wrong and missing data."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def plant() -> Site:
 
 
 class Bench:
-    """A checker, its clock, and a gateway that says what the test tells it to."""
+    """A checker with a virtual clock, and a fake gateway that publishes what the test specifies."""
 
     def __init__(self) -> None:
         self.now_ms = 1_000_000
@@ -39,8 +39,15 @@ class Bench:
 
     def publish(self, name: str, value: object, **fields: object) -> None:
         self.number += 1
-        said = {"v": value, "q": "good", "t": self.now_ms, "received": self.now_ms, "e": 1, "n": self.number}
-        self.checker.take(f"plant/riverside/{name}", json.dumps(said | fields).encode())
+        payload = {
+            "v": value,
+            "q": "good",
+            "t": self.now_ms,
+            "received": self.now_ms,
+            "e": 1,
+            "n": self.number,
+        }
+        self.checker.take(f"plant/riverside/{name}", json.dumps(payload | fields).encode())
 
     def event(self, value: float, *, arrives: bool = True) -> None:
         self.now_ms += 1000
@@ -57,7 +64,7 @@ def test_the_plant_has_every_driver_and_each_has_a_simulator() -> None:
     site = plant()
     compile_site(site)
     ends = [*site.section(DocumentsSpec).sources.values(), *site.section(DocumentsSpec).destinations.values()]
-    drivers = {one.driver for one in [*site.links.values(), *ends]}
+    drivers = {endpoint.driver for endpoint in [*site.links.values(), *ends]}
     assert drivers == {*SHIPPED_DRIVERS, "hl7", "dicom", "fhir"}
     assert all(has_part(kind, "site_simulator") for kind in drivers)
     assert Bench().checker.calculations.unknown == ["campus/water_use"]
@@ -72,7 +79,7 @@ def test_a_copy_has_other_ports_and_only_loopback(tmp_path) -> None:
     before, after = addresses(demo_config("plant")), addresses(tmp_path / "copy")
     assert len(after) == len(before) > 10
     assert after != before
-    assert {one.partition(":")[0] for one in after} == {"127.0.0.1"}
+    assert {address.partition(":")[0] for address in after} == {"127.0.0.1"}
 
 
 def test_missing_extras_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -86,13 +93,13 @@ def test_missing_extras_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
     [
         (80.0, 0, {}, True),
         (80.1, 0, {}, False),  # one step of the register
-        (80.0, 7000, {}, False),  # the device has gone on long ago
+        (80.0, 7000, {}, False),  # the device's value changed long ago
         (80.0, 0, {"q": "bad/comm-lost"}, False),
         (80.1, 0, {"q": "uncertain/out-of-range"}, False),
         ("80.0", 0, {}, False),
     ],
 )
-def test_a_value_must_be_what_the_device_showed(value, later_ms, fields, is_right) -> None:
+def test_published_value_must_match_the_device(value, later_ms, fields, is_right) -> None:
     bench = Bench()
     bench.checker.shows("boiler-1/flow_temp", 80.04, resolution=0.1)
     bench.now_ms += 500
@@ -104,7 +111,7 @@ def test_a_value_must_be_what_the_device_showed(value, later_ms, fields, is_righ
 
 
 @pytest.mark.parametrize(("scan_ms", "is_right"), [(9000, True), (22_000, False)])
-def test_a_value_may_have_the_time_of_the_first_answer_of_its_scan(scan_ms, is_right) -> None:
+def test_value_may_carry_the_time_of_the_first_response_of_its_scan(scan_ms, is_right) -> None:
     bench = Bench()
     bench.checker.shows("boiler-1/flow_temp", 80.0, resolution=0.1)
     bench.now_ms += scan_ms
@@ -113,7 +120,7 @@ def test_a_value_may_have_the_time_of_the_first_answer_of_its_scan(scan_ms, is_r
     assert (bench.checker.values.right, bench.checker.values.wrong) == (is_right, not is_right)
 
 
-def test_an_event_that_is_left_out_is_missing_unless_the_link_was_down() -> None:
+def test_skipped_event_is_missing_unless_the_link_was_down() -> None:
     bench = Bench()
     bench.event(3.1)
     bench.event(3.2, arrives=False)
@@ -125,7 +132,7 @@ def test_an_event_that_is_left_out_is_missing_unless_the_link_was_down() -> None
     assert bench.checker.values.missing == 1
 
 
-def test_a_number_that_is_left_out_is_missing_and_one_that_comes_again_is_not_counted() -> None:
+def test_skipped_number_is_missing_and_duplicate_is_not_counted() -> None:
     bench = Bench()
     bench.event(3.1)
     bench.publish("water-tank/level", 3.1, n=1)
@@ -133,20 +140,20 @@ def test_a_number_that_is_left_out_is_missing_and_one_that_comes_again_is_not_co
     assert bench.outstanding()["broker: numbered records did not arrive"] == 1
 
 
-def test_a_tag_that_stands_still_at_the_broker_is_missing() -> None:
-    bench, words = Bench(), "water-tank/level: its present value did not arrive"
+def test_tag_that_is_stale_at_the_broker_is_missing() -> None:
+    bench, problem = Bench(), "water-tank/level: its current value did not arrive"
     bench.event(3.1)
-    assert words not in bench.outstanding()
+    assert problem not in bench.outstanding()
     bench.event(3.2, arrives=False)
     bench.now_ms += 7000
-    assert words in bench.outstanding()
+    assert problem in bench.outstanding()
 
 
 @pytest.mark.parametrize(
     ("name", "right", "wrong"),
     [("campus/power_mean", 1075.0, 1050.0), ("campus/power_peak", 1100.0, 1000.0)],
 )
-def test_sums_and_windows_are_worked_out_again(name: str, right: float, wrong: float) -> None:
+def test_sums_and_windows_are_recomputed(name: str, right: float, wrong: float) -> None:
     bench = Bench()
     began_ms = bench.now_ms
     bench.checker.shows("transformer-1/power", 400.0)
@@ -161,7 +168,7 @@ def test_sums_and_windows_are_worked_out_again(name: str, right: float, wrong: f
     assert bench.checker.values.wrong == 2
 
 
-def test_a_value_that_came_late_may_count_from_its_own_time() -> None:
+def test_late_value_may_count_from_its_source_time() -> None:
     bench = Bench()
     began_ms = bench.now_ms
     bench.checker.calculations.take("campus/power", 1000.0, at_ms=began_ms - 10, received_ms=began_ms - 10)
@@ -176,7 +183,7 @@ def test_a_value_that_came_late_may_count_from_its_own_time() -> None:
 def test_a_bridge_must_write_values_of_its_source() -> None:
     checker = Bench().checker
     checker.shows("boiler-1/flow_temp", 80.04, resolution=0.1)
-    for value in (60.0, 80.0, 81.0):  # its own first value, the right one, and another
+    for value in (60.0, 80.0, 81.0):  # the target's initial value, the correct value, and a wrong one
         checker.shows("steriliser/supply_temp", value)
     assert (checker.bridged.right, checker.bridged.wrong) == (1, 1)
 
@@ -185,9 +192,9 @@ def test_a_bridge_must_write_values_of_its_source() -> None:
 def test_an_alarm_needs_a_value_of_the_device_beyond_its_limit(value, limit, wrong) -> None:
     checker, time = Bench().checker, "1970-01-01T00:16:40.000Z"
     checker.shows("boiler-1/flow_temp", 89.0)
-    said = {"name": "a", "device": "boiler-1", "tag": "flow_temp", "condition": "high", "sequence": 1}
-    said |= {"value": value, "limit": limit, "since": time, "changed": time, "active": True}
-    checker.take("alarms/riverside/boiler-1", json.dumps(said).encode())
+    payload = {"name": "a", "device": "boiler-1", "tag": "flow_temp", "condition": "high", "sequence": 1}
+    payload |= {"value": value, "limit": limit, "since": time, "changed": time, "active": True}
+    checker.take("alarms/riverside/boiler-1", json.dumps(payload).encode())
     assert (checker.alarms.right, checker.alarms.wrong) == (1 - wrong, wrong)
 
 
@@ -201,6 +208,6 @@ def test_documents_must_reach_each_destination_of_their_routes_unchanged() -> No
     checker.arrived("records", "pulse", "73")
     checker.arrived("pacs", "pulse", "72")
     assert (checker.items.right, checker.items.repeated, checker.items.wrong) == (1, 1, 2)
-    assert bench.outstanding()["records: items of documents did not arrive"] == 1
+    assert bench.outstanding()["records: document items did not arrive"] == 1
     checker.finish()
     assert checker.items.missing == 1

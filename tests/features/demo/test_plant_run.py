@@ -1,4 +1,4 @@
-"""`gateway demo plant` with its real processes, also on a machine with a quarter of the speed."""
+"""Tests of `gateway demo plant` with its real processes, including at a quarter of the CPU speed."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ COMMAND = (sys.executable, "-m", "gateway.cli.main", "demo", "plant")
 
 @contextlib.contextmanager
 def started(folder: Path, *command: str) -> Iterator[subprocess.Popen[bytes]]:
-    """Its output goes to `folder/output`, and its own files to `folder/tmp`."""
+    """Start a command with its output in `folder/output` and its temporary files in `folder/tmp`."""
     (folder / "tmp").mkdir()
     with (folder / "output").open("wb") as output:
         environment = {**os.environ, "TMPDIR": str(folder / "tmp"), "PYTHONUNBUFFERED": "1"}
@@ -36,13 +36,13 @@ def started(folder: Path, *command: str) -> Iterator[subprocess.Popen[bytes]]:
 
 
 def right(output: str, title: str) -> int:
-    found = re.search(rf"^  {title} +([\d,]+) right, 0 wrong", output, re.MULTILINE)
-    assert found, output
-    return int(found[1].replace(",", ""))
+    match = re.search(rf"^  {title} +([\d,]+) right, 0 wrong", output, re.MULTILINE)
+    assert match, output
+    return int(match[1].replace(",", ""))
 
 
-def test_it_runs_with_a_quarter_of_the_processor_and_leaves_nothing(tmp_path: Path) -> None:
-    """All of its processes stand still for three quarters of the time."""
+def test_plant_runs_with_a_quarter_of_the_cpu_and_cleans_up(tmp_path: Path) -> None:
+    """All of its processes are suspended for three quarters of the time."""
     seen, limit = set(), Limit(200)
     with started(tmp_path, *COMMAND, "--for", "60s") as plant:
         while plant.poll() is None and not limit.passed():
@@ -57,7 +57,7 @@ def test_it_runs_with_a_quarter_of_the_processor_and_leaves_nothing(tmp_path: Pa
     until(lambda: not any(Path(f"/proc/{pid}").exists() for pid in seen), "the end of its processes")
 
 
-def test_a_gateway_that_changes_a_value_ends_it_with_1(tmp_path: Path) -> None:
+def test_demo_exits_with_1_if_the_gateway_alters_a_value(tmp_path: Path) -> None:
     shutil.copytree(demo_config("plant"), tmp_path / "plant")
     file = tmp_path / "plant/areas/water.yaml"
     file.write_text(file.read_text().replace('"ai:1",', '"ai:1", expr: value + 0.001,'))

@@ -22,7 +22,7 @@ LAB = Destination(name="lab")
 
 
 class Site:
-    """Documents with their audit; `leave` is a crash."""
+    """A document service with its audit trail. Exiting the context leaves the trail open, like a crash."""
 
     def __init__(self, folder: Path) -> None:
         self.state = folder

@@ -13,24 +13,24 @@ from tests.virtual_time import run
 
 
 class Peer:
-    """A destination that answers as it is told."""
+    """A destination with scripted responses."""
 
     def __init__(self, *answers: object) -> None:
-        self.answers = list(answers)  # an error, a refusal; None and nothing: it takes what comes
+        self.answers = list(answers)  # an exception or a rejection; None or an empty list accepts
         self.got: list[tuple[str, bool]] = []
         self.at_s: list[float] = []
 
     async def send(self, delivery) -> str | None:
-        answer = self.answers.pop(0) if self.answers else None
+        response = self.answers.pop(0) if self.answers else None
         self.got.append((delivery.stored.document.data.decode(), delivery.may_be_repeated))
         self.at_s.append(asyncio.get_running_loop().time())
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+        if isinstance(response, Exception):
+            raise response
+        return response
 
 
 async def while_sending(bench: Bench, peer: Peer, work, **more: object) -> DocumentSender:
-    """`work(sender)` beside a sender to the lab; the disk takes what waits each 10 ms."""
+    """Run `work(sender)` while a sender delivers to the lab. The journal is committed every 10 ms."""
     worker = Worker("documents")
     sender = DocumentSender(bench.store, bench.store.queues["lab"], peer.send, worker=worker, **more)
 
@@ -52,7 +52,7 @@ async def while_sending(bench: Bench, peer: Peer, work, **more: object) -> Docum
 
 
 class SlowPeer:
-    """A destination that takes an hour for each document, unless a test answers before."""
+    """A destination that takes an hour per document, unless the test responds earlier."""
 
     def __init__(self) -> None:
         self.got: list[str] = []
@@ -64,16 +64,19 @@ class SlowPeer:
         self.got.append(text)
         if delivery.may_be_repeated:
             self.repeated.append(text)
-        answer = self.open[text] = asyncio.Future()
+        response = self.open[text] = asyncio.Future()
         try:
             async with asyncio.timeout(3600):
-                return await answer
+                return await response
         finally:
             del self.open[text]
 
 
 def sending(texts: str, work, **more: object) -> tuple[Bench, SlowPeer]:
-    """`work(sender, bench, peer)` while these wait for the lab, which gets three at once."""
+    """Queue one document per character for the lab, and run `work(sender, bench, peer)`.
+
+    The lab gets three documents concurrently.
+    """
     bench, peer = Bench(FaultyFileSystem()), SlowPeer()
     for text in texts:
         bench.put(text, "lab")

@@ -1,4 +1,4 @@
-"""Run the document service with a source of files."""
+"""Run the document service with a folder source."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ def service(directory: Path) -> DocumentService:
     return DocumentService(directory / "journal", clock=SystemClock(), settings=SMALL)
 
 
-def source_of(service: DocumentService, *places: str) -> RunningSource:
-    words = {"driver": "folder", "path": "/nowhere", "type": "hl7v2", "split": True}
-    spec = EndSpec(name="ward", driver="folder", model=FolderSource.model_validate(words))
-    reader = FieldReader(DocumentKinds()["hl7v2"], places)
+def source_of(service: DocumentService, *field_paths: str) -> RunningSource:
+    settings = {"driver": "folder", "path": "/nowhere", "type": "hl7v2", "split": True}
+    spec = EndSpec(name="ward", driver="folder", model=FolderSource.model_validate(settings))
+    reader = FieldReader(DocumentKinds()["hl7v2"], field_paths)
     return RunningSource(spec, service, lambda: reader, DocumentTranslations({}))
 
 

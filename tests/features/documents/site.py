@@ -1,7 +1,7 @@
-"""A process with documents: accepts what comes on stdin, and sends it to two destinations.
+"""A process that accepts documents from stdin and delivers them to two destinations.
 
-It prints `ok TEXT` as the answer to the sender, and `lab TEXT` or `archive TEXT` when that has it, with
-` ?` behind what may be a repetition. It ends once stdin has ended and nothing waits.
+It prints `ok TEXT` to acknowledge a document, and `lab TEXT` or `archive TEXT` on delivery, followed by ` ?`
+for a possible duplicate. It exits once stdin is closed and the queues are empty.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ SMALL = DocumentSettings(
 
 
 def say(text: str) -> None:
-    os.write(1, text.encode() + b"\n")  # whole, or not at all
+    os.write(1, text.encode() + b"\n")  # a single write is atomic
 
 
 async def main(directory: Path) -> None:
@@ -58,7 +58,7 @@ async def main(directory: Path) -> None:
     async with asyncio.TaskGroup() as group:
         while (line := await lines.get()) is not None:
             group.create_task(accept(line))
-    while any(queue.waiting for queue in service.status()):  # noqa: ASYNC110 - of a test alone
+    while any(queue.waiting for queue in service.status()):  # noqa: ASYNC110 - test code
         await asyncio.sleep(0.01)
     for task in tasks:
         task.cancel()

@@ -1,4 +1,4 @@
-"""A document store on a file system in memory, with a clock that is told the time."""
+"""A document store on an in-memory file system, with a virtual clock."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ BOTH = ("archive", "lab")
 
 
 class Bench:
-    """One run of a store; make another one on the same disk for the next."""
+    """One run of a store. Create another on the same disk to simulate a restart."""
 
     def __init__(
         self,
@@ -42,25 +42,27 @@ class Bench:
             boot_id="boot-1",
             writing=Writing.CALLER,
         )
-        self.messages = self.store.open([Destination(name=one, max_bytes=max_bytes) for one in destinations])
+        self.messages = self.store.open(
+            [Destination(name=name, max_bytes=max_bytes) for name in destinations]
+        )
 
     def put(self, text: str, *destinations: str, **more):
-        """Stored and on disk."""
+        """Store a document and commit it to disk."""
         receipt = self.store.put(message(text), destinations=destinations or BOTH, **more)
         self.store.journal.commit()
         assert receipt.is_committed()
 
     def keep(self, data: bytes) -> Document:
-        """An object in the spool, no record names it yet."""
+        """Write an object to the spool, without a record that refers to it."""
         incoming = self.store.spool.begin("dicom")
         incoming.write(data[:100])
         incoming.write(data[100:])
         return incoming.finish()
 
     def maintain(self) -> None:
-        """A second passes, with what has to be written then."""
+        """Advance the clock by a second, and run the periodic maintenance."""
         self.clock.now_ns += 1_000_000_000
-        for _ in range(3):  # an errand may wait for a commit
+        for _ in range(3):  # a maintenance step may wait for a commit
             self.store.maintain()
             self.store.journal.commit()
 
@@ -73,11 +75,11 @@ def message(text: str) -> Document:
 
 
 def deliver(bench: Bench, name: str, count: int = 1 << 30) -> list[str]:
-    """Take so many out of a queue, each acknowledged on disk before the next."""
+    """Deliver up to `count` documents from a queue, committing each acknowledgement before the next."""
     queue: DocumentQueue = bench.store.queues[name]
-    found = []
-    while len(found) < count and (delivery := queue.read()) is not None:
-        found.append(b"".join(bench.store.spool.chunks(delivery.stored.document)).decode())
+    texts = []
+    while len(texts) < count and (delivery := queue.read()) is not None:
+        texts.append(b"".join(bench.store.spool.chunks(delivery.stored.document)).decode())
         queue.acknowledge(delivery)
         bench.store.journal.commit()
-    return found
+    return texts

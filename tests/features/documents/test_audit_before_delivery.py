@@ -1,4 +1,4 @@
-"""A document leaves its queue only when the answer of its destination is in the audit on disk."""
+"""A document leaves its queue only after the destination's response is in the audit log on disk."""
 
 from __future__ import annotations
 
@@ -30,16 +30,16 @@ async def status_when(site: Site, is_reached: Callable[[QueueStatus], bool]) -> 
 
 @pytest.mark.parametrize("at_once", [1, 4])
 @pytest.mark.parametrize("is_confirmed_later", [False, True])
-def test_a_crash_loses_no_line_of_a_settled_document(
+def test_crash_loses_no_audit_record_of_a_completed_document(
     tmp_path: Path, at_once: int, is_confirmed_later: bool
 ) -> None:
-    async def answer(delivery: Delivery) -> str | None:
+    async def respond(delivery: Delivery) -> str | None:
         return "AE" if delivery.stored.label == "ADT 3" else None
 
     async def send(delivery: Delivery) -> str | None:
         if is_confirmed_later:
-            raise ConfirmationFollows(answer(delivery))
-        return await answer(delivery)
+            raise ConfirmationFollows(respond(delivery))
+        return await respond(delivery)
 
     async def body(site: Site) -> None:
         for text in "12345":

@@ -1,4 +1,4 @@
-"""The audit of documents uses its reserve on a full disk, and failed writes never evict older lines."""
+"""The document audit log uses its reserve on a full disk, and failed writes never evict older records."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ RESERVE_BYTES = 5 * disk_reserve.BLOCK_BYTES
 
 
 def durable(disk: FaultyFileSystem) -> bytes:
-    return b"".join(one.durable for path, one in sorted(disk.entries.items()) if path.suffix == ".jsonl")
+    return b"".join(inode.durable for path, inode in sorted(disk.entries.items()) if path.suffix == ".jsonl")
 
 
 @pytest.mark.parametrize("can_reserve", [True, False])
@@ -47,7 +47,7 @@ def test_deliveries_are_recorded_until_the_reserve_is_used_up(
         await service.start([], [])
         await trail.open(service)
         for _ in range(5):
-            disk.room = 0  # the journal takes whatever is free
+            disk.room = 0  # the journal uses up all free space
             await deliver()
         disk.room = 0
         with pytest.raises(StorageFull):
@@ -77,7 +77,7 @@ def test_failed_writes_do_not_evict_older_files(number: int) -> None:
     assert durable(disk) == b"first\nsecond\n"
 
 
-def test_received_lines_are_restored_if_the_newest_file_has_only_deliveries(
+def test_received_records_are_restored_if_the_newest_file_has_only_deliveries(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(document_trail, "FILE_BYTES_MAX", 1)
@@ -91,4 +91,7 @@ def test_received_lines_are_restored_if_the_newest_file_has_only_deliveries(
 
     run(tmp_path, crash)
     run(tmp_path, lambda site: site.trail.close())
-    assert [one["label"] for one in lines(tmp_path) if one["did"] == "received"] == ["ADT 1", "ADT 2"]
+    assert [record["label"] for record in lines(tmp_path) if record["did"] == "received"] == [
+        "ADT 1",
+        "ADT 2",
+    ]

@@ -1,4 +1,4 @@
-"""The list of documents says what became of each one, in whichever order and however far it was read."""
+"""The document catalogue shows each document's outcome, however much of the journal it has read."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def closed_afterwards():
 
 
 class Reading:
-    """A list of a store's documents, and how many of its files were read."""
+    """A catalogue of a store's documents that counts how many journal files it reads."""
 
     def __init__(self, bench: Bench) -> None:
         self.bench = bench
@@ -45,25 +45,28 @@ class Reading:
         return self.catalogue.find(DocumentQuery(**query), limit)
 
     def labels(self, limit: int = 1000, **query: Any) -> list[str]:
-        return [one.label for one in self.find(limit, **query)]
+        return [document.label for document in self.find(limit, **query)]
 
 
 @pytest.fixture
 def bench() -> Bench:
-    """Thirty documents in several files, the first twenty delivered to the archive, the third one refused."""
-    made = Bench(FaultyFileSystem(), settings=KEPT)
+    """Store thirty documents in several files.
+
+    The first twenty are delivered to the archive, and the lab rejects the third.
+    """
+    filled = Bench(FaultyFileSystem(), settings=KEPT)
     for number in range(30):
-        made.put(
+        filled.put(
             f"text {number}", label=f"ADT^A{number:02} of {'LAB' if number % 2 else 'his'}", source="ward"
         )
-        made.clock.now_wall_ns += 10**9
-    deliver_to(made, "archive", 20)
-    deliver_to(made, "lab", 2)
-    queue = made.store.queues["lab"]
-    made.store.refuse(queue, queue.read(), "AE: unknown")
-    made.store.journal.commit()
-    assert len(made.store.journal.segments(LANE)) > 4
-    return made
+        filled.clock.now_wall_ns += 10**9
+    deliver_to(filled, "archive", 20)
+    deliver_to(filled, "lab", 2)
+    queue = filled.store.queues["lab"]
+    filled.store.refuse(queue, queue.read(), "AE: unknown")
+    filled.store.journal.commit()
+    assert len(filled.store.journal.segments(LANE)) > 4
+    return filled
 
 
 def deliver_to(bench: Bench, name: str, count: int) -> None:
@@ -73,11 +76,11 @@ def deliver_to(bench: Bench, name: str, count: int) -> None:
         bench.store.journal.commit()
 
 
-def states(one: FoundDocument) -> dict[str, str]:
-    return {name: outcome.state for name, outcome in one.outcomes.items()}
+def states(document: FoundDocument) -> dict[str, str]:
+    return {name: outcome.state for name, outcome in document.outcomes.items()}
 
 
-def test_the_first_page_reads_the_newest_files_alone(bench: Bench) -> None:
+def test_first_page_reads_only_the_newest_files(bench: Bench) -> None:
     reading = Reading(bench)
     assert reading.labels(2) == ["ADT^A29 of LAB", "ADT^A28 of his"]
     files = len(bench.store.journal.segments(LANE))
@@ -86,42 +89,47 @@ def test_the_first_page_reads_the_newest_files_alone(bench: Bench) -> None:
     assert reading.files == files
 
 
-def test_reading_back_in_the_background_bears_that_a_question_has_read_all_files(bench: Bench) -> None:
+def test_background_read_is_harmless_after_a_query_has_read_all_files(bench: Bench) -> None:
     reading = Reading(bench)
     assert len(reading.labels()) == 30
     reading.catalogue.read_back()
     assert len(reading.labels()) == 30
 
 
-def test_what_became_of_a_document_is_that_of_its_last_record(bench: Bench) -> None:
-    found = Reading(bench).find()[::-1]
-    assert states(found[0]) == {"archive": "delivered", "lab": "delivered"}
-    assert states(found[2]) == {"archive": "delivered", "lab": "refused"}
-    assert found[2].outcomes["lab"].reason == "AE: unknown"
-    assert states(found[25]) == {"archive": "waiting", "lab": "waiting"}
+def test_outcome_of_a_document_comes_from_its_last_record(bench: Bench) -> None:
+    documents = Reading(bench).find()[::-1]
+    assert states(documents[0]) == {"archive": "delivered", "lab": "delivered"}
+    assert states(documents[2]) == {"archive": "delivered", "lab": "refused"}
+    assert documents[2].outcomes["lab"].reason == "AE: unknown"
+    assert states(documents[25]) == {"archive": "waiting", "lab": "waiting"}
 
 
-def test_a_refused_document_is_whole_though_only_its_last_record_was_read(bench: Bench) -> None:
-    [one] = Reading(bench).find(state="refused")
-    assert (one.label, states(one)) == ("ADT^A02 of his", {"archive": "delivered", "lab": "refused"})
+def test_rejected_document_is_complete_even_if_only_its_last_record_was_read(bench: Bench) -> None:
+    [document] = Reading(bench).find(state="refused")
+    assert (document.label, states(document)) == (
+        "ADT^A02 of his",
+        {"archive": "delivered", "lab": "refused"},
+    )
 
 
-def test_pages_go_on_behind_the_last_document_while_others_come(bench: Bench) -> None:
+def test_paging_continues_after_the_last_document_while_new_ones_arrive(bench: Bench) -> None:
     reading = Reading(bench)
     first = reading.find(5)
     bench.put("new", label="new")
     second = reading.find(5, before=first[-1].id)
-    assert [one.label[5:7] for one in (*first, *second)] == [f"{number}" for number in range(29, 19, -1)]
+    assert [document.label[5:7] for document in (*first, *second)] == [
+        f"{number}" for number in range(29, 19, -1)
+    ]
     assert reading.labels(1) == ["new"]
 
 
-def test_what_is_delivered_or_sent_again_later_is_seen(bench: Bench) -> None:
+def test_later_deliveries_and_retries_are_reflected(bench: Bench) -> None:
     reading = Reading(bench)
     assert len(reading.find(state="waiting", destination="archive")) == 10
     deliver_to(bench, "archive", 10)
     assert reading.find(state="waiting", destination="archive") == []
-    aside = bench.store.refused("lab")
-    bench.store.move(aside, aside.read(), "lab")
+    dead_letters = bench.store.refused("lab")
+    bench.store.move(dead_letters, dead_letters.read(), "lab")
     assert reading.find(state="refused") == []
     assert states(reading.find(ids=(reading.find()[-3].id,))[0])["lab"] == "waiting"
 
@@ -140,11 +148,11 @@ def test_what_is_delivered_or_sent_again_later_is_seen(bench: Bench) -> None:
         ({"words": ("' OR 1=1 --",)}, 0),
     ],
 )
-def test_texts_are_found_as_people_type_them(bench: Bench, query: dict[str, Any], count: int) -> None:
+def test_text_filters_match_user_input(bench: Bench, query: dict[str, Any], count: int) -> None:
     assert len(Reading(bench).find(**query)) == count
 
 
-def test_a_time_reads_no_older_files(bench: Bench) -> None:
+def test_time_filter_does_not_read_older_files(bench: Bench) -> None:
     reading = Reading(bench)
     newest = reading.find(1)[0].received_ns
     assert len(reading.find(since_ns=newest - 10**9)) == 2
@@ -152,7 +160,7 @@ def test_a_time_reads_no_older_files(bench: Bench) -> None:
     assert len(reading.find(until_ns=newest)) == 29
 
 
-def test_what_was_deleted_from_the_disk_is_in_the_list_no_more(bench: Bench) -> None:
+def test_documents_deleted_from_disk_are_no_longer_listed(bench: Bench) -> None:
     reading = Reading(bench)
     assert len(reading.find()) == 30
     bench.clock.now_ns += 2 * KEPT.keep_ns
@@ -164,4 +172,4 @@ def test_what_was_deleted_from_the_disk_is_in_the_list_no_more(bench: Bench) -> 
         bench.maintain()
     left = {stored.id for stored in bench.store.documents()}
     assert len(left) < 30
-    assert {one.id for one in reading.find()} == left
+    assert {document.id for document in reading.find()} == left

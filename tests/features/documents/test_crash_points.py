@@ -1,4 +1,4 @@
-"""The power goes at every disk operation: what a sender was promised reaches each destination, once."""
+"""Cut the power at every disk operation: each acknowledged document must reach each destination once."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ from tests.pipeline.journal.support import SECOND_NS, ToldClock
 
 
 class Story:
-    """What senders and destinations know of all runs on one disk."""
+    """The view of the senders and destinations across all runs on one disk."""
 
     def __init__(self) -> None:
-        self.offered: dict[str, tuple[str, ...]] = {}  # text → for whom
+        self.offered: dict[str, tuple[str, ...]] = {}  # text → destinations
         self.promised: set[str] = set()
         self.arrived: dict[str, list[str]] = defaultdict(list)  # destination → texts
         self.repeated: Counter[str] = Counter()
 
     def run(self, disk: FaultyFileSystem, seed: int, rounds: int) -> None:
-        """One life, in an order given by the seed. May end in `Crash`."""
+        """Run the store once, in an order determined by the seed. May raise `Crash`."""
         chance = random.Random(seed)
         bench = Bench(disk, clock=ToldClock(seed * SECOND_NS))
-        assert not [one for one in bench.messages if "missing" in one or "quarantined" in one]
-        for text in [one for one in self.offered if one not in self.promised]:
-            self.send(bench, text)  # its sender got no answer
+        assert not [note for note in bench.messages if "missing" in note or "quarantined" in note]
+        for text in [candidate for candidate in self.offered if candidate not in self.promised]:
+            self.send(bench, text)  # its sender got no acknowledgement
         for number in range(rounds):
             text = f"{seed}/{number}"
             to = chance.choice([("lab",), ("archive",), BOTH, BOTH])
@@ -57,7 +57,7 @@ class Story:
             text = b"".join(bench.store.spool.chunks(delivery.stored.document)).decode()
             if text in self.arrived[name]:
                 assert delivery.may_be_repeated
-                assert text == self.arrived[name][-1]  # the one that was under way
+                assert text == self.arrived[name][-1]  # the document that was in flight
                 self.repeated[name] += 1
             else:
                 self.arrived[name].append(text)
@@ -65,7 +65,7 @@ class Story:
             bench.store.journal.commit()
 
     def finish(self, disk: FaultyFileSystem) -> None:
-        """The last life delivers what is left."""
+        """Run the store a last time and deliver the remaining documents."""
         bench = Bench(disk)
         assert self.promised == set(self.offered)
         for name in BOTH:
@@ -84,15 +84,18 @@ def test_a_crash_at_every_operation_loses_no_document(seed: int, monkeypatch: py
     disk = FaultyFileSystem(seed)
     salts()
     Story().run(disk, seed, rounds=8)
-    where: Counter[str] = Counter()
+    crash_points: Counter[str] = Counter()
     for crash_at in range(1, len(disk.operations) + 1):
         story, disk = Story(), FaultyFileSystem(seed)
         disk.crash_at = crash_at
         salts()
         with pytest.raises(Crash):
             story.run(disk, seed, rounds=8)
-        where[disk.operations[-1]] += 1
+        crash_points[disk.operations[-1]] += 1
         disk = disk.after_crash(seed * 1000 + crash_at)
         story.run(disk, seed + 100, rounds=3)
         story.finish(disk)
-    assert min(where[kind] for kind in ("write", "sync", "create", "rename", "unlink", "sync directory")) > 0
+    assert (
+        min(crash_points[kind] for kind in ("write", "sync", "create", "rename", "unlink", "sync directory"))
+        > 0
+    )

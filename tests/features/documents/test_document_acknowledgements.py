@@ -32,7 +32,7 @@ async def until(condition: Callable[[], object]) -> None:
 
 
 async def no_uplink(*_: object) -> None:
-    """Nothing is published."""
+    """Publish nothing."""
 
 
 def acknowledgement(code: str, *, to: str = "GW", kind: str = "ACK") -> bytes:
@@ -40,7 +40,7 @@ def acknowledgement(code: str, *, to: str = "GW", kind: str = "ACK") -> bytes:
 
 
 class Site:
-    """The service with one source, and destinations that all lead to a receiver that answers CA."""
+    """The service with one source, and destinations that all point to a receiver that responds with CA."""
 
     def __init__(self, folder: Path, supervisor: Supervisor) -> None:
         self.port = free_port()
@@ -53,8 +53,8 @@ class Site:
     async def start(self, lab: Receiver, names: tuple[str, ...], keys: dict[str, object]) -> None:
         self.lab = lab
         source = Hl7Source.model_validate({"driver": "hl7", "listen": f"127.0.0.1:{self.port}"})
-        words = {"driver": "hl7", "host": f"127.0.0.1:{lab.port}", "timeout": "1h", **keys}
-        model = Hl7Destination.model_validate(words)
+        settings = {"driver": "hl7", "host": f"127.0.0.1:{lab.port}", "timeout": "1h", **keys}
+        model = Hl7Destination.model_validate(settings)
         self.spec = DocumentsSpec(
             keep_ns=DAY_NS,
             max_bytes=1 << 30,
@@ -84,7 +84,7 @@ class Site:
         return self.documents.status()
 
     def totals(self) -> list[tuple[int, int]]:
-        return [(one.waiting, one.refused) for one in self.status.destinations]
+        return [(destination.waiting, destination.refused) for destination in self.status.destinations]
 
 
 @asynccontextmanager
@@ -99,14 +99,16 @@ async def running(folder: Path, names: tuple[str, ...] = ("lab",), **keys: objec
             await until(lambda: len(site.callers) == len(names))
             for caller in site.callers:
                 caller.answer(ORDER, "AE", to="unknown")  # counted, and follows the CA
-            await until(lambda: all(one.counters for one in site.status.destinations))
+            await until(lambda: all(destination.counters for destination in site.status.destinations))
             yield site
         finally:
             await site.documents.stop()
 
 
 @pytest.mark.parametrize("change", [{"keep_ns": 2 * DAY_NS}, {"keep_ns": 0}, {"max_bytes": 1 << 29}])
-def test_a_reload_of_the_limits_keeps_a_late_refusal(tmp_path: Path, change: dict[str, int]) -> None:
+def test_late_rejection_is_recorded_after_a_reload_of_the_limits(
+    tmp_path: Path, change: dict[str, int]
+) -> None:
     async def work() -> None:
         async with running(tmp_path) as site:
             spec = msgspec.structs.replace(site.spec, **change)
@@ -122,7 +124,7 @@ def test_a_reload_of_the_limits_keeps_a_late_refusal(tmp_path: Path, change: dic
 @pytest.mark.parametrize(
     "keys", [{"refused": "hold"}, {"empty_msa_2": "accept"}, {"refused": "hold", "connections": 2}]
 )
-def test_a_stop_during_the_wait_after_ca_does_not_repeat(tmp_path: Path, keys: dict[str, object]) -> None:
+def test_stop_while_waiting_after_ca_does_not_resend(tmp_path: Path, keys: dict[str, object]) -> None:
     async def work() -> None:
         async with running(tmp_path, **keys) as site:
             await site.documents.stop()
@@ -134,7 +136,7 @@ def test_a_stop_during_the_wait_after_ca_does_not_repeat(tmp_path: Path, keys: d
 
 @pytest.mark.parametrize(("code", "kind"), [("AE", "ACK"), ("AR", "ORR^O02"), ("AA", "ACK")])
 @pytest.mark.parametrize("silence_s", [0.001, 3600])
-def test_an_acknowledgement_at_a_source_settles_its_message_and_is_not_echoed(
+def test_acknowledgement_at_a_source_completes_its_message_and_is_not_echoed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: str, kind: str, silence_s: float
 ) -> None:
     monkeypatch.setattr("drivers.hl7.connection.SILENCE_S", silence_s)
@@ -151,13 +153,13 @@ def test_an_acknowledgement_at_a_source_settles_its_message_and_is_not_echoed(
 
 
 @pytest.mark.parametrize(("names", "to"), [(("lab",), "OTHER"), (("lab", "archive"), "GW")])
-def test_a_refusal_for_another_sender_or_of_unclear_origin_is_counted(
+def test_rejection_for_another_sender_or_of_unclear_origin_is_counted(
     tmp_path: Path, names: tuple[str, ...], to: str
 ) -> None:
     async def work() -> None:
         async with running(tmp_path, names) as site:
             await site.send(acknowledgement("AE", to=to))
             assert site.status.sources[0].counters["refusals that match no sent message"] == 1
-            assert all(waiting and not refused for waiting, refused in site.totals())
+            assert all(waiting and not rejected for waiting, rejected in site.totals())
 
     asyncio.run(work())

@@ -1,4 +1,4 @@
-"""Who may look at the content of documents, and that each look is in the audit before it is shown."""
+"""Access control for document content. Each access is audited before the content is returned."""
 
 from __future__ import annotations
 
@@ -55,65 +55,67 @@ async def documents(
 
 
 async def looks(folder: Path) -> list[bytes | GatewayError]:
-    """What the gateway answers to several people."""
-    answers: list[bytes | GatewayError] = []
+    """Return the responses to content requests from several users."""
+    responses: list[bytes | GatewayError] = []
     async with documents(folder) as (service, requests):
         for data in (SECRET, bytes(DOCUMENT_BYTES_MAX + 1)):
             await service.accept(await service.receive("hl7v2", data, thread=service._spooler), fields={})
         epoch = service.opened()[0].journal.epoch
         for number, reader in ((1, "anna"), (1, "joe"), (2, "anna"), (9, "anna")):
             by = f"{reader} (root)"
-            wanted = ContentRequest(id=(epoch, number), reader=reader, by=by, why="it was refused")
+            request = ContentRequest(id=(epoch, number), reader=reader, by=by, why="it was refused")
             try:
-                answers.append(await requests.content(wanted))
+                responses.append(await requests.content(request))
             except GatewayError as error:
-                answers.append(error)
-    return answers
+                responses.append(error)
+    return responses
 
 
-def test_who_looks_at_a_document_sees_what_was_said_when_it_was_refused(tmp_path: Path) -> None:
+def test_reader_of_a_document_sees_its_rejection_reasons(tmp_path: Path) -> None:
     async def work() -> None:
         async with documents(tmp_path) as (service, requests):
             await service.accept(Document.of("text", b"x"), fields={})
             id_ = service.opened()[0].journal.epoch, 1
-            wanted = ContentRequest(id=id_, reader="anna", by="anna", why="")
-            shown = await requests.readable(wanted, may_look=True)
-            assert shown.text == "x"
-            assert [(one.destination, one.text) for one in shown.refusals] == [
+            request = ContentRequest(id=id_, reader="anna", by="anna", why="")
+            view = await requests.readable(request, may_look=True)
+            assert view.text == "x"
+            assert [(rejection.destination, rejection.text) for rejection in view.refusals] == [
                 ("emr", f"{id_[0]}/1: Jane Doe is not there")
             ]
             with pytest.raises(ContentForbidden):
-                await requests.readable(wanted, may_look=False)
+                await requests.readable(request, may_look=False)
 
     asyncio.run(work())
 
 
-def test_searches_for_texts_at_ever_new_places_are_not_all_remembered(tmp_path: Path) -> None:
+def test_field_readers_cached_for_searches_are_bounded(tmp_path: Path) -> None:
     async def work() -> None:
         async with documents(tmp_path, json=JsonDocuments()) as (service, requests):
             await service.accept(Document.of("json", b'{"place7":"x"}'), fields={})
             for number in range(READERS_MAX + 10):
-                found = await requests.list(DocumentQuery(where={f"place{number}": "x"}), 9, by="anna")
-                assert len(found.documents) == (number == 7)
+                result = await requests.list(DocumentQuery(where={f"place{number}": "x"}), 9, by="anna")
+                assert len(result.documents) == (number == 7)
             gc.collect()
-            assert sum(isinstance(one, FieldReader) for one in gc.get_objects()) <= READERS_MAX
+            assert sum(isinstance(obj, FieldReader) for obj in gc.get_objects()) <= READERS_MAX
 
     asyncio.run(work())
 
 
-def test_on_a_terminal_it_is_lines_of_text_or_nothing() -> None:
+def test_terminal_output_is_text_lines_or_an_error() -> None:
     assert as_text(SECRET) == "MSH|^~\\&|\nPID|||4711||DOE^JANE"
-    with pytest.raises(GatewayError, match="found 132 bytes that are no text: save them with `> FILE`"):
+    with pytest.raises(GatewayError, match="found 132 bytes of binary data: save them with `> FILE`"):
         as_text(bytes(128) + b"DICM")
 
 
-def test_a_document_is_shown_to_readers_alone_and_each_look_is_written_down(tmp_path: Path) -> None:
-    found, refused, large, gone = asyncio.run(looks(tmp_path))
-    assert found == SECRET
-    assert isinstance(refused, ContentForbidden)
-    assert "joe may not look at documents, expected a user of `documents: readers`" in str(refused)
-    assert "expected 16777216 at most: send it to a folder with `replay`" in str(large)
-    assert "is not there" in str(gone)
+def test_only_readers_get_content_and_each_access_is_audited(tmp_path: Path) -> None:
+    content, forbidden, large, missing = asyncio.run(looks(tmp_path))
+    assert content == SECRET
+    assert isinstance(forbidden, ContentForbidden)
+    assert "joe is not allowed to read documents, expected a user listed in `documents: readers`" in str(
+        forbidden
+    )
+    assert "expected at most 16777216: send it to a folder with `replay`" in str(large)
+    assert "not found" in str(missing)
     log = log_lines(tmp_path, (), begin=None, end=None, limit=9, as_json=False)
     lines = [line.split(maxsplit=1)[1] for line in log]
     assert lines[1].startswith("anna (root)  show ")
@@ -124,31 +126,32 @@ def test_a_document_is_shown_to_readers_alone_and_each_look_is_written_down(tmp_
 
 
 @pytest.mark.long
-def test_a_large_original_comes_part_by_part_and_is_one_look(tmp_path: Path) -> None:
+def test_large_original_is_read_in_parts_and_audited_once(tmp_path: Path) -> None:
     data = random.Random(1).randbytes(DOCUMENT_BYTES_MAX + 1)
 
     async def load() -> bytes:
         async with documents(tmp_path) as (service, requests):
             await service.accept(await service.receive("dicom", data, thread=service._spooler), fields={})
-            wanted = ContentRequest(id=(service.opened()[0].journal.epoch, 1), reader="anna", by="anna")
-            found, size = b"", 1
-            while len(found) < size:
-                part, size = await requests.original(wanted, may_look=True, begin=len(found))
+            request = ContentRequest(id=(service.opened()[0].journal.epoch, 1), reader="anna", by="anna")
+            content, size = b"", 1
+            while len(content) < size:
+                part, size = await requests.original(request, may_look=True, begin=len(content))
                 assert 0 < len(part) <= PART_BYTES
-                found += part
+                content += part
             assert size == len(data)
-            await requests.original(wanted, may_look=True, begin=PART_BYTES)  # which follows nothing
+            # does not continue an earlier read
+            await requests.original(request, may_look=True, begin=PART_BYTES)
             with pytest.raises(ContentForbidden):
-                await requests.original(wanted, may_look=False, begin=PART_BYTES)
-            return found
+                await requests.original(request, may_look=False, begin=PART_BYTES)
+            return content
 
     assert asyncio.run(load()) == data
     log = log_lines(tmp_path, (), begin=None, end=None, limit=9, as_json=False)
-    shown = [line.split("show", 1)[1].split()[0] for line in log if "show" in line]
-    assert [word == "(failed)" for word in shown] == [False, False, True]
+    next_words = [line.split("show", 1)[1].split()[0] for line in log if "show" in line]
+    assert [next_word == "(failed)" for next_word in next_words] == [False, False, True]
 
 
-def test_a_damaged_original_is_refused_before_its_first_byte(tmp_path: Path) -> None:
+def test_damaged_original_is_rejected_before_its_first_byte(tmp_path: Path) -> None:
     async def load() -> None:
         async with documents(tmp_path) as (service, requests):
             await service.accept(
@@ -159,8 +162,8 @@ def test_a_damaged_original_is_refused_before_its_first_byte(tmp_path: Path) -> 
             with (store.spool.directory / name).open("r+b") as file:
                 file.seek(-1, 2)
                 file.write(b"x")
-            wanted = ContentRequest(id=(store.journal.epoch, 1), reader="anna", by="anna")
+            request = ContentRequest(id=(store.journal.epoch, 1), reader="anna", by="anna")
             with pytest.raises(StorageError, match="is damaged"):
-                await requests.original(wanted, may_look=True)
+                await requests.original(request, may_look=True)
 
     asyncio.run(load())

@@ -1,4 +1,4 @@
-"""`gateway check` warns of documents on a disk that is not encrypted, and has no other exit code for it."""
+"""`gateway check` warns about documents on an unencrypted disk, without changing its exit code."""
 
 from __future__ import annotations
 
@@ -28,18 +28,20 @@ def checked(folder: Path, text: str) -> str:
     return result.output
 
 
-def test_documents_on_an_open_disk_are_a_warning(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    asked: list[Path] = []
+def test_documents_on_an_unencrypted_disk_cause_a_warning(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    queried: list[Path] = []
 
-    def device_of(place: Path) -> str:
-        asked.append(place)
+    def device_of(path: Path) -> str:
+        queried.append(path)
         return "/dev/sda2"
 
     monkeypatch.setattr("gateway.features.documents.disk_warning.unencrypted_device", device_of)
     assert "(warning)" not in checked(tmp_path, SITE)
-    said = checked(tmp_path, SITE + DOCUMENTS)
-    assert f"gateway.yaml:6:1: found documents in {tmp_path}/disk on /dev/sda2, which Linux" in said
-    assert "expected an encrypted disk (LUKS), if they have patients' data (warning)" in said
-    assert asked == [tmp_path / "disk"]
-    monkeypatch.setattr("gateway.features.documents.disk_warning.unencrypted_device", lambda _place: "")
+    output = checked(tmp_path, SITE + DOCUMENTS)
+    assert f"gateway.yaml:6:1: found documents in {tmp_path}/disk on /dev/sda2, which Linux" in output
+    assert "expected an encrypted disk (LUKS), if they contain patient data (warning)" in output
+    assert queried == [tmp_path / "disk"]
+    monkeypatch.setattr("gateway.features.documents.disk_warning.unencrypted_device", lambda _path: "")
     assert "(warning)" not in checked(tmp_path, SITE + DOCUMENTS)

@@ -1,4 +1,4 @@
-"""What a section `documents` comes to; its faults are in tests/cases/config/documents*."""
+"""Tests of the parsed `documents` section. Its errors are covered by tests/cases/config/documents*."""
 
 from __future__ import annotations
 
@@ -42,12 +42,12 @@ def test_without_routes_everything_goes_everywhere(tmp_path: Path) -> None:
     assert section.sources["scans"].model.type == "file"
 
 
-def test_what_no_route_is_about_gets_a_warning(tmp_path: Path) -> None:
+def test_unrouted_source_or_destination_gets_a_warning(tmp_path: Path) -> None:
     report = checked(tmp_path, f"{ENDS}  routes: [{{from: ward, where: {{PID-3: 1*}}, to: lab}}]\n")
-    said = [line.removeprefix(f"{tmp_path}/").partition(", expected ")[0] for line in report.warnings]
-    assert said == [
-        "gateway.yaml:7:5: found source scans, whose documents no route takes",
-        "gateway.yaml:10:5: found destination archive, where no route leads",
+    warnings = [line.removeprefix(f"{tmp_path}/").partition(", expected ")[0] for line in report.warnings]
+    assert warnings == [
+        "gateway.yaml:7:5: found source scans, whose documents match no route",
+        "gateway.yaml:10:5: found destination archive, which no route uses",
     ]
 
 
@@ -57,17 +57,17 @@ def test_a_site_without_the_section_has_no_documents(tmp_path: Path) -> None:
     assert report.site.section(DocumentsSpec) is None
 
 
-def test_a_backup_has_the_maps_that_routes_name_and_knows_tokens_as_secrets(tmp_path: Path) -> None:
-    own = tmp_path / "maps" / "documents" / "lab" / "results.yaml"
-    own.parent.mkdir(parents=True)
-    own.write_text("map: {}\n")
+def test_backup_includes_the_maps_of_routes_and_treats_tokens_as_secrets(tmp_path: Path) -> None:
+    custom_map = tmp_path / "maps" / "documents" / "lab" / "results.yaml"
+    custom_map.parent.mkdir(parents=True)
+    custom_map.write_text("map: {}\n")
     (tmp_path / "gateway.yaml").write_text(
         f"{ENDS}  routes: [{{to: lab, map: results}}, {{to: lab, map: oru-r01-to-observation}}]\n"
         "http: {commands: {hmi: {token_file: hmi.token}}}\n"
     )
-    found = read_inventory(tmp_path, kinds())
-    assert found.files == (tmp_path / "gateway.yaml", own)
-    assert [(one.path, one.is_secret) for one in found.named] == [(tmp_path / "hmi.token", True)]
+    inventory = read_inventory(tmp_path, kinds())
+    assert inventory.files == (tmp_path / "gateway.yaml", custom_map)
+    assert [(file.path, file.is_secret) for file in inventory.named] == [(tmp_path / "hmi.token", True)]
 
 
 VALUES = """
@@ -88,7 +88,7 @@ documents:
 @pytest.mark.parametrize("name", ["value-to-fhir", "value-to-oru-r01"])
 def test_values_without_quality_get_a_warning_where_a_map_reads_it(tmp_path: Path, name: str) -> None:
     report = checked(tmp_path, VALUES.format(more="t: time, u: unit", map=name))
-    found = f"found fields without quality, while the map '{name}' reads q, expected quality among them"
-    assert [line for line in report.warnings if f"gateway.yaml:9:6: {found}" in line], report.warnings
+    expected = f"found fields without quality, while the map '{name}' reads q, expected a quality field"
+    assert [line for line in report.warnings if f"gateway.yaml:9:6: {expected}" in line], report.warnings
     report = checked(tmp_path, VALUES.format(more="t: time, u: unit, q: quality", map=name))
     assert not [line for line in report.warnings if "quality" in line]

@@ -1,4 +1,4 @@
-"""The audit of documents: a line for each that came and went, and whole after a crash."""
+"""The document audit log has a record for each receipt and delivery, and is complete after a crash."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from tests.declared_limits import reaches
 from tests.features.documents.audit_rig import Site, lines, run
 
 
-def test_what_came_and_went_is_written(tmp_path: Path) -> None:
-    answers = {"ADT 1": None, "ADT 2": "the receiver answered AE"}
+def test_receipts_and_deliveries_are_recorded(tmp_path: Path) -> None:
+    responses = {"ADT 1": None, "ADT 2": "the receiver answered AE"}
 
     async def body(site: Site) -> None:
         last = asyncio.Event()
@@ -25,10 +25,10 @@ def test_what_came_and_went_is_written(tmp_path: Path) -> None:
         async def send(delivery: Any) -> str | None:
             if delivery.stored.label == "ADT 2":
                 last.set()
-            return answers[delivery.stored.label]
+            return responses[delivery.stored.label]
 
         task = asyncio.create_task(site.service.deliver("lab", send))
-        for text in ("1", "2", "2"):  # the last one is a repetition
+        for text in ("1", "2", "2"):  # the last one is a duplicate
             await site.accept(text)
         await last.wait()
         await asyncio.sleep(0)
@@ -37,24 +37,26 @@ def test_what_came_and_went_is_written(tmp_path: Path) -> None:
         await site.trail.close()
 
     run(tmp_path, body)
-    started, *found = lines(tmp_path)
+    started, *records = lines(tmp_path)
     assert started["did"] == "started"
-    received = {one["label"]: one for one in found if one["did"] == "received"}
+    received = {record["label"]: record for record in records if record["did"] == "received"}
     first, second = received["ADT 1"], received["ADT 2"]
     assert (first["source"], first["sender"], first["bytes"]) == ("his", "10.0.0.5", 1)
     assert first["sha256"] == Document.of("", b"1").digest
-    assert [(one["did"], one.get("reason")) for one in found if one.get("destination") == "lab"] == [
+    assert [
+        (record["did"], record.get("reason")) for record in records if record.get("destination") == "lab"
+    ] == [
         ("delivered", None),
         ("refused", "the receiver answered AE"),
     ]
-    assert [one["did"] for one in lines(tmp_path, second["id"])] == ["received", "refused"]
+    assert [record["did"] for record in lines(tmp_path, second["id"])] == ["received", "refused"]
     assert lines(tmp_path, begin="2099-01-01") == []
-    shown = list(log_lines(tmp_path, [], begin="-1h", end=None, limit=2, as_json=False))
-    assert shown[0].split() == ["TIME", "WHO", "DID", "WHERE", "DOCUMENT", "WHAT"]
-    assert shown[-1] == "and 3 older ones: see --limit, --from and --to"
+    table = list(log_lines(tmp_path, [], begin="-1h", end=None, limit=2, as_json=False))
+    assert table[0].split() == ["TIME", "WHO", "DID", "WHERE", "DOCUMENT", "WHAT"]
+    assert table[-1] == "and 3 older records: see --limit, --from and --to"
 
 
-def test_after_a_crash_what_came_in_has_its_line_once(tmp_path: Path) -> None:
+def test_each_received_document_has_one_record_after_a_crash(tmp_path: Path) -> None:
     async def first(site: Site) -> None:
         await site.accept("1")
         await site.trail.write()
@@ -72,12 +74,12 @@ def test_after_a_crash_what_came_in_has_its_line_once(tmp_path: Path) -> None:
     run(tmp_path, first)
     run(tmp_path, second)
     run(tmp_path, lambda site: site.trail.close())
-    labels = [one["label"] for one in lines(tmp_path) if one["did"] == "received"]
+    labels = [record["label"] for record in lines(tmp_path) if record["did"] == "received"]
     assert labels == [f"ADT {number}" for number in range(5)]
 
 
 @reaches("gateway.features.documents.transfer_audit.WAITING_MAX")
-def test_lines_wait_for_a_disk_that_takes_none_and_what_is_too_much_is_counted(
+def test_records_are_buffered_while_writes_fail_and_overflow_is_counted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(document_trail, "WAITING_MAX", 2)
@@ -92,17 +94,17 @@ def test_lines_wait_for_a_disk_that_takes_none_and_what_is_too_much_is_counted(
         for text in "1234":
             await site.accept(text)
             await site.trail.write()
-        assert caplog.text.count("the audit of documents cannot be written") == 1
+        assert caplog.text.count("cannot write the document audit log") == 1
         monkeypatch.setattr(site.trail._series, "append", append)
         await site.trail.close()
 
     run(tmp_path, body)
-    found = lines(tmp_path)[1:]
-    assert [one.get("label") or one["documents"] for one in found] == ["ADT 1", "ADT 2", 2]
+    records = lines(tmp_path)[1:]
+    assert [record.get("label") or record["documents"] for record in records] == ["ADT 1", "ADT 2", 2]
 
 
-def test_without_an_audit_it_is_said_where_it_was_looked_for(tmp_path: Path) -> None:
-    with pytest.raises(GatewayError, match="say where the state is"):
+def test_missing_audit_directory_and_invalid_time_are_reported(tmp_path: Path) -> None:
+    with pytest.raises(GatewayError, match="specify the state directory"):
         lines(tmp_path)
     (tmp_path / "audit").mkdir()
     with pytest.raises(GatewayError, match="--from: found 'soon', expected a time"):

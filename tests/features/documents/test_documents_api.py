@@ -1,4 +1,4 @@
-"""Requests about documents: what is understood, what is refused with words, and who may do what."""
+"""Tests of the documents API: request parsing, error messages and permissions."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ NOW_NS = 1_700_000_000 * 10**9
 
 
 class Source:
-    """Remembers what it is asked."""
+    """A fake that records the requests it receives."""
 
     def __init__(self) -> None:
         self.listed: list[tuple[DocumentQuery, int]] = []
@@ -53,7 +53,7 @@ def ask(source: Source, method: str, path: str, query: str = "", who: str = "joe
     return response.code, msgspec.json.decode(response.body)
 
 
-def test_everybody_sees_queues_and_only_who_has_the_socket_documents() -> None:
+def test_queues_are_public_but_documents_need_the_control_socket() -> None:
     source = Source()
     assert ask(source, "GET", "", who="")[1]["limit_bytes"] == 7
     for method, path in (("GET", "/list"), ("GET", "/content"), ("PUT", "/lab"), ("DELETE", "/lab")):
@@ -61,7 +61,7 @@ def test_everybody_sees_queues_and_only_who_has_the_socket_documents() -> None:
     assert (source.listed, source.done, source.looked) == ([], [], [])
 
 
-def test_the_right_to_look_is_that_of_who_says_so_over_the_socket() -> None:
+def test_content_is_read_as_the_user_named_over_the_socket() -> None:
     source = Source()
     assert ask(source, "GET", "/content", "id=17/4") == (200, "MSH|")
     assert ask(source, "GET", "/content", "id=17/4&by=anna&why=refused", who="root") == (200, "MSH|")
@@ -71,7 +71,7 @@ def test_the_right_to_look_is_that_of_who_says_so_over_the_socket() -> None:
     ]
 
 
-def test_a_question_says_which_documents() -> None:
+def test_query_parameters_select_the_documents() -> None:
     source = Source()
     query = "type=hl7v2&from=-1h&to=now&where=PID-3%3D4711&where=PID-3%3D!x&for=lab&outcome=refused"
     assert ask(source, "GET", "/list", f"{query}&limit=5&id=17/4")[0] == 200
@@ -92,7 +92,7 @@ def test_a_question_says_which_documents() -> None:
     ]
 
 
-def test_who_did_it_is_the_user_of_the_socket() -> None:
+def test_action_is_attributed_to_the_user_of_the_socket() -> None:
     source = Source()
     assert ask(source, "PUT", "/new%20lab", "do=hold&why=moving&by=Jane")[0] == 200
     (request,) = source.done
@@ -104,23 +104,23 @@ def test_who_did_it_is_the_user_of_the_socket() -> None:
 @pytest.mark.parametrize(
     ("method", "path", "query", "said"),
     [
-        ("GET", "/content", "", "id: found 0, expected that of one document"),
+        ("GET", "/content", "", "id: found 0, expected exactly one document ID"),
         ("GET", "/content", "id=1/2&id=1/3", "id: found 2"),
         ("GET", "/content", "id=1/2&where=PID-3=1", "unknown parameter 'where'"),
         ("GET", "/list", "since=1h", "unknown parameter 'since', expected for, from, id"),
         ("GET", "/list", "from=soon", "from: found 'soon', expected a time"),
-        ("GET", "/list", "from=-1h&from=-2h", "from: found 2 of them, expected one"),
-        ("GET", "/list", "where=PID-3", "where: expected a place and a pattern"),
+        ("GET", "/list", "from=-1h&from=-2h", "from: found 2 values, expected one"),
+        ("GET", "/list", "where=PID-3", "where: expected a field path and a pattern"),
         ("GET", "/list", "outcome=lost", "outcome: found 'lost', expected one of waiting"),
         ("GET", "/list", "limit=0", "limit: found '0', expected a number from 1"),
-        ("GET", "/list", "id=4", "found '4', expected the id of a document"),
+        ("GET", "/list", "id=4", "found '4', expected a document ID"),
         ("PUT", "/lab", "", "do: found '', expected one of hold, release"),
         ("PUT", "/lab", "do=hold&id=1/2", "unknown parameter 'id', expected by, do, why"),
-        ("PUT", "/lab", "do=replay", "found no document, expected id=…, or from=…"),
-        ("PUT", "/lab", "do=hold&why=a%0Ab", "why: found 3 characters, expected 200 at most, all printable"),
+        ("PUT", "/lab", "do=replay", "found no document filter, expected id=…, from=…"),
+        ("PUT", "/lab", "do=hold&why=a%0Ab", "why: found 3 characters, expected at most 200, all printable"),
     ],
 )
-def test_what_is_not_understood_is_said(method: str, path: str, query: str, said: str) -> None:
+def test_invalid_request_is_rejected_with_a_reason(method: str, path: str, query: str, said: str) -> None:
     source = Source()
     code, body = ask(source, method, path, query)
     assert code == 400

@@ -1,4 +1,4 @@
-"""A document that kills the process is set aside after a few restarts, and a good one is not."""
+"""A document that kills the process is dead-lettered after a few restarts, and other documents are not."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ asyncio.run(main(Path(sys.argv[1]), sys.argv[2], sys.argv[3] == "0"))
 
 @reaches("gateway.features.documents.fatal_attempts.KILLS_MAX")
 @pytest.mark.parametrize("where", ["send", "keys"])
-def test_a_document_that_kills_the_process_is_set_aside(tmp_path: Path, where: str) -> None:
+def test_document_that_kills_the_process_is_dead_lettered(tmp_path: Path, where: str) -> None:
     runs = [
         subprocess.run(
             [sys.executable, "-c", GATEWAY, str(tmp_path), where, str(number)],
@@ -72,7 +72,7 @@ def test_a_document_that_kills_the_process_is_set_aside(tmp_path: Path, where: s
 
 
 class Restarts:
-    """Runs that end abruptly: the next one finds the file as it was at that moment."""
+    """Simulates runs that end abruptly: the next run finds the file as it was at the moment of the kill."""
 
     def __init__(self, directory: Path) -> None:
         self.path, self.worker = directory / FILE_NAME, Worker("test")
@@ -84,8 +84,8 @@ class Restarts:
 
     async def kill_during(self, fatal: FatalAttempts, attempt: tuple[str, tuple[int, int]]) -> None:
         async with fatal.watch(attempt):
-            found = self.path.read_bytes()
-        await self.worker.run(lambda: self.path.write_bytes(found))
+            snapshot = self.path.read_bytes()
+        await self.worker.run(lambda: self.path.write_bytes(snapshot))
 
 
 def test_power_cuts_never_count(tmp_path: Path) -> None:
@@ -103,17 +103,17 @@ def test_power_cuts_never_count(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_a_document_beside_the_fatal_one_is_not_blamed(tmp_path: Path) -> None:
+def test_document_in_flight_with_the_fatal_one_is_not_blamed(tmp_path: Path) -> None:
     other = ("archive", (1, 2))
 
     async def main() -> None:
         restarts = Restarts(tmp_path)
         restarts.start()
         fatal = restarts.start()
-        assert not fatal.is_watched((2, 1))  # new documents cost nothing
+        assert not fatal.is_watched((2, 1))  # new documents have no overhead
         async with fatal.watch(other), fatal.watch(ATTEMPT):
-            found = restarts.path.read_bytes()
-        await restarts.worker.run(lambda: restarts.path.write_bytes(found))
+            snapshot = restarts.path.read_bytes()
+        await restarts.worker.run(lambda: restarts.path.write_bytes(snapshot))
 
         async def send_slowly(fatal: FatalAttempts) -> None:
             async with fatal.watch(other):
@@ -124,10 +124,10 @@ def test_a_document_beside_the_fatal_one_is_not_blamed(tmp_path: Path) -> None:
             async with fatal.watch(ATTEMPT):
                 task = asyncio.create_task(send_slowly(fatal))
                 await asyncio.sleep(0)
-                found = await restarts.worker.run(restarts.path.read_bytes)
+                snapshot = await restarts.worker.run(restarts.path.read_bytes)
                 task.cancel()
                 await asyncio.wait([task])
-            await restarts.worker.run(lambda found=found: restarts.path.write_bytes(found))
+            await restarts.worker.run(lambda found=snapshot: restarts.path.write_bytes(found))
         fatal = restarts.start()
         assert fatal.refusal(ATTEMPT)
         assert not fatal.refusal(other)

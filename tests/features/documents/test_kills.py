@@ -1,4 +1,4 @@
-"""A real process with documents is killed again and again, and its sender and destinations compare notes."""
+"""Kill a real document process repeatedly, and compare what was sent with what was delivered."""
 
 from __future__ import annotations
 
@@ -25,33 +25,34 @@ def start(directory: Path) -> subprocess.Popen[str]:
 
 
 @pytest.mark.kills
-def test_every_document_reaches_both_destinations_however_often_it_is_killed(tmp_path: Path) -> None:
+def test_every_document_reaches_both_destinations_despite_repeated_kills(tmp_path: Path) -> None:
     chance = random.Random(7)
     offered: list[str] = []
-    said: list[str] = []
+    output: list[str] = []
     for life in range(LIVES):
-        answered = {line.removeprefix("ok ") for line in said if line.startswith("ok ")}
-        again = [text for text in offered if text not in answered]
+        acknowledged = {line.removeprefix("ok ") for line in output if line.startswith("ok ")}
+        resent = [text for text in offered if text not in acknowledged]
         fresh = [f"{life}/{number}".ljust(chance.choice([10, 300]), ".") for number in range(40)]
         offered += fresh
         with start(tmp_path) as process:
-            process.stdin.write("".join(f"{text}\n" for text in (*again, *fresh)))
+            process.stdin.write("".join(f"{text}\n" for text in (*resent, *fresh)))
             process.stdin.flush()  # all of it fits into the pipe
             if life < LIVES - 1:
-                said += [process.stdout.readline().rstrip("\n") for _ in range(chance.randrange(1, 100))]
+                output += [process.stdout.readline().rstrip("\n") for _ in range(chance.randrange(1, 100))]
                 process.kill()
             else:
                 process.stdin.close()
-            said += process.stdout.read().splitlines()
+            output += process.stdout.read().splitlines()
     assert process.returncode == 0
     for name in ("lab", "archive"):
-        arrived = Counter(line.split()[1] for line in said if line.startswith(f"{name} "))
+        arrived = Counter(line.split()[1] for line in output if line.startswith(f"{name} "))
         assert set(arrived) == {text.split()[0] for text in offered}
-        assert sum(arrived.values()) - len(arrived) <= LIVES - 1  # the one that was under way
+        # each kill may duplicate the document in flight
+        assert sum(arrived.values()) - len(arrived) <= LIVES - 1
         seen: set[str] = set()
-        for line in said:
+        for line in output:
             if line.startswith(f"{name} "):
                 assert line.split()[1] not in seen or line.endswith(" ?")
                 seen.add(line.split()[1])
-    answers = Counter(line for line in said if line.startswith("ok "))
-    assert len(answers) == len(offered)
+    acks = Counter(line for line in output if line.startswith("ok "))
+    assert len(acks) == len(offered)

@@ -1,4 +1,4 @@
-"""What a source accepts can be translated or is refused, and a file of any size can be split."""
+"""A source rejects documents that cannot be translated, and a file of any size can be split."""
 
 from __future__ import annotations
 
@@ -58,22 +58,22 @@ def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(f"{module}.ATTACHED_BYTES_MAX", 4 * LIMIT)
 
 
-def test_a_message_with_a_large_attachment_is_translated_whole() -> None:
+def test_message_with_a_large_attachment_is_translated_completely() -> None:
     data = report(3 * LIMIT)
     spooled = Document(type="hl7v2", digest="0" * 64, size_bytes=len(data), spool="x")
-    found = written(spooled, Translation(maps=("m",)), {"m": translator(MAP)}, lambda _most: data)
-    assert b"2823-3" in found[1].document.data
-    assert b'"%s"' % (b"QU/D" * (3 * LIMIT // 4)) in found[1].document.data
+    outputs = written(spooled, Translation(maps=("m",)), {"m": translator(MAP)}, lambda _most: data)
+    assert b"2823-3" in outputs[1].document.data
+    assert b'"%s"' % (b"QU/D" * (3 * LIMIT // 4)) in outputs[1].document.data
 
 
 @reaches("gateway.core.document.DOCUMENT_BYTES_MAX", "gateway.core.document.ATTACHED_BYTES_MAX")
-def test_the_source_refuses_what_no_route_can_deliver(
+def test_source_rejects_documents_that_no_route_can_deliver(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("drivers.hl7.wire.message.SEGMENTS_MAX", 10_000)
     too_large = {
-        f"expected {4 * LIMIT} at most": report(4 * LIMIT),
-        "besides attachments": ORU + (b"NTE|" + b"x" * 1000 + b"\r") * 400,
+        f"expected at most {4 * LIMIT}": report(4 * LIMIT),
+        "excluding attachments": ORU + (b"NTE|" + b"x" * 1000 + b"\r") * 400,
         "more than 10000 segments": ORU + b"NTE|\r" * 50_000,
     }
     translations = DocumentTranslations({})
@@ -118,7 +118,7 @@ def test_a_file_above_the_limit_of_documents_is_split_in_order(
         with pytest.raises(ValueError, match="document 51 of the file"):
             await source.accept([*messages, b"MSH|||||||\r"], may_be_several=True)
         await source.accept(messages, may_be_several=True)
-        assert [store.spool.read(one.document) for one in store.documents()] == messages
+        assert [store.spool.read(stored.document) for stored in store.documents()] == messages
         assert source.accepted == len(messages)
         source.close()
 
@@ -126,7 +126,7 @@ def test_a_file_above_the_limit_of_documents_is_split_in_order(
 
 
 @pytest.mark.parametrize("type_", ["json", "fhir"])
-def test_lines_of_json_are_split_across_chunks(type_: str) -> None:
+def test_json_lines_are_split_across_chunks(type_: str) -> None:
     split = DocumentKinds()[type_].split_chunks
     assert list(split([b'{"a"', b": 1}\r", b'\n\n{"a": 2}'])) == [b'{"a": 1}', b'{"a": 2}']
     with pytest.raises(NotSeveral):
@@ -163,5 +163,5 @@ def test_references_do_not_search_the_whole_bundle() -> None:
     links = [{"reference": f"Patient/{number}"} for number in range(20)]
     (node,) = kind.nodes_of(json.dumps({"entry": entries, "link": links}).encode(), "")
     node.root["entry"] = counted = Entries(node.root["entry"])
-    assert [one.item for one in kind.nodes("link[*].resolve().id")(node)] == [str(n) for n in range(20)]
+    assert [match.item for match in kind.nodes("link[*].resolve().id")(node)] == [str(n) for n in range(20)]
     assert counted.passes == 1

@@ -1,4 +1,4 @@
-"""Documents on a real disk: what the commands say of them, and their way through a backup."""
+"""Documents on a real disk: the output of the journal commands, and backup and restore."""
 
 from __future__ import annotations
 
@@ -40,17 +40,19 @@ def open_store(state: Path) -> DocumentStore:
 
 
 def take(store: DocumentStore, name: str) -> list[bytes]:
-    found, queue = [], store.queues[name]
+    contents, queue = [], store.queues[name]
     while (delivery := queue.read()) is not None:
-        found.append(b"".join(store.spool.chunks(delivery.stored.document)))
+        contents.append(b"".join(store.spool.chunks(delivery.stored.document)))
         queue.acknowledge(delivery)
         store.journal.commit()
-    return found
+    return contents
 
 
 @pytest.fixture
 def state(tmp_path: Path) -> Path:
-    """A message that waits for both, one that waits for the archive alone, and a large object for the lab."""
+    """Create a state with a message queued for both destinations, one for the archive only, and a large
+    object for the lab.
+    """
     state = tmp_path / "state"
     real_journal(state).close()
     store = open_store(state)
@@ -68,45 +70,47 @@ def state(tmp_path: Path) -> Path:
     return state
 
 
-def run(*words: object, code: int = 0) -> str:
-    done = CliRunner().invoke(cli, [str(word) for word in words])
+def run(*args: object, code: int = 0) -> str:
+    done = CliRunner().invoke(cli, [str(arg) for arg in args])
     assert done.exit_code == code, done.output
     assert not {"DOE", "4711", "MSH"} & set(done.output.replace("^", " ").replace('"', " ").split())
     assert "DOE" not in done.output
     return done.output
 
 
-def test_stat_says_who_waits_for_what(state: Path) -> None:
-    said = run("journal", "stat", state)
-    assert "documents: 3 records" in said
-    assert f"1 large objects with {figures.size(len(SCAN))}" in said
+def test_stat_shows_the_backlog_of_each_destination(state: Path) -> None:
+    output = run("journal", "stat", state)
+    assert "documents: 3 records" in output
+    assert f"1 large objects totalling {figures.size(len(SCAN))}" in output
     size = len(SECRET)
-    assert f"  for archive: 2 wait, {5 + size} B (as last saved)" in said
-    assert f"  for lab: 2 wait, {size + len(SCAN)} B; held: the laboratory is moving (as last saved)" in said
+    assert f"  for archive: 2 wait, {5 + size} B (as last saved)" in output
+    assert (
+        f"  for lab: 2 wait, {size + len(SCAN)} B; held: the laboratory is moving (as last saved)" in output
+    )
 
 
 @pytest.mark.parametrize("words", [("documents", "."), ("dump", "journal/documents")])
 def test_documents_are_listed_without_their_contents(state: Path, words: tuple[str, str]) -> None:
-    said = [json.loads(line) for line in run("journal", words[0], state / words[1]).splitlines()]
-    assert [(one["type"], one["label"], one["for"], one["waiting"]) for one in said] == [
+    entries = [json.loads(line) for line in run("journal", words[0], state / words[1]).splitlines()]
+    assert [(entry["type"], entry["label"], entry["for"], entry["waiting"]) for entry in entries] == [
         ("hl7v2", "ADT^A01", ["archive", "lab"], ["archive"]),
         ("hl7v2", "ADT^A08", ["archive", "lab"], ["archive", "lab"]),
         ("dicom", "CT", ["lab"], ["lab"]),
     ]
-    assert said[2]["size"] == len(SCAN)
-    assert run("journal", "dump", state) == ""  # they are no values
+    assert entries[2]["size"] == len(SCAN)
+    assert run("journal", "dump", state) == ""  # documents are not values
 
 
-def test_damage_is_said_with_its_place(state: Path) -> None:
+def test_damage_is_reported_with_its_lane(state: Path) -> None:
     files = (state / "journal/documents" / N.name.lower()).iterdir()
-    file = next(one for one in files if b"ADT^A08" in one.read_bytes())
+    file = next(path for path in files if b"ADT^A08" in path.read_bytes())
     data = bytearray(file.read_bytes())
     data[data.index(b"ADT^A08")] ^= 1
     file.write_bytes(data)
     assert "lane documents: damaged" in run("journal", "documents", state, code=1)
 
 
-def test_a_restored_backup_delivers_what_waited(
+def test_restored_backup_delivers_the_queued_documents(
     state: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(encryption, "COST", (4, 1, 1))
@@ -122,4 +126,5 @@ def test_a_restored_backup_delivers_what_waited(
     store.release("lab")
     assert take(store, "archive") == [b"MSH|1", SECRET.encode()]
     assert take(store, "lab") == [SECRET.encode(), SCAN]
-    assert store.journal.epoch > open_store(state).journal.epoch + 1000  # never a number of the original's
+    # never reuses an epoch of the original
+    assert store.journal.epoch > open_store(state).journal.epoch + 1000

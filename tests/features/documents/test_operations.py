@@ -1,4 +1,4 @@
-"""What people do with documents: find, hold, put aside, send again, give up. Real files and threads."""
+"""Operator actions on documents (find, hold, dead-letter, resend, discard), with real files and threads."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.patience import patience
 
 
 class Site:
-    """Two destinations: `lab` answers as it is told, `archive` takes everything."""
+    """Two destinations: `lab` has scripted responses, and `archive` accepts everything."""
 
     def __init__(self, directory: Path) -> None:
         self.service = DocumentService(directory, clock=SystemClock(), settings=SMALL)
@@ -39,10 +39,10 @@ class Site:
 
     async def send_lab(self, delivery) -> str | None:
         text = delivery.stored.document.data.decode()
-        refusal = self.answer(text)
-        if refusal is None:
+        rejection = self.answer(text)
+        if rejection is None:
             self.lab.append(text)
-        return refusal
+        return rejection
 
     async def send_archive(self, delivery) -> None:
         self.archive.append(delivery.stored.document.data.decode())
@@ -54,17 +54,21 @@ class Site:
 
     async def until(self, true: Callable[[], bool]) -> None:
         async with asyncio.timeout(patience(10)):
-            while not true():  # noqa: ASYNC110 - of a test alone
+            while not true():  # noqa: ASYNC110 - test code
                 await asyncio.sleep(0.001)
 
     def waiting(self, name: str = "lab") -> int:
-        return next(one.waiting for one in self.service.status() if one.name == name)
+        return next(queue.waiting for queue in self.service.status() if queue.name == name)
 
     async def outcomes(self, **query) -> list[tuple[str, str, str]]:
-        found, _ = await self.do.find(DocumentQuery(**query))
+        documents, _ = await self.do.find(DocumentQuery(**query))
         return [
-            (one.label.removeprefix("label "), one.outcomes["lab"].state, one.outcomes["lab"].reason)
-            for one in found
+            (
+                document.label.removeprefix("label "),
+                document.outcomes["lab"].state,
+                document.outcomes["lab"].reason,
+            )
+            for document in documents
         ]
 
 
@@ -95,48 +99,51 @@ def unreachable(_text: str) -> None:
     raise LinkError("lab: connection refused")
 
 
-def test_a_document_that_cannot_be_sent_is_put_aside_and_the_others_go_on(tmp_path: Path) -> None:
+def test_undeliverable_document_can_be_dead_lettered_to_unblock_the_queue(tmp_path: Path) -> None:
     async def work(site: Site) -> None:
-        def answer(text: str) -> str | None:
+        def respond(text: str) -> str | None:
             return unreachable(text) if text == "bad" else None
 
-        site.answer = answer
+        site.answer = respond
         await site.put("bad", "good")
-        await site.until(lambda: any(one.trouble for one in site.service.status()))
+        await site.until(lambda: any(queue.trouble for queue in site.service.status()))
         stored = await site.do.set_aside("lab", "by joe: broken")
         assert stored.label == "label bad"
         await site.until(lambda: site.lab == ["good"])
         assert await site.outcomes() == [("bad", "refused", "by joe: broken"), ("good", "delivered", "")]
         assert await site.outcomes(state="refused") == [("bad", "refused", "by joe: broken")]
-        with pytest.raises(Refused, match="no document waits for lab any more"):
+        with pytest.raises(Refused, match="no document is waiting for lab"):
             await site.do.set_aside("lab", "")
         site.answer = lambda _: None
         assert await site.do.retry("lab") == 1
         await site.until(lambda: site.lab == ["good", "bad"])
-        assert [one[:2] for one in await site.outcomes()] == [("bad", "delivered"), ("good", "delivered")]
+        assert [outcome[:2] for outcome in await site.outcomes()] == [
+            ("bad", "delivered"),
+            ("good", "delivered"),
+        ]
         assert site.archive == ["bad", "good"]
-        assert sorted(one.delivered for one in site.service.status()) == [2, 2]
+        assert sorted(queue.delivered for queue in site.service.status()) == [2, 2]
 
     at_work(tmp_path, work)
 
 
-def test_a_list_that_has_no_room_is_said_and_made_anew(tmp_path: Path) -> None:
+def test_catalogue_is_rebuilt_after_a_disk_full_error(tmp_path: Path) -> None:
     def fail(_list: DocumentCatalogue) -> None:
         raise sqlite3.OperationalError("database or disk is full")
 
     async def work(site: Site) -> None:
         await site.put("one")
         await site.until(lambda: site.lab == ["one"])
-        before = await site.service.look_up(lambda one: one)
-        with pytest.raises(StorageError, match="folder for temporary files: database or disk is full"):
+        before = await site.service.look_up(lambda catalogue: catalogue)
+        with pytest.raises(StorageError, match="temporary directory: database or disk is full"):
             await site.service.look_up(fail)
         assert await site.outcomes() == [("one", "delivered", "")]
-        assert await site.service.look_up(lambda one: one) is not before
+        assert await site.service.look_up(lambda catalogue: catalogue) is not before
 
     at_work(tmp_path, work)
 
 
-def test_a_held_queue_can_lose_its_first_document_and_goes_on_at_once(tmp_path: Path) -> None:
+def test_first_document_of_a_held_queue_can_be_dead_lettered(tmp_path: Path) -> None:
     async def work(site: Site) -> None:
         await site.do.hold("lab", "moving")
         await site.put("1", "2", "3")
@@ -152,7 +159,7 @@ def test_a_release_does_not_wait_for_the_next_attempt(tmp_path: Path) -> None:
     async def work(site: Site) -> None:
         site.answer = unreachable
         await site.put("1")
-        await site.until(lambda: any(one.trouble for one in site.service.status()))
+        await site.until(lambda: any(queue.trouble for queue in site.service.status()))
         began_s = asyncio.get_running_loop().time()
         site.answer = lambda _: None
         site.service.senders["lab"]._backoff = Backoff(first_s=7200, limit_s=7200)
@@ -163,39 +170,41 @@ def test_a_release_does_not_wait_for_the_next_attempt(tmp_path: Path) -> None:
     at_work(tmp_path, work)
 
 
-def test_what_is_refused_again_and_again_is_sent_once_each_time(tmp_path: Path) -> None:
+def test_repeatedly_rejected_documents_are_sent_once_per_retry(tmp_path: Path) -> None:
     async def work(site: Site) -> None:
         site.answer = lambda text: f"AR {text}"
         await site.put("1", "2", "3")
         await site.until(lambda: site.waiting() == 0)
         assert await site.do.retry("lab") == 3
         await site.until(lambda: site.waiting() == 0)
-        found, _ = await site.do.find(DocumentQuery())
-        assert [one.outcomes["lab"].reason for one in found] == ["AR 1", "AR 2", "AR 3"]
-        second = found[1].id
+        documents, _ = await site.do.find(DocumentQuery())
+        assert [document.outcomes["lab"].reason for document in documents] == ["AR 1", "AR 2", "AR 3"]
+        second = documents[1].id
         assert await site.do.delete("lab", (second,)) == 1
-        assert [one[1] for one in await site.outcomes()] == ["refused", "deleted", "refused"]
-        with pytest.raises(Refused, match=f"lab has not refused {id_text(second)}; it was done to 0 others"):
+        assert [outcome[1] for outcome in await site.outcomes()] == ["refused", "deleted", "refused"]
+        with pytest.raises(
+            Refused, match=f"{id_text(second)} is not dead-lettered for lab; 0 other documents were processed"
+        ):
             await site.do.retry("lab", (second,))
         site.answer = lambda _: None
-        assert await site.do.retry("lab", (found[2].id,)) == 1
+        assert await site.do.retry("lab", (documents[2].id,)) == 1
         await site.until(lambda: site.lab == ["3"])
         assert await site.do.delete("lab") == 1
-        with pytest.raises(Refused, match="lab has refused nothing"):
+        with pytest.raises(Refused, match="lab has no dead-lettered documents"):
             await site.do.delete("lab")
 
     at_work(tmp_path, work)
 
 
-def test_documents_are_replayed_in_their_order_and_stay_one_document_each(tmp_path: Path) -> None:
+def test_replay_keeps_the_order_and_does_not_duplicate_list_entries(tmp_path: Path) -> None:
     async def work(site: Site) -> None:
         await site.put(*"123456")
         await site.until(lambda: len(site.lab) == len(site.archive) == 6)
         assert await site.do.replay("lab", DocumentQuery(where={"text": ("!3",)}, labels=("!label 6",))) == 4
         await site.until(lambda: site.lab == [*"123456", *"1245"])
-        found, left_out = await site.do.find(DocumentQuery())
-        assert ([one.label[-1] for one in found], left_out) == ([*"123456"], 0)
-        assert await site.do.replay("archive", DocumentQuery(ids=(found[1].id,))) == 1
+        documents, left_out = await site.do.find(DocumentQuery())
+        assert ([document.label[-1] for document in documents], left_out) == ([*"123456"], 0)
+        assert await site.do.replay("archive", DocumentQuery(ids=(documents[1].id,))) == 1
         await site.until(lambda: site.archive == [*"123456", "2"])
         assert await site.do.replay("lab", DocumentQuery(ids=((1, 1),))) == 0
         with pytest.raises(Refused, match="found no destination 'lib', expected one of: archive, lab"):
@@ -204,25 +213,25 @@ def test_documents_are_replayed_in_their_order_and_stay_one_document_each(tmp_pa
     at_work(tmp_path, work)
 
 
-def test_what_waits_for_a_removed_destination_can_be_given_up(tmp_path: Path) -> None:
+def test_queue_of_a_removed_destination_can_be_discarded(tmp_path: Path) -> None:
     async def work(site: Site) -> None:
         site.answer = unreachable
         await site.put("1", "2")
-        with pytest.raises(Refused, match="lab is configured"):
+        with pytest.raises(Refused, match="lab is still configured"):
             await site.do.forget("lab")
         site.service.reload([Destination(name="archive")], [Route(to=("archive",))])
-        assert [(one.name, one.is_configured) for one in site.service.status()] == [
+        assert [(queue.name, queue.is_configured) for queue in site.service.status()] == [
             ("lab", False),
             ("archive", True),
         ]
-        with pytest.raises(Refused, match="its sending has not ended yet"):
+        with pytest.raises(Refused, match="its sender has not stopped yet"):
             await site.do.forget("lab")
         (sending,) = [task for task in asyncio.all_tasks() if task.get_name() == "to lab"]
-        sending.cancel()  # as the reload goes on to do
+        sending.cancel()  # as a real reload does next
         await asyncio.wait([sending])
         assert await site.do.forget("lab") == 2
-        assert [one.name for one in site.service.status()] == ["archive"]
-        assert [one[1] for one in await site.outcomes()] == ["deleted", "deleted"]
+        assert [queue.name for queue in site.service.status()] == ["archive"]
+        assert [outcome[1] for outcome in await site.outcomes()] == ["deleted", "deleted"]
 
     at_work(tmp_path, work)
 
@@ -230,6 +239,6 @@ def test_what_waits_for_a_removed_destination_can_be_given_up(tmp_path: Path) ->
 @pytest.mark.parametrize(
     "text", ["", "1", "1/", "/1", "a/1", "1/2/3", "\N{ARABIC-INDIC DIGIT ONE}/1", "1" * 50 + "/1"]
 )
-def test_what_is_no_id_is_said(text: str) -> None:
-    with pytest.raises(ValueError, match="expected the id of a document"):
+def test_invalid_document_id_is_rejected(text: str) -> None:
+    with pytest.raises(ValueError, match="expected a document ID"):
         id_of(text)

@@ -1,4 +1,4 @@
-"""A document whose processing raises is refused or set aside, and the next one is processed."""
+"""A document whose processing raises is rejected or dead-lettered, and the next one is processed."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ class PoisonedPeer(Peer):
             return None
         if not self.is_late:
             raise self.error
-        answer = asyncio.get_running_loop().create_future()
-        answer.set_exception(self.error)
-        raise ConfirmationFollows(answer)
+        confirmation = asyncio.get_running_loop().create_future()
+        confirmation.set_exception(self.error)
+        raise ConfirmationFollows(confirmation)
 
 
 def deliver(peer: Peer, **options: object) -> Bench:
@@ -64,20 +64,22 @@ def deliver(peer: Peer, **options: object) -> Bench:
 @reaches("gateway.features.documents.crashes.CRASHES_MAX")
 @pytest.mark.parametrize("kind", [*ERRORS, ValueError])
 @pytest.mark.parametrize(("at_once", "is_late"), [(1, False), (3, False), (1, True)])
-def test_a_document_that_crashes_the_driver_is_set_aside(
+def test_document_that_crashes_the_driver_is_dead_lettered(
     kind: type[Exception], at_once: int, is_late: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     peer = PoisonedPeer(kind("JANE"), is_late=is_late)
     bench = deliver(peer, at_once=at_once)
     assert sorted(text for text, _ in peer.got) == ["2", *["JANE"] * CRASHES_MAX]
     assert bench.store.queues["lab"].waiting == 0
-    (aside,) = bench.store.refused("lab").each_waiting()
-    assert kind.__name__ in aside.stored.note
-    assert "JANE" not in aside.stored.note + str([vars(one) for one in caplog.records])
-    assert re.fullmatch(r"\d+/1", next(one.document for one in caplog.records if hasattr(one, "document")))
+    (dead_letter,) = bench.store.refused("lab").each_waiting()
+    assert kind.__name__ in dead_letter.stored.note
+    assert "JANE" not in dead_letter.stored.note + str([vars(record) for record in caplog.records])
+    assert re.fullmatch(
+        r"\d+/1", next(record.document for record in caplog.records if hasattr(record, "document"))
+    )
 
 
-def test_a_network_error_is_not_the_fault_of_the_document() -> None:
+def test_network_error_is_not_blamed_on_the_document() -> None:
     bench = deliver(PoisonedPeer(ConnectionResetError()))
     assert (bench.store.queues["lab"].waiting, bench.store.refused("lab")) == (2, None)
 
@@ -98,7 +100,7 @@ def test_a_document_whose_order_is_unknown_is_not_sent() -> None:
 
 
 @pytest.mark.parametrize("kind", ERRORS)
-def test_parsers_and_maps_that_raise_refuse_the_document(kind: type[Exception]) -> None:
+def test_parser_or_map_that_raises_rejects_the_document(kind: type[Exception]) -> None:
     def fail(*_arguments: object, **_options: object) -> bytes:
         raise kind("JANE")
 
@@ -114,7 +116,7 @@ def test_parsers_and_maps_that_raise_refuse_the_document(kind: type[Exception]) 
 
 
 @pytest.mark.parametrize("kind", [InvariantError, asyncio.CancelledError, FileNotFoundError])
-def test_what_is_not_caused_by_the_input_propagates(kind: type[BaseException]) -> None:
+def test_errors_not_caused_by_the_input_propagate(kind: type[BaseException]) -> None:
     with pytest.raises(kind), isolated(OSError):
         raise kind
 
@@ -131,7 +133,9 @@ def test_what_is_not_caused_by_the_input_propagates(kind: type[BaseException]) -
         ({"refused": 1}, ComponentState.DEGRADED, 0),
     ],
 )
-def test_a_destination_as_a_component(facts: dict[str, object], state: ComponentState, pending: int) -> None:
+def test_component_state_of_a_destination(
+    facts: dict[str, object], state: ComponentState, pending: int
+) -> None:
     counts = dict.fromkeys(("waiting", "waiting_bytes", "oldest_ns", "delivered", "refused", "lost"), 0)
     queue = QueueStatus(
         **{"name": "lab", "is_configured": True, "held": None, "trouble": "", **counts, **facts}
@@ -141,7 +145,7 @@ def test_a_destination_as_a_component(facts: dict[str, object], state: Component
     assert (component.id, component.state, component.pending) == ("destination/lab", state, pending)
 
 
-def test_a_source_as_a_component() -> None:
+def test_component_state_of_a_source() -> None:
     (source,) = source_components("his", SimpleNamespace(trouble="no folder"), handled=0, task="t")
     assert (source.id, source.state, source.tasks) == ("source/his", ComponentState.DOWN, ("t",))
-    assert source.message == "nothing arrives from his: no folder"
+    assert source.message == "no documents are arriving from his: no folder"

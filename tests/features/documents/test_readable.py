@@ -1,4 +1,4 @@
-"""What people see of a document: named fields or text, and what is wrong with it."""
+"""Tests of the human-readable view of a document: named fields or text, and any parse error."""
 
 from __future__ import annotations
 
@@ -19,31 +19,31 @@ def texts(parts: Sequence[ShownPart]) -> dict[str, tuple[str, str]]:
     return {field.place: (field.name, field.text) for part in parts for field in part.fields}
 
 
-def test_a_message_is_its_segments_with_named_fields() -> None:
-    found = readable(
+def test_message_is_shown_as_segments_with_named_fields() -> None:
+    view = readable(
         HL7, MESSAGE + "PID|||4711^^^HIS||Müller^Jörg\rOBX|1|ST|x||a\\F\\b\\T\\c\rZ01|own\r".encode()
     )
-    assert [(part.title, part.name) for part in found.parts] == [
+    assert [(part.title, part.name) for part in view.parts] == [
         ("MSH", "Message header"), ("PID", "Patient identification"),
         ("OBX", "Observation result"), ("Z01", ""),
     ]  # fmt: skip
-    shown = texts(found.parts)
-    assert shown["MSH-2"] == ("Encoding characters", "^~\\&")
-    assert shown["PID-5"] == ("Patient name", "Müller^Jörg")
-    assert shown["OBX-5"] == ("Observation value", "a|b&c")
-    assert shown["Z01-1"] == ("", "own")
-    assert "PID-1" not in shown
+    fields = texts(view.parts)
+    assert fields["MSH-2"] == ("Encoding characters", "^~\\&")
+    assert fields["PID-5"] == ("Patient name", "Müller^Jörg")
+    assert fields["OBX-5"] == ("Observation value", "a|b&c")
+    assert fields["Z01-1"] == ("", "own")
+    assert "PID-1" not in fields
 
 
-def test_what_is_no_such_document_is_shown_as_text_with_the_reason() -> None:
-    found = readable(HL7, b"PID|||4711\r")
-    assert (found.text, found.trouble) == (
+def test_unparsable_document_is_shown_as_text_with_the_reason() -> None:
+    view = readable(HL7, b"PID|||4711\r")
+    assert (view.text, view.trouble) == (
         "PID|||4711\r",
         "found no MSH segment at the start, expected an HL7 v2 message",
     )
     broken = readable(FHIR, b'{"resourceType": ')
     assert broken.text == '{"resourceType": '
-    assert broken.trouble.startswith("it is no JSON")
+    assert broken.trouble.startswith("invalid JSON")
 
 
 def test_numbers_of_a_resource_keep_their_digits() -> None:
@@ -61,7 +61,7 @@ def test_numbers_of_a_resource_keep_their_digits() -> None:
         (b"", "", True),
     ],
 )
-def test_texts_are_read_as_they_were_saved(data: bytes, text: str, is_whole: bool) -> None:
+def test_text_encoding_is_detected(data: bytes, text: str, is_whole: bool) -> None:
     assert readable(None, data, is_whole=is_whole).text == text
 
 
@@ -69,7 +69,7 @@ def test_texts_are_read_as_they_were_saved(data: bytes, text: str, is_whole: boo
     "gateway.features.documents.readable.FIELDS_MAX",
     "gateway.features.documents.readable.FIELD_CHARACTERS_MAX",
 )
-def test_long_ones_are_cut_and_say_so() -> None:
+def test_long_fields_and_messages_are_truncated_and_marked() -> None:
     pdf = readable(HL7, MESSAGE + b"OBX|1|ED|x||" + b"A" * 100_000 + b"\r")
     assert texts(pdf.parts)["OBX-5"][1].endswith("A… (100000 characters)")
     assert len(texts(pdf.parts)["OBX-5"][1]) < FIELD_CHARACTERS_MAX + 50

@@ -1,4 +1,4 @@
-"""Documents follow a destination back to its old name."""
+"""When the rename of a destination is rolled back, its documents move back to the old name."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from tests.features.documents.service_rig import service
 
 
 def test_only_an_unambiguous_rename_counts() -> None:
-    every, some = [Route(to=())], [Route(to=(), types=("json",))]
+    every, json_only = [Route(to=())], [Route(to=(), types=("json",))]
     assert find_renames({"a": every}, {"b": every}, since=(1, 1)) == [Rename(old="a", new="b", since=(1, 1))]
-    assert not find_renames({"a": every}, {"b": some}, since=(1, 1))
+    assert not find_renames({"a": every}, {"b": json_only}, since=(1, 1))
     assert not find_renames({"a": every, "b": every}, {"c": every}, since=(1, 1))
     assert not find_renames({"a": every, "b": every}, {"b": every}, since=(1, 1))
 
 
-def test_only_the_documents_of_the_trial_move_back_in_order(tmp_path: Path) -> None:
+def test_only_documents_accepted_since_the_rename_move_back_in_order(tmp_path: Path) -> None:
     async def main() -> None:
         documents = service(tmp_path)
         await documents.start([], [])

@@ -1,4 +1,6 @@
-"""The restored configuration gets each document of a trial once, with and without restarts."""
+"""After a rollback, documents accepted while confirmation was pending are delivered once, even across
+restarts.
+"""
 
 from __future__ import annotations
 
@@ -51,25 +53,25 @@ class Site:
     async def start(self, types: Mapping[str, str], journal: str = "first") -> None:
         if self.service is not None:
             await self.service.stop()
-        self.service, wanted = service(self.state / journal), routed(types)
-        await self.service.start(wanted.destinations, wanted.routes)
+        self.service, routing = service(self.state / journal), routed(types)
+        await self.service.start(routing.destinations, routing.routes)
         self.rollback = DocumentRollback(
             journal=self.state / journal / "journal",
             state=self.state,
             filesystem=RealFileSystem(),
             clock=SystemClock(),
         )
-        await self.rollback.start(self.service, wanted)
+        await self.rollback.start(self.service, routing)
 
     async def reload(self, types: Mapping[str, str]) -> None:
         assert self.service is not None
-        wanted = routed(types)
-        async with self.rollback.switching(self.service, wanted):
-            self.service.reload(wanted.destinations, wanted.routes)
+        routing = routed(types)
+        async with self.rollback.switching(self.service, routing):
+            self.service.reload(routing.destinations, routing.routes)
 
     def begin_trial(self) -> None:
-        trial = TrialState(by="erik", why="", files=(), applied_ms=7, confirm_s=5, baseline=b"{}")
-        self.record.files.replace(self.state, {"gateway.yaml": b""}, trial.about())
+        pending = TrialState(by="erik", why="", files=(), applied_ms=7, confirm_s=5, baseline=b"{}")
+        self.record.files.replace(self.state, {"gateway.yaml": b""}, pending.about())
 
     async def accept(self, content: bytes, *not_to: str) -> None:
         assert self.service is not None
@@ -80,18 +82,18 @@ class Site:
         assert self.service is not None
         store, _ = self.service.opened()
         await committed(store.journal.save_cursors(LANE), store)
-        found: dict[str, bytes] = {}
+        delivered: dict[str, bytes] = {}
         for name, queue in store.queues.items():
             for delivery in list(queue.each_waiting()):
-                found[name] = found.get(name, b"") + store.spool.read(delivery.stored.document)[:1]
+                delivered[name] = delivered.get(name, b"") + store.spool.read(delivery.stored.document)[:1]
                 queue.acknowledge(delivery)
-        return found
+        return delivered
 
     async def finish(self) -> dict[str, bytes]:
         assert self.service is not None
-        found = await self.deliver()
+        delivered = await self.deliver()
         await self.service.stop()
-        return found
+        return delivered
 
 
 @pytest.mark.parametrize(
@@ -131,14 +133,14 @@ def test_a_rollback_after_a_restart(
 
 def test_a_crash_during_the_rollback_duplicates_nothing(tmp_path: Path) -> None:
     async def main() -> None:
-        site, wrong = Site(tmp_path), GOOD | {"lab": "json"}
+        site, bad_routes = Site(tmp_path), GOOD | {"lab": "json"}
         await site.start(GOOD)
         site.begin_trial()
-        await site.reload(wrong)
+        await site.reload(bad_routes)
         await site.accept(b"1")
-        await site.start(wrong, "second")
+        await site.start(bad_routes, "second")
         await site.accept(b"2")
-        await site.start(wrong, "second")
+        await site.start(bad_routes, "second")
         site.record.roll_back("nobody confirmed it")
         history = (tmp_path / DOCUMENT_ROUTING).read_bytes()
         shutil.copytree(tmp_path / "second", tmp_path / "copy")
@@ -156,7 +158,7 @@ def test_a_crash_during_the_rollback_duplicates_nothing(tmp_path: Path) -> None:
     ("end", "expected"),
     [("rollback", b"13"), ("keep", b"3"), ("fleet rollback", b"13"), ("fleet undo", b"3")],
 )
-def test_only_a_rollback_routes_again(tmp_path: Path, end: str, expected: bytes) -> None:
+def test_only_a_rollback_reroutes_documents(tmp_path: Path, end: str, expected: bytes) -> None:
     def publish(reason: str, *installed: Installed) -> None:
         path = Locations.of(tmp_path).installer_status
         path.parent.mkdir(exist_ok=True)
@@ -171,12 +173,12 @@ def test_only_a_rollback_routes_again(tmp_path: Path, end: str, expected: bytes)
         await site.accept(b"1")
         await site.accept(b"2", "lab")  # an acknowledgement that came from there
         assert await site.deliver() == {"archive": b"12"}
-        kept = Installed(kind="configuration", name="site", version="2", rollout=4)
+        installed = Installed(kind="configuration", name="site", version="2", rollout=4)
         ends: dict[str, Callable[[], object]] = {
             "rollback": lambda: site.record.roll_back("nobody confirmed it"),
             "keep": site.record.keep,
             "fleet rollback": lambda: publish(ROLLING_BACK + "no route takes documents"),
-            "fleet undo": lambda: publish(ROLLING_BACK + "root said so", kept),
+            "fleet undo": lambda: publish(ROLLING_BACK + "root said so", installed),
         }
         ends[end]()
         await site.reload(GOOD)
@@ -186,7 +188,7 @@ def test_only_a_rollback_routes_again(tmp_path: Path, end: str, expected: bytes)
     asyncio.run(main())
 
 
-def test_what_a_removed_destination_took_is_not_sent_again(
+def test_documents_delivered_to_a_removed_destination_are_not_resent(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def main() -> None:
@@ -215,7 +217,7 @@ def test_a_journal_that_cannot_be_opened_is_a_warning_and_is_retried(tmp_path: P
         running, site.service = site.service, None  # it keeps the lock
         assert running is not None
         await site.start(GOOD)
-        assert f"documents still wait in {tmp_path}/second" in "".join(site.rollback.warnings.values())
+        assert f"documents are still waiting in {tmp_path}/second" in "".join(site.rollback.warnings.values())
         await running.stop()
         await site.start(GOOD)
         assert await site.finish() == {"lab": b"1", "archive": b"1"}

@@ -1,4 +1,4 @@
-"""Which documents go where."""
+"""Tests of document routing."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ ROUTES = [
     [
         ("hl7v2", {"message": "ADT^A01", "sender": "WARD"}, ("archive",)),
         ("hl7v2", {"message": "ORM^O01", "sender": "WARD"}, ("archive", "billing", "lab")),
-        ("hl7v2", {"message": "ORM^O01"}, ("archive", "billing", "lab")),  # `!` takes who says nothing, too
+        ("hl7v2", {"message": "ORM^O01"}, ("archive", "billing", "lab")),  # `!` also matches a missing field
         ("hl7v2", {"message": "ORM^O01", "sender": "TEST1"}, ("archive",)),
         ("hl7v2", {"sender": "WARD"}, ("archive",)),
-        ("dicom", {}, ("archive", "pacs")),  # once, though two routes say so
+        ("dicom", {}, ("archive", "pacs")),  # once, although two routes name it
     ],
 )
 def test_every_route_that_matches_adds_its_destinations(type_, fields, expected) -> None:
@@ -32,10 +32,10 @@ def test_every_route_that_matches_adds_its_destinations(type_, fields, expected)
     assert tuple(routes.destinations(type_, fields)) == expected
 
 
-def test_what_no_route_takes_goes_nowhere() -> None:
+def test_unmatched_document_has_no_destinations() -> None:
     assert not Routes([], destinations=["lab"]).destinations("hl7v2", {})
 
 
-def test_a_route_to_nobody_is_refused_with_what_there_is() -> None:
+def test_route_to_an_unknown_destination_is_rejected() -> None:
     with pytest.raises(ConfigError, match="route 2: found destination 'lab', expected one of: archive, pacs"):
         Routes(ROUTES, destinations=["pacs", "archive"])

@@ -1,4 +1,6 @@
-"""Documents on their way: one at a time, again until there is an answer, refused ones put aside."""
+"""The sender delivers one document at a time, retries until it gets a response, and
+dead-letters rejections.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ from tests.features.documents.support import Bench, message
 from tests.virtual_time import run
 
 
-def test_documents_go_out_as_they_come_in() -> None:
+def test_documents_are_sent_in_order_of_arrival() -> None:
     async def main() -> None:
         bench, peer = Bench(FaultyFileSystem()), Peer()
 
@@ -33,7 +35,7 @@ def test_documents_go_out_as_they_come_in() -> None:
     run(main())
 
 
-def test_a_lost_link_is_tried_again_with_the_same_document(caplog: pytest.LogCaptureFixture) -> None:
+def test_same_document_is_retried_after_a_lost_connection(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         bench, peer = Bench(FaultyFileSystem()), Peer(LinkError("lab: refused"), TimeoutError())
         bench.put("1", "lab")
@@ -50,13 +52,13 @@ def test_a_lost_link_is_tried_again_with_the_same_document(caplog: pytest.LogCap
 
     with caplog.at_level("INFO", logger="gateway.documents"):
         run(main())
-    assert [one.message for one in caplog.records] == [
-        "documents cannot be delivered: they wait",
-        "documents are delivered again",
+    assert [record.message for record in caplog.records] == [
+        "cannot deliver documents; they remain queued",
+        "document delivery has resumed",
     ]
 
 
-def test_pauses_between_copies_grow_up_to_a_minute() -> None:
+def test_retry_backoff_grows_up_to_a_minute() -> None:
     async def main() -> None:
         bench, peer = Bench(FaultyFileSystem()), Peer(*[TimeoutError()] * 7)
         bench.put("1", "lab")
@@ -72,7 +74,7 @@ def test_pauses_between_copies_grow_up_to_a_minute() -> None:
     run(main())
 
 
-def test_a_refused_document_holds_up_nobody(caplog: pytest.LogCaptureFixture) -> None:
+def test_rejected_document_does_not_block_the_queue(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         bench, peer = Bench(FaultyFileSystem()), Peer("AR: unknown test code")
         bench.put("JANE DOE", "lab")
@@ -85,11 +87,11 @@ def test_a_refused_document_holds_up_nobody(caplog: pytest.LogCaptureFixture) ->
         await while_sending(bench, peer, work)
 
     run(main())
-    assert "a document was refused and is put aside" in caplog.text
-    assert not [one for one in caplog.records if "JANE" in str(vars(one))]
+    assert "document rejected and dead-lettered" in caplog.text
+    assert not [record for record in caplog.records if "JANE" in str(vars(record))]
 
 
-def test_a_damaged_object_holds_up_nobody() -> None:
+def test_damaged_object_does_not_block_the_queue() -> None:
     async def main() -> None:
         disk = FaultyFileSystem()
         bench, peer = Bench(disk), Peer()
@@ -114,7 +116,7 @@ def test_a_damaged_object_holds_up_nobody() -> None:
     run(main())
 
 
-def test_a_disk_that_cannot_be_read_for_a_while_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_temporary_read_error_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
         bench, peer = Bench(FaultyFileSystem()), Peer()
         bench.put("1", "lab")
@@ -154,7 +156,7 @@ def test_a_held_queue_sends_nothing_until_it_is_released() -> None:
     run(main())
 
 
-def test_a_failed_disk_is_told_to_the_sender_and_ends_delivery() -> None:
+def test_disk_failure_is_raised_to_the_source_and_stops_delivery() -> None:
     async def main() -> None:
         disk = FaultyFileSystem()
         bench, peer = Bench(disk), Peer()
@@ -170,17 +172,17 @@ def test_a_failed_disk_is_told_to_the_sender_and_ends_delivery() -> None:
 
         with pytest.raises(StorageError, match="check the disk"):
             await while_sending(bench, peer, work)
-        assert [text for text, _ in peer.got] == ["1"]  # once, though nobody could note it
+        assert [text for text, _ in peer.got] == ["1"]  # sent once, although that could not be recorded
 
     run(main())
 
 
 @pytest.mark.long
-def test_a_confirmation_that_follows_holds_up_nobody(caplog: pytest.LogCaptureFixture) -> None:
+def test_pending_confirmation_does_not_block_the_queue(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
-        bench, answers = Bench(FaultyFileSystem()), [asyncio.Future() for _ in range(5)]
+        bench, confirmations = Bench(FaultyFileSystem()), [asyncio.Future() for _ in range(5)]
         queue = bench.store.queues["lab"]
-        peer = Peer(*map(ConfirmationFollows, answers))
+        peer = Peer(*map(ConfirmationFollows, confirmations))
         for text in "123":
             bench.put(text, "lab")
 
@@ -189,16 +191,16 @@ def test_a_confirmation_that_follows_holds_up_nobody(caplog: pytest.LogCaptureFi
             bench.maintain()
             assert [text for text, _ in peer.got] == ["1", "2", "3"]
             assert (queue.waiting, queue.unconfirmed, queue.lost) == (3, 3, 0)
-            answers[1].set_result(None)
-            answers[2].set_result("it has another one with this number")
+            confirmations[1].set_result(None)
+            confirmations[2].set_result("it has another one with this number")
             await asyncio.sleep(1)
             assert (queue.waiting, queue.delivered) == (1, 1)
-            answers[0].set_exception(LinkError("the archive lost it"))
+            confirmations[0].set_exception(LinkError("the archive lost it"))
             await asyncio.sleep(2)
             assert [text for text, _ in peer.got] == ["1", "2", "3", "1"]
             assert sender.unconfirmed_reason == "the archive lost it"
             bench.maintain()
-            answers[3].set_result(None)
+            confirmations[3].set_result(None)
             await asyncio.sleep(1)
             assert (queue.waiting, queue.delivered, queue.lost) == (0, 2, 0)
             assert sender.unconfirmed_reason == ""
@@ -212,21 +214,21 @@ def test_a_confirmation_that_follows_holds_up_nobody(caplog: pytest.LogCaptureFi
         assert bench.store.refused("lab").waiting == 1
 
     run(main())
-    assert "documents are not confirmed: they are sent again" in caplog.text
+    assert "documents were not confirmed and will be resent" in caplog.text
 
 
-def test_documents_whose_confirmations_fail_together_come_again_together() -> None:
+def test_documents_whose_confirmations_fail_together_are_resent_together() -> None:
     async def main() -> None:
-        bench, answers = Bench(FaultyFileSystem()), [asyncio.Future() for _ in range(50)]
-        peer = Peer(*map(ConfirmationFollows, answers))
+        bench, confirmations = Bench(FaultyFileSystem()), [asyncio.Future() for _ in range(50)]
+        peer = Peer(*map(ConfirmationFollows, confirmations))
         for number in range(50):
             bench.put(str(number), "lab")
 
         async def work(_sender: DocumentSender) -> None:
             await asyncio.sleep(1)
-            for one in answers:
-                one.set_exception(LinkError("the server lost them"))
-            await asyncio.sleep(2)  # and not after growing pauses, each of its own
+            for confirmation in confirmations:
+                confirmation.set_exception(LinkError("the server lost them"))
+            await asyncio.sleep(2)  # there is no growing backoff per document
             assert len(peer.got) == 100
             assert bench.store.queues["lab"].waiting == 0
 
@@ -235,20 +237,20 @@ def test_documents_whose_confirmations_fail_together_come_again_together() -> No
     run(main())
 
 
-def test_a_fault_while_a_confirmation_is_waited_for_loses_nothing() -> None:
+def test_error_while_waiting_for_a_confirmation_loses_nothing() -> None:
     async def main() -> None:
-        bench, answers = Bench(FaultyFileSystem()), [asyncio.Future() for _ in range(2)]
-        peer = Peer(*map(ConfirmationFollows, answers))
+        bench, confirmations = Bench(FaultyFileSystem()), [asyncio.Future() for _ in range(2)]
+        peer = Peer(*map(ConfirmationFollows, confirmations))
         bench.put("1", "lab")
 
         async def fail(_sender: DocumentSender) -> None:
             await asyncio.sleep(1)
-            answers[0].set_exception(KeyError("a fault"))
+            confirmations[0].set_exception(KeyError("a fault"))
             await asyncio.sleep(60)
 
         async def go_on(_sender: DocumentSender) -> None:
             await asyncio.sleep(1)
-            answers[1].set_result(None)
+            confirmations[1].set_result(None)
             await asyncio.sleep(1)
 
         async def work(sender: DocumentSender) -> None:
@@ -262,11 +264,11 @@ def test_a_fault_while_a_confirmation_is_waited_for_loses_nothing() -> None:
     run(main())
 
 
-def test_a_direct_answer_to_the_retry_clears_the_reason_of_a_failed_confirmation() -> None:
+def test_direct_response_to_a_retry_clears_the_failed_confirmation_reason() -> None:
     async def main() -> None:
-        bench, answer = Bench(FaultyFileSystem()), asyncio.get_running_loop().create_future()
-        answer.set_exception(LinkError("out of resources"))
-        peer = Peer(ConfirmationFollows(answer))
+        bench, confirmation = Bench(FaultyFileSystem()), asyncio.get_running_loop().create_future()
+        confirmation.set_exception(LinkError("out of resources"))
+        peer = Peer(ConfirmationFollows(confirmation))
         bench.put("1", "lab")
 
         async def work(sender: DocumentSender) -> None:

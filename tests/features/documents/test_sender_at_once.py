@@ -1,4 +1,4 @@
-"""Several documents under way to one destination: none waits for another, none is lost, none comes twice."""
+"""Concurrent delivery to one destination: no document blocks another, is lost, or is duplicated."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.features.documents.support import Bench
 from tests.virtual_time import run
 
 
-def test_a_slow_document_holds_up_no_other_one() -> None:
+def test_slow_document_does_not_block_the_others() -> None:
     async def work(_sender: DocumentSender, bench: Bench, peer: SlowPeer) -> None:
         await asyncio.sleep(1)
         assert peer.got == ["1", "2", "3"]
@@ -30,16 +30,17 @@ def test_a_slow_document_holds_up_no_other_one() -> None:
     bench, peer = sending("123456789", work)
     assert peer.got == list("123456789")
     queue = bench.store.queues["lab"]
-    assert [queue.read().stored.document.data, queue.lost] == [b"1", 0]  # ended while it was under way
+    # still in flight when the sender stopped
+    assert [queue.read().stored.document.data, queue.lost] == [b"1", 0]
 
 
-def test_those_that_failed_are_sent_again_first_after_a_pause(caplog: pytest.LogCaptureFixture) -> None:
+def test_failed_documents_are_retried_first_after_a_backoff(caplog: pytest.LogCaptureFixture) -> None:
     async def work(sender: DocumentSender, _bench: Bench, peer: SlowPeer) -> None:
         await asyncio.sleep(1)
         peer.open["3"].set_exception(LinkError("closed"))
         peer.open["1"].set_exception(LinkError("closed"))
         await asyncio.sleep(10)
-        assert peer.got == ["1", "2", "3"]  # nothing new before the second one has ended
+        assert peer.got == ["1", "2", "3"]  # nothing new is sent until the second has completed
         peer.open["2"].set_result(None)
         await asyncio.sleep(0.1)
         assert sender.trouble == "closed"
@@ -56,20 +57,20 @@ def test_those_that_failed_are_sent_again_first_after_a_pause(caplog: pytest.Log
     with caplog.at_level("INFO", logger="gateway.documents"):
         _, peer = sending("123456", work)
     assert peer.repeated == ["1", "3"]
-    assert [one.message for one in caplog.records] == [
-        "documents cannot be delivered: they wait",
-        "documents are delivered again",
+    assert [record.message for record in caplog.records] == [
+        "cannot deliver documents; they remain queued",
+        "document delivery has resumed",
     ]
 
 
-def test_a_refused_one_can_hold_the_queue() -> None:
+def test_rejected_document_can_hold_the_queue() -> None:
     async def work(_sender: DocumentSender, bench: Bench, peer: SlowPeer) -> None:
         await asyncio.sleep(1)
         peer.open["2"].set_result("AR")
         await asyncio.sleep(1)
         peer.open["1"].set_result(None)
         await asyncio.sleep(60)
-        assert (peer.got, bench.store.queues["lab"].held) == (["1", "2", "3"], "a document was refused: AR")
+        assert (peer.got, bench.store.queues["lab"].held) == (["1", "2", "3"], "a document was rejected: AR")
         bench.store.release("lab")
         await asyncio.sleep(1)
         assert peer.got == ["1", "2", "3", "2", "4"]
@@ -77,7 +78,7 @@ def test_a_refused_one_can_hold_the_queue() -> None:
     sending("12345", work, is_held_when_refused=True)
 
 
-def test_who_holds_the_queue_for_one_document_keeps_it() -> None:
+def test_document_that_holds_the_queue_stays_queued() -> None:
     async def work(_sender: DocumentSender, bench: Bench, peer: SlowPeer) -> None:
         await asyncio.sleep(1)
         peer.open["1"].set_exception(HoldQueue("no answer to 10 copies"))
@@ -89,17 +90,17 @@ def test_who_holds_the_queue_for_one_document_keeps_it() -> None:
     sending("1234", work)
 
 
-def test_somebody_puts_the_oldest_aside_once_it_has_failed() -> None:
+def test_oldest_document_is_dead_lettered_on_request_once_it_fails() -> None:
     async def work(sender: DocumentSender, bench: Bench, peer: SlowPeer) -> None:
         await asyncio.sleep(1)
-        aside = asyncio.create_task(sender.set_aside("poison"))
+        dead_lettering = asyncio.create_task(sender.set_aside("poison"))
         await asyncio.sleep(1)
         peer.open["2"].set_result(None)
         await asyncio.sleep(1)
-        assert not aside.done()
+        assert not dead_lettering.done()
         peer.open["1"].set_exception(LinkError("closed"))
         peer.open["3"].set_result(None)
-        stored = await aside
+        stored = await dead_lettering
         assert stored.document.data == b"1"
         assert bench.store.refused("lab").waiting == 1
         await asyncio.sleep(10)
@@ -120,7 +121,7 @@ def test_a_failed_disk_ends_delivery() -> None:
         sending("1234", work)
 
 
-def test_a_fault_of_a_driver_repeats_only_that_document() -> None:
+def test_driver_error_resends_only_the_affected_document() -> None:
     bench, peer = Bench(FaultyFileSystem()), SlowPeer()
     for text in "123":
         bench.put(text, "lab")

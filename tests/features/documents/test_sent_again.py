@@ -1,4 +1,4 @@
-"""A repeated document goes to the destinations that lack it, and a large one passes an empty queue."""
+"""A resent document goes only to the destinations that lack it. An oversized one needs an empty queue."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.disk.faulty import FaultyFileSystem
 from tests.features.documents.support import BOTH, Bench, deliver, message
 
 ALWAYS_NS = 1 << 62
-KEPT = DocumentSettings(keep_ns=ALWAYS_NS)  # large files: a start looks for repetitions only in the newest
+KEPT = DocumentSettings(keep_ns=ALWAYS_NS)  # large files, as startup scans only the newest for duplicates
 
 
 def send(bench: Bench, text: str) -> None:
@@ -30,7 +30,9 @@ def restart(bench: Bench) -> Bench:
 
 @pytest.mark.parametrize("is_deleted", [False, True])
 @pytest.mark.parametrize("is_restarted", [False, True])
-def test_only_the_destination_that_refused_gets_it_again(is_deleted: bool, is_restarted: bool) -> None:
+def test_resent_document_goes_only_to_the_destination_that_rejected_it(
+    is_deleted: bool, is_restarted: bool
+) -> None:
     bench = Bench(FaultyFileSystem(), settings=KEPT)
     send(bench, "1")
     assert deliver(bench, "archive") == ["1"]
@@ -40,25 +42,25 @@ def test_only_the_destination_that_refused_gets_it_again(is_deleted: bool, is_re
             deliver(bench, "lab (refused)")
         bench = restart(bench) if is_restarted else bench
         send(bench, "1")
-        send(bench, "1")  # it is waiting now
+        send(bench, "1")  # it is already queued now
     assert deliver(bench, "lab") == ["1"]
     bench = restart(bench) if is_restarted else bench
     send(bench, "1")
     assert (deliver(bench, "lab"), deliver(bench, "archive")) == ([], [])
 
 
-def test_after_a_retry_the_same_bytes_are_a_repetition() -> None:
+def test_same_bytes_are_a_duplicate_after_a_retry() -> None:
     bench = Bench(FaultyFileSystem(), settings=KEPT)
     send(bench, "1")
     refuse(bench, "lab")
-    aside = bench.store.refused("lab")
-    bench.store.move(aside, aside.read(), "lab")
+    dead_letters = bench.store.refused("lab")
+    bench.store.move(dead_letters, dead_letters.read(), "lab")
     send(bench, "1")
     assert deliver(bench, "lab") == ["1"]
 
 
 @pytest.mark.parametrize("restarts", [0, 2])
-def test_what_forget_discarded_can_be_sent_again(restarts: int) -> None:
+def test_discarded_documents_can_be_resent(restarts: int) -> None:
     bench = Bench(FaultyFileSystem(), settings=KEPT)
     send(bench, "1")
     send(bench, "2")
@@ -66,7 +68,7 @@ def test_what_forget_discarded_can_be_sent_again(restarts: int) -> None:
     bench.store.configure([Destination(name="archive")])
     bench.store.forget("lab")
     bench.store.journal.commit()
-    bench.store.configure([Destination(name=one) for one in BOTH])
+    bench.store.configure([Destination(name=name) for name in BOTH])
     for _ in range(restarts):
         bench = restart(bench)
     send(bench, "1")
@@ -80,7 +82,7 @@ def test_what_forget_discarded_can_be_sent_again(restarts: int) -> None:
 def test_a_document_above_the_limit_waits_for_an_empty_queue() -> None:
     bench = Bench(FaultyFileSystem(), max_bytes=10)
     bench.put("1", "lab")
-    with pytest.raises(StorageFull, match="a document of 30 bytes has to wait until the queue is empty"):
+    with pytest.raises(StorageFull, match="a document of 30 bytes must wait until the queue is empty"):
         bench.store.put(message("x" * 30), destinations=["lab"])
     assert deliver(bench, "lab") == ["1"]
     bench.put("x" * 30, "lab")
@@ -89,25 +91,25 @@ def test_a_document_above_the_limit_waits_for_an_empty_queue() -> None:
     assert deliver(bench, "lab") == ["x" * 30]
 
 
-def test_a_refused_document_above_the_limit_does_not_block_the_queue() -> None:
+def test_rejected_document_above_the_limit_does_not_block_the_queue() -> None:
     bench = Bench(FaultyFileSystem(), max_bytes=10)
     for text in ("1", "x" * 30, "2"):
         bench.put(text, "lab")
         refuse(bench, "lab")
         bench = Bench(bench.disk.after_crash(1), max_bytes=10)
     bench.put("y" * 30, "lab")
-    with pytest.raises(StorageFull, match="retry or delete the refused documents"):
+    with pytest.raises(StorageFull, match="retry or delete the dead-lettered documents"):
         refuse(bench, "lab")
 
 
-def test_each_forget_is_remembered_after_a_restart() -> None:
+def test_every_discard_survives_a_restart() -> None:
     bench = Bench(FaultyFileSystem(), settings=KEPT)
     for text in "12":
         send(bench, text)
         bench.store.configure([Destination(name="archive")])
         bench.store.forget("lab")
         bench.store.journal.commit()
-        bench.store.configure([Destination(name=one) for one in BOTH])
+        bench.store.configure([Destination(name=name) for name in BOTH])
     bench = restart(bench)
     send(bench, "1")
     send(bench, "2")

@@ -1,4 +1,6 @@
-"""Files with several documents: taken apart, each stored once however often the file comes."""
+"""Files with several documents are split, and each document is stored once however often the
+file is retried.
+"""
 
 from __future__ import annotations
 
@@ -29,29 +31,29 @@ ONE, TWO, THREE = (b"MSH|^~\\&|A|B|||||ADT^A0%d|%d|P|2.5\rPID|||%d\r" % (n, n, n
         (b"rubbish", [b"rubbish"]),
     ],
 )
-def test_messages_of_a_file_are_told_apart(data: bytes, found: list[bytes]) -> None:
+def test_hl7_file_is_split_into_messages(data: bytes, found: list[bytes]) -> None:
     assert DocumentKinds()["hl7v2"].split(data) == found
 
 
-def test_objects_on_lines_are_told_apart_and_one_over_several_lines_is_not() -> None:
+def test_json_lines_are_split_but_multiline_json_is_not() -> None:
     for kind in (DocumentKinds()["fhir"], DocumentKinds()["json"]):
         assert kind.split(b'{"a": 1}\n\n{"a": 2}\r\n') == [b'{"a": 1}', b'{"a": 2}']
-        for whole in (b'{"a":\n1}', b'{"a": 1}\nrubbish', b"[1]\n[2]"):
-            assert kind.split(whole) == [whole]
+        for data in (b'{"a":\n1}', b'{"a": 1}\nrubbish', b"[1]\n[2]"):
+            assert kind.split(data) == [data]
 
 
-def test_a_file_that_found_no_room_for_all_of_it_is_stored_once(tmp_path: Path) -> None:
+def test_file_retried_after_a_full_queue_is_stored_once(tmp_path: Path) -> None:
     async def work(service: DocumentService) -> None:
         source = source_of(service, "MSH-9.2")
-        whole = [ONE + TWO, THREE]
+        chunks = [ONE + TWO, THREE]
         with pytest.raises(StorageFull):
-            await source.accept(whole, may_be_several=True)
+            await source.accept(chunks, may_be_several=True)
         assert service.status()[0].waiting == 2
         service.reload([Destination(name="lab")], [Route(to=("lab",))])
-        await source.accept(whole, may_be_several=True)  # as the folder does it: with all of it
-        await source.accept([THREE], may_be_several=True)  # the same once more, on purpose
+        await source.accept(chunks, may_be_several=True)  # the folder source retries the whole file
+        await source.accept([THREE], may_be_several=True)  # a deliberate duplicate
         store, _ = service.opened()
-        assert [one.label for one in store.documents()] == [
+        assert [stored.label for stored in store.documents()] == [
             "ADT^A01 1 from B", "ADT^A02 2 from B", "ADT^A03 3 from B", "ADT^A03 3 from B",
         ]  # fmt: skip
         source.close()
@@ -59,7 +61,7 @@ def test_a_file_that_found_no_room_for_all_of_it_is_stored_once(tmp_path: Path) 
     run(tmp_path, work, max_bytes=len(ONE + TWO) + 1)
 
 
-def test_nothing_is_stored_of_a_file_with_a_part_that_is_refused(tmp_path: Path) -> None:
+def test_nothing_is_stored_if_one_part_of_a_file_is_rejected(tmp_path: Path) -> None:
     async def work(service: DocumentService) -> None:
         source = source_of(service, "MSH-9.2")
         large = b"NTE|" + b"x" * 300 + b"\r"  # through the spool
@@ -74,7 +76,7 @@ def test_nothing_is_stored_of_a_file_with_a_part_that_is_refused(tmp_path: Path)
     run(tmp_path, work)
 
 
-def test_retrying_the_rest_of_a_file_does_not_repeat_its_refused_part(tmp_path: Path) -> None:
+def test_retrying_the_rest_of_a_file_does_not_repeat_its_rejected_part(tmp_path: Path) -> None:
     async def work(service: DocumentService) -> None:
         source = source_of(service)
         with pytest.raises(StorageFull):
@@ -83,7 +85,7 @@ def test_retrying_the_rest_of_a_file_does_not_repeat_its_refused_part(tmp_path: 
         queue = store.queues["lab"]
         store.refuse(queue, queue.read(), "AE")
         await source.accept([ONE + TWO], may_be_several=True)
-        assert [one.stored.document.data for one in queue.each_waiting()] == [TWO]
+        assert [delivery.stored.document.data for delivery in queue.each_waiting()] == [TWO]
         source.close()
 
     run(tmp_path, work, max_bytes=len(ONE))

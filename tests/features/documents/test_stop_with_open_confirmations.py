@@ -1,4 +1,6 @@
-"""A sender that stops while confirmations are open repeats only documents that may not be stored."""
+"""After a stop with pending confirmations, only documents that the receiver may not have
+stored are resent.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Documents in the journal: on disk with their receipt, delivered in order, held, replayed, kept."""
+"""Tests of the document store: receipts, ordered delivery, holding, replay and retention."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ def spooled(disk: FaultyFileSystem) -> list[str]:
     return sorted(path.name for path in disk.entries if path.parent.name == "spool")
 
 
-def test_the_receipt_comes_with_the_disk_and_not_before() -> None:
+def test_receipt_is_issued_only_after_the_commit() -> None:
     bench = Bench(FaultyFileSystem())
-    told = []
+    acks = []
     receipt = bench.store.put(message("ADT"), destinations=["lab"])
-    receipt.on_commit(lambda: told.append("AA"))
-    assert not told
-    assert bench.store.queues["lab"].read() is None  # nobody gets what the disk does not have
+    receipt.on_commit(lambda: acks.append("AA"))
+    assert not acks
+    assert bench.store.queues["lab"].read() is None  # uncommitted documents are not delivered
     bench.store.journal.commit()
-    assert told == ["AA"]
+    assert acks == ["AA"]
 
 
 def test_each_destination_gets_its_own_documents_once_and_in_order() -> None:
@@ -52,17 +52,17 @@ def test_each_destination_gets_its_own_documents_once_and_in_order() -> None:
     assert deliver(bench, "archive") == []
 
 
-def test_a_reader_misses_nothing_when_new_combinations_of_destinations_come_up() -> None:
+def test_reader_misses_nothing_when_new_destination_combinations_appear() -> None:
     bench = Bench(FaultyFileSystem(), destinations=("a", "b", "c"))
     bench.put("1", "a")
-    assert deliver(bench, "a") == ["1"]  # its reader looks for `a` alone
+    assert deliver(bench, "a") == ["1"]  # so far its reader only follows the stream of `a`
     bench.put("2", "a", "b")
     bench.put("3", "a")
     bench.put("4", "a", "c")
     assert deliver(bench, "a") == ["2", "3", "4"]
 
 
-def test_what_a_document_is_comes_back_whole() -> None:
+def test_document_and_its_metadata_are_read_back_unchanged() -> None:
     bench = Bench(FaultyFileSystem())
     document = msgspec.structs.replace(message("MSH|^~\\&|é"), received_ns=1_700_000_000 * SECOND_NS)
     fields = {"message": "ADT^A01", "sender": "WARD"}
@@ -76,13 +76,13 @@ def test_what_a_document_is_comes_back_whole() -> None:
     assert "sender" not in repr(delivery)
 
 
-def test_only_the_first_document_after_a_restart_may_be_a_repetition() -> None:
+def test_only_the_first_document_after_a_restart_may_be_a_duplicate() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
     bench.put("1")
     bench.put("2")
     queue = bench.store.queues["lab"]
-    assert [queue.read().may_be_repeated, queue.read().may_be_repeated] == [False, True]  # sent again
+    assert [queue.read().may_be_repeated, queue.read().may_be_repeated] == [False, True]  # a resend
     bench = Bench(disk.after_crash(1))
     queue = bench.store.queues["lab"]
     first = queue.read()
@@ -91,7 +91,7 @@ def test_only_the_first_document_after_a_restart_may_be_a_repetition() -> None:
     assert not queue.read().may_be_repeated
 
 
-def test_a_held_queue_fills_and_goes_on_where_it_was() -> None:
+def test_held_queue_keeps_filling_and_resumes_on_release() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
     bench.put("1")
@@ -112,7 +112,7 @@ def test_a_held_queue_fills_and_goes_on_where_it_was() -> None:
     assert Bench(disk).store.queues["lab"].held is None
 
 
-def test_what_is_refused_is_put_aside_with_its_reason_and_can_be_sent_again() -> None:
+def test_rejected_document_is_dead_lettered_with_its_reason_and_can_be_retried() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
     bench.put("bad", "lab", label="ORU^R01")
@@ -122,16 +122,16 @@ def test_what_is_refused_is_put_aside_with_its_reason_and_can_be_sent_again() ->
     assert deliver(bench, "lab") == ["good"]
     bench.close()
     bench = Bench(disk)
-    store, aside = bench.store, bench.store.refused("lab")
-    delivery = aside.read()
+    store, dead_letters = bench.store, bench.store.refused("lab")
+    delivery = dead_letters.read()
     assert (delivery.stored.note, delivery.stored.label) == ("AR: unknown test code", "ORU^R01")
-    store.move(aside, delivery, "lab")
+    store.move(dead_letters, delivery, "lab")
     store.journal.commit()
-    assert aside.read() is None
+    assert dead_letters.read() is None
     assert deliver(bench, "lab") == ["bad"]
 
 
-def test_a_delivered_document_is_kept_for_its_time_and_can_be_replayed() -> None:
+def test_delivered_document_is_retained_and_can_be_replayed() -> None:
     settings = msgspec.structs.replace(SMALL, keep_ns=60 * SECOND_NS)
     disk = FaultyFileSystem()
     bench = Bench(disk, settings=settings)
@@ -139,19 +139,19 @@ def test_a_delivered_document_is_kept_for_its_time_and_can_be_replayed() -> None
         bench.put(f"{number}", fields={"sender": "WARD" if number % 2 else "ICU"})
     assert len(deliver(bench, "lab")) == len(deliver(bench, "archive")) == 20
     bench.maintain()
-    found = [one for one in bench.store.documents() if one.fields["sender"] == "ICU"]
-    assert len(found) == 10
-    for one in found[:2]:
-        bench.store.replay(one, "lab")
+    matches = [stored for stored in bench.store.documents() if stored.fields["sender"] == "ICU"]
+    assert len(matches) == 10
+    for stored in matches[:2]:
+        bench.store.replay(stored, "lab")
     bench.store.journal.commit()
     assert deliver(bench, "lab") == ["0", "2"]
     assert deliver(bench, "archive") == []
     bench.clock.now_ns += 61 * SECOND_NS
     bench.maintain()
-    assert len(list(bench.store.documents())) < 10  # those of the segment being written
+    assert len(list(bench.store.documents())) < 10  # only the active segment remains
 
 
-def test_kept_documents_give_way_at_their_bound_and_waiting_ones_do_not() -> None:
+def test_size_limit_evicts_delivered_documents_but_not_queued_ones() -> None:
     settings = msgspec.structs.replace(SMALL, keep_ns=10**6 * SECOND_NS, max_bytes=6000)
     bench = Bench(FaultyFileSystem(), settings=settings)
     for number in range(60):
@@ -161,11 +161,11 @@ def test_kept_documents_give_way_at_their_bound_and_waiting_ones_do_not() -> Non
         bench.maintain()
     assert deliver(bench, "lab") == [str(number) for number in range(30, 60)]
     bench.maintain()
-    kept = next(level for level in levels(bench.store) if not level.labels)
-    assert 3000 < kept.depth < kept.limit + 1600 == 7600
+    retained = next(level for level in levels(bench.store) if not level.labels)
+    assert 3000 < retained.depth < retained.limit + 1600 == 7600
 
 
-def test_a_large_object_is_a_file_until_nobody_wants_it() -> None:
+def test_large_object_stays_in_the_spool_while_it_is_referenced() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
     document = bench.keep(SCAN)
@@ -175,14 +175,14 @@ def test_a_large_object_is_a_file_until_nobody_wants_it() -> None:
     bench.store.journal.commit()
     bench.maintain()
     bench.close()
-    bench = Bench(disk)  # the next run knows what names it
+    bench = Bench(disk)  # the references survive a restart
     assert deliver(bench, "lab") == [SCAN.decode()]
     bench.store.journal.seal(0)
     bench.maintain()
     assert spooled(disk) == [digest]
     archive = bench.store.queues["archive"]
     delivery = archive.read()
-    archive.pass_over(delivery)  # it has been sent, and its confirmation follows
+    archive.pass_over(delivery)  # sent, with its confirmation still pending
     bench.clock.now_ns += 86_400 * SECOND_NS
     bench.maintain()
     assert spooled(disk) == [digest]
@@ -194,7 +194,7 @@ def test_a_large_object_is_a_file_until_nobody_wants_it() -> None:
     assert list(bench.store.documents()) != []
 
 
-def test_objects_in_the_spool_count_for_the_bound_of_what_is_kept() -> None:
+def test_spooled_objects_count_towards_the_retention_limit() -> None:
     settings = msgspec.structs.replace(SMALL, keep_ns=10**6 * SECOND_NS, max_bytes=200_000)
     disk = FaultyFileSystem()
     bench = Bench(disk, settings=settings)
@@ -207,7 +207,7 @@ def test_objects_in_the_spool_count_for_the_bound_of_what_is_kept() -> None:
     assert 140_000 < size < 200_000
 
 
-def test_delivered_objects_give_way_to_one_that_finds_no_room() -> None:
+def test_delivered_objects_are_evicted_when_the_disk_is_full() -> None:
     settings = msgspec.structs.replace(SMALL, keep_ns=10**6 * SECOND_NS)
     disk = FaultyFileSystem()
     bench = Bench(disk, settings=settings)
@@ -228,8 +228,8 @@ def test_delivered_objects_give_way_to_one_that_finds_no_room() -> None:
     assert deliver(bench, "lab") == ["x" * 30_000]
 
 
-def test_on_a_small_disk_delivered_objects_give_way_as_far_as_needed() -> None:
-    """They stay for a minute after their records: nothing else is deleted instead of them."""
+def test_small_disk_evicts_only_as_many_delivered_objects_as_needed() -> None:
+    """Objects are deleted a minute after their records, and nothing more is evicted in the meantime."""
     settings = msgspec.structs.replace(SMALL, keep_ns=10**6 * SECOND_NS, release_after_ns=60 * SECOND_NS)
     disk = FaultyFileSystem()
     bench = Bench(disk, settings=settings)
@@ -245,7 +245,7 @@ def test_on_a_small_disk_delivered_objects_give_way_as_far_as_needed() -> None:
     for _ in range(30):
         bench.maintain()
     assert 10 < len(spooled(disk)) < 20
-    assert disk.room >= 20_000  # twice as much as one object
+    assert disk.room >= 20_000  # twice the size of one object
 
 
 def test_an_object_without_a_record_is_removed_at_the_next_start() -> None:
@@ -266,14 +266,14 @@ def test_a_document_whose_object_is_gone_is_not_accepted() -> None:
         bench.store.put(document, destinations=["lab"])
 
 
-def test_what_a_sender_repeats_is_answered_and_not_delivered_twice() -> None:
+def test_duplicate_is_acknowledged_but_not_delivered_twice() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
     bench.put("1", repeated_within_ns=60 * SECOND_NS)
     assert deliver(bench, "lab") == ["1"]
-    bench = Bench(disk.after_crash(1))  # before its sender heard of it
+    bench = Bench(disk.after_crash(1))  # before the sender got the acknowledgement
     bench.put("1", repeated_within_ns=60 * SECOND_NS)
-    bench.put("1", "lab", repeated_within_ns=60 * SECOND_NS)  # for others than before: no repetition
+    bench.put("1", "lab", repeated_within_ns=60 * SECOND_NS)  # other destinations, so not a duplicate
     assert deliver(bench, "lab") == ["1"]
     assert deliver(bench, "archive") == ["1"]
     bench.clock.now_wall_ns += 60 * SECOND_NS
@@ -284,19 +284,21 @@ def test_what_a_sender_repeats_is_answered_and_not_delivered_twice() -> None:
 
 
 @reaches("gateway.config.document_models.DestinationModel.max_bytes")
-def test_a_full_queue_refuses_before_anything_is_stored() -> None:
+def test_full_queue_rejects_before_anything_is_stored() -> None:
     bench = Bench(FaultyFileSystem(), max_bytes=10)
     bench.put("12345678", "lab")
-    with pytest.raises(StorageFull, match=r"1 documents with 8 bytes wait for lab, at most 10 bytes may"):
+    with pytest.raises(
+        StorageFull, match=r"1 documents \(8 bytes\) are waiting for lab, and the limit is 10 bytes"
+    ):
         bench.store.put(message("123"), destinations=["archive", "lab"])
-    bench.put("123", "archive")  # it is nobody else's trouble
-    said = {level.labels: (level.depth, level.limit, level.lost) for level in levels(bench.store)}
-    assert said == {("archive",): (3, 10, 0), ("lab",): (8, 10, 1)}
+    bench.put("123", "archive")  # other destinations are unaffected
+    depths = {level.labels: (level.depth, level.limit, level.lost) for level in levels(bench.store)}
+    assert depths == {("archive",): (3, 10, 0), ("lab",): (8, 10, 1)}
     assert deliver(bench, "lab") == ["12345678"]
     bench.put("123", "lab")
 
 
-def test_an_object_that_is_not_accepted_takes_no_room() -> None:
+def test_rejected_object_uses_no_space() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk, max_bytes=1000)
     bench.store.put(bench.keep(SCAN), destinations=["lab"], repeated_within_ns=60 * SECOND_NS)
@@ -306,7 +308,7 @@ def test_an_object_that_is_not_accepted_takes_no_room() -> None:
     assert spooled(disk) == [hashlib.sha256(SCAN).hexdigest()]
     bench.store.put(bench.keep(SCAN), destinations=["lab"], repeated_within_ns=60 * SECOND_NS)
     bench.store.journal.commit()
-    assert deliver(bench, "lab") == [SCAN.decode()]  # a repetition takes nothing away
+    assert deliver(bench, "lab") == [SCAN.decode()]  # the duplicate did not delete the object
     bench.store.journal.seal(0)
     bench.maintain()
     assert spooled(disk) == []
@@ -316,7 +318,7 @@ def test_an_object_that_is_not_accepted_takes_no_room() -> None:
     assert deliver(bench, "lab") == []
 
 
-def test_a_full_disk_refuses_and_recovers() -> None:
+def test_full_disk_rejects_documents_and_recovers() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
     disk.room = 100
@@ -331,37 +333,37 @@ def test_a_full_disk_refuses_and_recovers() -> None:
     assert deliver(bench, "lab") == ["x" * 150]
 
 
-def test_what_waits_for_a_removed_destination_is_said_and_stays() -> None:
+def test_queue_of_a_removed_destination_is_reported_and_kept() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
     bench.put("1")
     bench.close()
     bench = Bench(disk, destinations=("archive",))
-    assert bench.messages == ("documents: 1 wait for lab, which is no longer configured",)
+    assert bench.messages == ("documents: 1 waiting for lab, which is no longer configured",)
     bench.store.configure([Destination(name="lab")])
     assert deliver(bench, "lab") == ["1"]
-    with pytest.raises(ConfigError, match="lab is configured"):
+    with pytest.raises(ConfigError, match="lab is still configured"):
         bench.store.forget("lab")
     bench.store.forget("archive")
     assert "archive" not in bench.store.queues
 
 
 @pytest.mark.parametrize("name", ["", " ", "a, b", "lab (refused)", "a\nb"])
-def test_a_name_that_could_be_taken_for_another_is_refused(name: str) -> None:
+def test_ambiguous_destination_name_is_rejected(name: str) -> None:
     with pytest.raises(ConfigError, match="expected a name without"):
         Bench(FaultyFileSystem(), destinations=(name,))
 
 
-def test_a_document_for_nobody_is_kept_and_a_large_one_belongs_in_the_spool() -> None:
+def test_unrouted_document_is_kept_and_large_one_must_be_spooled() -> None:
     bench = Bench(FaultyFileSystem())
     bench.store.put(message("1"))
     bench.store.journal.commit()
-    assert [one.destinations for one in bench.store.documents()] == [()]
+    assert [stored.destinations for stored in bench.store.documents()] == [()]
     with pytest.raises(InvariantError, match="write it to the spool"):
         bench.store.put(message("x" * 201))
 
 
-def test_a_document_stored_while_its_queue_is_read_is_not_passed_over(
+def test_document_stored_while_its_queue_is_read_is_not_skipped(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     bench = Bench(FaultyFileSystem())
@@ -369,17 +371,17 @@ def test_a_document_stored_while_its_queue_is_read_is_not_passed_over(
     assert deliver(bench, "lab") == ["0"]
     read = Reader.read
 
-    def interrupted(reader: Reader, *words, **more):
+    def interrupted(reader: Reader, *args, **more):
         monkeypatch.undo()
-        bench.put("1")  # for both: a stream that this reader does not look for
+        bench.put("1")  # for both destinations: a stream that this reader does not follow yet
         bench.put("2", "lab")
-        return read(reader, *words, **more)
+        return read(reader, *args, **more)
 
     monkeypatch.setattr(Reader, "read", interrupted)
     assert deliver(bench, "lab") == ["1", "2"]
 
 
-def test_a_lost_file_is_said_and_the_rest_is_delivered() -> None:
+def test_lost_file_is_reported_and_the_rest_is_delivered() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
     for number in range(20):
@@ -389,14 +391,14 @@ def test_a_lost_file_is_said_and_the_rest_is_delivered() -> None:
     del disk.entries[files[1]]
     bench = Bench(disk)
     assert len(bench.messages) == 1
-    assert "the file is gone" in bench.messages[0]
+    assert "the file is missing" in bench.messages[0]
     waiting = bench.store.queues["lab"].waiting
     arrived = deliver(bench, "lab")
     assert 10 < waiting == len(arrived) < 20
     assert bench.store.queues["lab"].lost == 20 - waiting
 
 
-def test_a_damaged_document_is_said_and_holds_up_nobody() -> None:
+def test_damaged_document_is_reported_and_does_not_block_the_queue() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
     for text in ("first", "second", "third"):
@@ -410,7 +412,7 @@ def test_a_damaged_document_is_said_and_holds_up_nobody() -> None:
     assert (queue.waiting, queue.waiting_bytes, queue.lost) == (0, 0, 1)
 
 
-def test_what_was_refused_can_be_given_up() -> None:
+def test_dead_lettered_documents_can_be_discarded() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
     bench.put("bad", "lab")

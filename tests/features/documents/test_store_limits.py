@@ -1,4 +1,4 @@
-"""`keep` and `max` change while the store is open."""
+"""Changing `keep` and `max` while the store is open."""
 
 from __future__ import annotations
 
@@ -27,7 +27,9 @@ async def take(_delivery: object) -> None:
 
 @pytest.mark.parametrize(("keep_ns", "max_bytes"), [(0, 1 << 30), (DAY_NS, 1)])
 @reaches("gateway.features.documents.config.DocumentsSection.max_bytes")
-def test_history_begins_and_ends_with_the_limits(tmp_path: Path, keep_ns: int, max_bytes: int) -> None:
+def test_retention_starts_and_stops_when_the_limits_change(
+    tmp_path: Path, keep_ns: int, max_bytes: int
+) -> None:
     async def work() -> None:
         settings = msgspec.structs.replace(SMALL, keep_ns=0)
         service = DocumentService(tmp_path, clock=SystemClock(), settings=settings)
@@ -35,14 +37,14 @@ def test_history_begins_and_ends_with_the_limits(tmp_path: Path, keep_ns: int, m
         store, _ = service.opened()
         sender = asyncio.create_task(service.deliver("lab", take))
 
-        def kept_bytes() -> int:
+        def retained_bytes() -> int:
             store.maintain()
             assert store.journal.retention is not None
             return store.journal.retention.stats().kept_bytes
 
         store.set_limits(keep_ns=DAY_NS, max_bytes=1 << 30)
         async with asyncio.timeout(patience(20)):
-            while not kept_bytes():
+            while not retained_bytes():
                 await service.accept(Document.of("hl7v2", b"MSH|"), fields={})
                 store.journal.seal(LANE)
                 store.journal.save_cursors(LANE)

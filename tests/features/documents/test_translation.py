@@ -1,4 +1,4 @@
-"""What maps write of a document: which parts are sent, refused, sent again."""
+"""Tests of the output of document maps: which parts are sent, rejected and resent."""
 
 from __future__ import annotations
 
@@ -34,40 +34,43 @@ def translator(*, kind: str = "a", topic: str = "t/{n}") -> DocumentTranslator:
 
 
 def texts(maps: tuple[str, ...], parts: tuple[int, ...] = ()) -> dict[int, bytes]:
-    found = written(
+    outputs = written(
         DOCUMENT, Translation(maps=maps, parts=parts), {"m": translator()}, lambda _most: DOCUMENT.data
     )
-    return {number: one.document.data for number, one in found.items()}
+    return {number: output.document.data for number, output in outputs.items()}
 
 
-def test_each_map_of_a_destination_writes_and_the_document_itself_can_be_among_them() -> None:
+def test_output_includes_each_map_and_optionally_the_original() -> None:
     assert texts(("m",)) == {1: b'{"n":1}', 2: b'{"n":2}', 3: b'{"n":3}'}
     assert texts((AS_IT_IS, "m"))[1] == DOCUMENT.data
     assert texts((AS_IT_IS, "m"), parts=(1, 4)) == {1: DOCUMENT.data, 4: b'{"n":3}'}
 
 
-def test_all_is_sent_where_the_map_writes_less_than_it_did() -> None:
+def test_all_parts_are_sent_if_the_map_now_produces_fewer() -> None:
     assert len(texts(("m",), parts=(2, 9))) == 3
 
 
 @pytest.mark.parametrize(
     ("maps", "reason"),
-    [((), "no route takes it there"), (("gone",), "map gone: no route names it any more")],
+    [
+        ((), "no route sends this document to this destination"),
+        (("gone",), "map gone: no longer used by any route"),
+    ],
 )
-def test_what_cannot_be_translated_is_no_document(maps: tuple[str, ...], reason: str) -> None:
+def test_translation_without_a_route_or_map_is_an_error(maps: tuple[str, ...], reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
         texts(maps)
 
 
-def test_a_map_is_asked_whether_it_is_for_a_document() -> None:
+def test_maps_that_do_not_match_a_document_are_unfit() -> None:
     maps = [("m", translator()), ("other", translator(kind="b"))]
     assert unfit(DOCUMENT, maps, lambda _most: DOCUMENT.data) == {"other"}
     assert unfit(Document.of("hl7v2", b""), maps, lambda _most: b"") == {"m", "other"}
-    broken = Document.of("json", b"{")  # its reason is given where it was to be sent
+    broken = Document.of("json", b"{")  # its error is reported at the destination
     assert unfit(broken, maps, lambda _most: b"{") == set()
 
 
-def test_a_map_is_not_asked_to_write_a_long_message_of_another_type() -> None:
+def test_long_message_of_another_type_does_not_match_the_map() -> None:
     spec = DocumentSpec(type="hl7v2", when=(("MSH-9.1", ("ADT",)),), outputs=(OutputSpec(topic="t"),))
     maps = [("adt", compile_document_map(spec, DocumentKinds(), gateway="gw", site="site"))]
     pages = b"J" * DOCUMENT_BYTES_MAX
@@ -76,29 +79,32 @@ def test_a_map_is_not_asked_to_write_a_long_message_of_another_type() -> None:
         assert unfit(Document.of("hl7v2", data), maps, lambda _most, data=data: data) == expected
 
 
-def test_routes_say_which_maps_write_for_whom() -> None:
+def test_routes_determine_the_maps_of_each_destination() -> None:
     routes = Routes(
         [Route(to=("lab", "all")), Route(to=("lab",), map="m"), Route(to=("some",), map="n")],
         destinations=["all", "lab", "some"],
     )
-    found = routes.destinations("json", {}, unfit={"n"})
-    assert {name: one.maps for name, one in found.items()} == {"all": ("",), "lab": ("", "m")}
+    translations = routes.destinations("json", {}, unfit={"n"})
+    assert {name: translation.maps for name, translation in translations.items()} == {
+        "all": ("",),
+        "lab": ("", "m"),
+    }
     assert [routes.takes_whole(name) for name in ("all", "lab", "some", "other")] == [True, True, False, True]
 
 
 class _Peer:
-    """A destination that is told what to answer."""
+    """A destination with scripted responses."""
 
-    def __init__(self, *answers: str | Exception | None) -> None:
-        self.answers = list(answers)
+    def __init__(self, *responses: str | Exception | None) -> None:
+        self.answers = list(responses)
         self.got: list[tuple[str, bool]] = []
 
     async def send(self, document: OutgoingDocument) -> str | None:
         self.got.append((document.id, document.may_be_repeated))
-        answer = self.answers.pop(0)
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+        response = self.answers.pop(0)
+        if isinstance(response, Exception):
+            raise response
+        return response
 
 
 def parts(count: int) -> dict[int, OutgoingDocument]:
@@ -125,29 +131,29 @@ def test_after_an_interruption_only_the_rest_is_sent() -> None:
     assert peer.got == [("1", False), ("2", False), ("2", True), ("3", False)]
 
 
-def test_where_one_part_is_refused_the_others_arrive() -> None:
+def test_other_parts_are_delivered_if_one_is_rejected() -> None:
     delivery = PartialDelivery(parts(3), may_be_repeated=True)
     peer = _Peer(None, "no such code", None, None)
     assert asyncio.run(delivery.send(peer)) == "1 of 3 parts: no such code"
     assert delivery.left == (2,)
     assert peer.got == [("1", True), ("2", True), ("3", True)]
-    assert asyncio.run(delivery.send(peer)) is None  # the queue was held for it, and somebody has released it
+    assert asyncio.run(delivery.send(peer)) is None  # the queue was held for this part, then released
     assert peer.got[3:] == [("2", True)]
 
 
-def test_parts_whose_confirmation_follows_hold_up_no_other_and_are_sent_again_alone() -> None:
+def test_unconfirmed_parts_do_not_block_others_and_are_resent_individually() -> None:
     async def main() -> None:
-        answers = [asyncio.Future() for _ in range(2)]
-        first, second = map(ConfirmationFollows, answers)
+        confirmations = [asyncio.Future() for _ in range(2)]
+        first, second = map(ConfirmationFollows, confirmations)
         peer = _Peer(first, LinkError("down"), second, None, None)
         delivery = PartialDelivery(parts(3), may_be_repeated=False)
         with pytest.raises(LinkError):
             await delivery.send(peer)
         with pytest.raises(ConfirmationFollows) as later:
             await delivery.send(peer)
-        assert [name for name, _ in peer.got] == ["1", "2", "2", "3"]  # the first is there, and not confirmed
-        answers[0].set_exception(LinkError("lost"))
-        answers[1].set_result("no such code")
+        assert [name for name, _ in peer.got] == ["1", "2", "2", "3"]  # the first was sent but is unconfirmed
+        confirmations[0].set_exception(LinkError("lost"))
+        confirmations[1].set_result("no such code")
         with pytest.raises(LinkError, match="lost"):
             await later.value.answer
         assert delivery.left == (1, 2)
@@ -158,7 +164,7 @@ def test_parts_whose_confirmation_follows_hold_up_no_other_and_are_sent_again_al
     asyncio.run(main())
 
 
-def test_the_journal_keeps_what_is_still_to_be_sent_through_a_restart_and_a_retry() -> None:
+def test_unsent_parts_survive_a_restart_and_a_retry() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk)
     bench.put(
@@ -174,32 +180,32 @@ def test_the_journal_keeps_what_is_still_to_be_sent_through_a_restart_and_a_retr
     bench.close()
 
     bench = Bench(disk)
-    aside = bench.store.queues["lab" + REFUSED]
-    bench.store.move(aside, aside.read(), "lab")
+    dead_letters = bench.store.queues["lab" + REFUSED]
+    bench.store.move(dead_letters, dead_letters.read(), "lab")
     bench.store.journal.commit()
     assert bench.store.queues["lab"].read().stored.translations["lab"] == Translation(maps=("m",), parts=(2,))
     bench.close()
 
 
-def test_a_large_document_is_sent_in_pieces_beside_what_maps_write() -> None:
+def test_large_document_is_sent_in_chunks_alongside_the_map_output() -> None:
     large = Document(type="json", digest="d", size_bytes=len(DOCUMENT.data), spool="d")
     stored = StoredDocument(position=(7, 1), document=large, label="report", file_name="a.b.json")
-    pieces = [DOCUMENT.data[:10], DOCUMENT.data[10:]]
+    chunks = [DOCUMENT.data[:10], DOCUMENT.data[10:]]
     translations = DocumentTranslations(DocumentKinds())
     translations._translators = {"m": translator()}
 
     async def main() -> dict[int, OutgoingDocument]:
         try:
             return await translations.written(
-                stored, Translation(maps=(AS_IT_IS, "m"), parts=(1, 2)), lambda: iter(pieces)
+                stored, Translation(maps=(AS_IT_IS, "m"), parts=(1, 2)), lambda: iter(chunks)
             )
         finally:
             translations.close()
 
-    found = asyncio.run(main())
-    assert [(number, one.id, one.file_name) for number, one in found.items()] == [
+    outputs = asyncio.run(main())
+    assert [(number, output.id, output.file_name) for number, output in outputs.items()] == [
         (1, "7-1-1", "a.b.json"),
         (2, "7-1-2", "a.b.json"),
     ]
-    assert [list(one.chunks()) for one in found.values()] == [pieces, [b'{"n":1}']]
-    assert list(found[2].chunks()) == [b'{"n":1}']  # again, after a lost connection
+    assert [list(output.chunks()) for output in outputs.values()] == [chunks, [b'{"n":1}']]
+    assert list(outputs[2].chunks()) == [b'{"n":1}']  # can be read again after a lost connection

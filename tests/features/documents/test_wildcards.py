@@ -23,12 +23,14 @@ RESULTS = (
 )
 
 
-def matches(kind: DocumentKind, data: bytes, place: str, *patterns: str) -> bool:
-    document, where = Document.of("any", data), {place: patterns}
-    _, fields = FieldReader(kind, [place]).read(document, lambda _most: data)
-    routed = Routes([Route(to=("out",), where=where)], destinations=["out"]).destinations("any", fields)
-    found = matching([StoredDocument(position=(1, 1), document=document)], {(1, 1)}, where, lambda *_: fields)
-    assert bool(routed) == bool(found)
+def matches(kind: DocumentKind, data: bytes, field_path: str, *patterns: str) -> bool:
+    document, conditions = Document.of("any", data), {field_path: patterns}
+    _, fields = FieldReader(kind, [field_path]).read(document, lambda _most: data)
+    routed = Routes([Route(to=("out",), where=conditions)], destinations=["out"]).destinations("any", fields)
+    matched = matching(
+        [StoredDocument(position=(1, 1), document=document)], {(1, 1)}, conditions, lambda *_: fields
+    )
+    assert bool(routed) == bool(matched)
     return bool(routed)
 
 
@@ -45,7 +47,7 @@ def matches(kind: DocumentKind, data: bytes, place: str, *patterns: str) -> bool
         ("OBX[*]-8", ["N*HH"], False),
         ("OBX[*]-8", ["*", "!N"], True),
         ("OBX[*]-8", ["*", "!N", "!HH", "!A"], False),
-        ("OBX[*]-8", ["!N", "!HH", "!A"], True),  # the empty one, as for OBX[4]-8
+        ("OBX[*]-8", ["!N", "!HH", "!A"], True),  # matches the empty field OBX[4]-8
         ("OBX[*]-5[*]", ["a~b"], True),
         ("PID-3", ["N200"], False),
         ("PID-3[*]", ["N200"], True),
@@ -55,11 +57,11 @@ def matches(kind: DocumentKind, data: bytes, place: str, *patterns: str) -> bool
         ("NTE[*]-3", ["!x"], True),
     ],
 )
-def test_hl7(place: str, patterns: list[str], expected: bool) -> None:
+def test_wildcards_in_hl7_field_paths(place: str, patterns: list[str], expected: bool) -> None:
     assert matches(HL7, RESULTS, place, *patterns) is expected
 
 
-def test_lists_of_fhir_and_values_of_dicom() -> None:
+def test_wildcards_in_fhir_lists_and_dicom_values() -> None:
     resource = b'{"resourceType": "Observation", "code": {"coding": [{"code": "K"}, {"code": "2823-3"}]}}'
     assert matches(FHIR, resource, "code.coding[*].code", "2823-3")
     assert not matches(FHIR, resource, "code.coding[*].code", "NA")

@@ -1,4 +1,4 @@
-"""`gateway explain`: every step is what runs, forward and backward, for people and as JSON."""
+"""`gateway explain` traces the steps that really run, for reads and writes, as text and as JSON."""
 
 from __future__ import annotations
 
@@ -50,56 +50,58 @@ commands: [{uplink: cloud, topic: "a/{device}/{tag}/set"}, {match: "*/mode", upl
 """
 
 
-def ask(directory: Path, *words: str) -> Result:
+def ask(directory: Path, *args: str) -> Result:
     (directory / "gateway.yaml").write_text(SITE)
-    return CliRunner().invoke(cli, ["explain", words[0], str(directory), *words[1:]])
+    return CliRunner().invoke(cli, ["explain", args[0], str(directory), *args[1:]])
 
 
-def asked(directory: Path, *words: str) -> Any:
-    done = ask(directory, *words, "--json")
+def asked(directory: Path, *args: str) -> Any:
+    done = ask(directory, *args, "--json")
     assert done.exception is None or isinstance(done.exception, SystemExit), done.exception
     return json.loads(done.output)
 
 
-def steps(found: Any) -> list[tuple[Any, ...]]:
-    return [(one["name"], one.get("value")) for one in found["steps"]]
+def steps(explanation: Any) -> list[tuple[Any, ...]]:
+    return [(step["name"], step.get("value")) for step in explanation["steps"]]
 
 
 @pytest.mark.parametrize("file", MAPS, ids=lambda file: file.stem)
-def test_the_way_ends_where_the_cases_of_every_map_say(file: Path) -> None:
-    trial = try_map(load_map(file))
+def test_trace_matches_the_test_cases_of_every_map(file: Path) -> None:
+    dry_run = try_map(load_map(file))
     followed = 0
-    for case, place in trial.map.cases:
+    for case, position in dry_run.map.cases:
         registers = Registers(case.given)
         for tag, expected in case.expect.items():
-            data = _data(trial, tag, registers)
-            value, quality = read_steps(trial.parts, DEVICE, tag, data)[1:]
-            assert is_equal(value, expected.value), (place, tag)
-            assert describe(quality) == expected.quality, (place, tag)
+            data = _data(dry_run, tag, registers)
+            value, quality = read_steps(dry_run.parts, DEVICE, tag, data)[1:]
+            assert is_equal(value, expected.value), (position, tag)
+            assert describe(quality) == expected.quality, (position, tag)
             followed += 1
         if case.sent:
             assert case.command is not None
-            data = _data(trial, case.command.tag, registers)
-            found = write_steps(trial.parts, DEVICE, case.command.tag, case.command.value, data)
-            sent = [bytes.fromhex(str(step.value)) for step in found if step.name == "request"]
-            assert sent == case.sent, place
+            data = _data(dry_run, case.command.tag, registers)
+            trace = write_steps(dry_run.parts, DEVICE, case.command.tag, case.command.value, data)
+            sent = [bytes.fromhex(str(step.value)) for step in trace if step.name == "request"]
+            assert sent == case.sent, position
     assert followed
 
 
-def _data(trial: Trial, tag: str, registers: Registers) -> bytes:
-    model = trial.device.tags[tag].model
+def _data(dry_run: Trial, tag: str, registers: Registers) -> bytes:
+    model = dry_run.device.tags[tag].model
     assert isinstance(model, ModbusTag)
-    (one,) = [part.fields[part.layout.index[tag]] for part in trial.parts.scans if tag in part.layout.index]
-    return registers.data(model.at.table, one.first, one.extent)
+    (field,) = [
+        part.fields[part.layout.index[tag]] for part in dry_run.parts.scans if tag in part.layout.index
+    ]
+    return registers.data(model.at.table, field.first, field.extent)
 
 
 def test_registers_become_a_payload_step_by_step(tmp_path: Path) -> None:
-    found = asked(tmp_path, "pump/flow", "--raw", "0x00 0x02")
-    assert steps(found) == [
+    explanation = asked(tmp_path, "pump/flow", "--raw", "0x00 0x02")
+    assert steps(explanation) == [
         ("register", "00 02"), ("raw", 2), ("expression", 120), ("quality", "good"),
     ]  # fmt: skip
-    assert (found["value"], found["unit"], found["source"]) == (120, "l/h", "given")
-    (message,) = found["messages"]
+    assert (explanation["value"], explanation["unit"], explanation["source"]) == (120, "l/h", "given")
+    (message,) = explanation["messages"]
     assert (message["topic"], json.loads(message["payload"])) == ("a/pump/flow", {"v": 120.0, "x": None})
     assert (message["retain"], message["report"]) == (True, "when it changes")
     assert asked(tmp_path, "pump/speed", "--value", "1.5")["messages"][0]["report"] == (
@@ -107,11 +109,11 @@ def test_registers_become_a_payload_step_by_step(tmp_path: Path) -> None:
     )
 
 
-def test_every_rule_that_matches_is_shown_binary_payloads_as_digits(tmp_path: Path) -> None:
-    found = asked(tmp_path, "pump/mode", "--value", "auto")
-    assert ("text", "auto") in steps(found)
-    assert [one["topic"] for one in found["messages"]] == ["a/pump/mode", "b/pump/mode"]
-    assert found["messages"][1]["payload"] == "81 A1 76 01"
+def test_every_matching_rule_is_shown_with_binary_payloads_in_hex(tmp_path: Path) -> None:
+    explanation = asked(tmp_path, "pump/mode", "--value", "auto")
+    assert ("text", "auto") in steps(explanation)
+    assert [message["topic"] for message in explanation["messages"]] == ["a/pump/mode", "b/pump/mode"]
+    assert explanation["messages"][1]["payload"] == "81 A1 76 01"
 
 
 def test_a_metric_is_shown_with_the_topic_of_its_device(tmp_path: Path) -> None:
@@ -123,23 +125,23 @@ def test_a_metric_is_shown_with_the_topic_of_its_device(tmp_path: Path) -> None:
     assert topics == ["a/pump/mode/set", "spBv1.0/north/DCMD/gw1/pump"]
 
 
-def test_what_a_device_calls_no_value_says_why(tmp_path: Path) -> None:
-    found = asked(tmp_path, "pump/flow", "--raw", "FFFF")
-    assert steps(found)[1] == ("raw", 65535)
-    assert {"name": "invalid", "how": "0xffff in the device: no value"} in found["steps"]
-    assert (found.get("value"), found["quality"]) == (None, "bad/invalid")
+def test_invalid_marker_value_is_explained(tmp_path: Path) -> None:
+    explanation = asked(tmp_path, "pump/flow", "--raw", "FFFF")
+    assert steps(explanation)[1] == ("raw", 65535)
+    assert {"name": "invalid", "how": "0xffff in the device: no value"} in explanation["steps"]
+    assert (explanation.get("value"), explanation["quality"]) == (None, "bad/invalid")
 
 
-def test_a_command_goes_back_to_requests_and_nothing_is_sent(tmp_path: Path) -> None:
-    found = asked(tmp_path, "pump/flow", "--write", "120")
-    assert steps(found) == [
+def test_write_is_traced_to_its_requests_and_nothing_is_sent(tmp_path: Path) -> None:
+    explanation = asked(tmp_path, "pump/flow", "--write", "120")
+    assert steps(explanation) == [
         ("checks", "passed"), ("expression", 2), ("raw", 2), ("request", "06 00 02 00 02"),
     ]  # fmt: skip
-    assert found["topics"] == ["a/pump/flow/set"]
-    said = ask(tmp_path, "pump/flow", "--write", "120")
-    assert said.exit_code == 0
-    assert "function 06: write register 2 = 0002" in said.output
-    assert said.output.endswith("nothing was sent\n")
+    assert explanation["topics"] == ["a/pump/flow/set"]
+    result = ask(tmp_path, "pump/flow", "--write", "120")
+    assert result.exit_code == 0
+    assert "function 06: write register 2 = 0002" in result.output
+    assert result.output.endswith("nothing was sent\n")
 
 
 @pytest.mark.parametrize(
@@ -151,7 +153,7 @@ def test_a_command_goes_back_to_requests_and_nothing_is_sent(tmp_path: Path) -> 
         (("pump/power", "--write", "5"), "nothing is known yet of hr:12"),
     ],
 )
-def test_a_command_that_would_be_refused_says_why(
+def test_write_that_would_be_rejected_shows_the_reason(
     words: tuple[str, ...], reason: str, tmp_path: Path
 ) -> None:
     assert reason in asked(tmp_path, *words)["refused"]
@@ -167,28 +169,28 @@ def test_a_command_that_would_be_refused_says_why(
         (("pump/flow", "--raw", "zz"), "found 'zz', expected bytes in hexadecimal, such as '0x42 0x94'"),
         (("pump/flow", "--value", "x"), "found 'x', expected"),
         (("pump/flow", "--value", "1", "--write", "2"), "found value and write, expected one of them"),
-        (("pump/flow",), "found no value to follow, expected --raw, --value or --write, or a running"),
-        (("pump/total", "--value", "1"), "looks back at earlier values"),
-        (("all/sum", "--value", "1"), "which is calculated: expected none, to see it live"),
+        (("pump/flow",), "found no value to trace, expected --raw, --value or --write, or a running"),
+        (("pump/total", "--value", "1"), "depends on earlier values"),
+        (("all/sum", "--value", "1"), "which is calculated: expected no value, to see it live"),
     ],
 )
-def test_what_cannot_be_explained_says_what_was_expected(
+def test_invalid_arguments_are_reported_with_what_was_expected(
     words: tuple[str, ...], reason: str, tmp_path: Path
 ) -> None:
     assert reason in str(ask(tmp_path, *words).exception)
 
 
-def test_where_no_gateway_answers_it_is_said_what_to_do() -> None:
+def test_unreachable_gateway_is_reported_with_advice() -> None:
     url = f"http://127.0.0.1:{dead_port()}"
     done = CliRunner().invoke(cli, ["explain", "pump/flow", "--url", url])
     assert str(done.exception) == (
-        f"no gateway answers at {url}: Connection refused. `--url` says where it listens; "
-        "`gateway explain pump/flow DIR` needs none"
+        f"no gateway responds at {url}: Connection refused. Use `--url` to set its address; "
+        "`gateway explain pump/flow DIR` works without a running gateway"
     )
 
 
 @pytest.mark.parametrize("columns", ["80", "120"])
-def test_it_fits_a_terminal_and_keeps_topics_whole(columns: str) -> None:
+def test_output_fits_the_terminal_and_topics_are_not_wrapped(columns: str) -> None:
     done = CliRunner().invoke(
         cli, ["explain", "boiler/burner", DEMO, "--raw", "01A9"], env={"COLUMNS": columns}
     )
@@ -199,7 +201,7 @@ def test_it_fits_a_terminal_and_keeps_topics_whole(columns: str) -> None:
     assert "\N{RIGHTWARDS ARROW} plant/demo/boiler/burner" in lines
 
 
-def test_payloads_stay_whole_to_be_copied() -> None:
+def test_payloads_are_not_wrapped_so_they_can_be_copied() -> None:
     done = CliRunner().invoke(cli, ["explain", "boiler/burner", DEMO, "--raw", "01A9"], env={"COLUMNS": "40"})
     payloads = [json.loads(line) for line in done.output.splitlines() if line.startswith("  {")]
-    assert [one["v"] for one in payloads] == [42.5, {"burner": 42.5}]
+    assert [payload["v"] for payload in payloads] == [42.5, {"burner": 42.5}]

@@ -1,4 +1,4 @@
-"""`gateway explain` tells where a value goes besides messages: over bridges, and to servers."""
+"""`gateway explain` also shows where a value goes apart from messages: to bridges and servers."""
 
 from __future__ import annotations
 
@@ -29,13 +29,15 @@ def steps(folder: Path, raw: str) -> list[tuple[str, str, object]]:
     (folder / "gateway.yaml").write_text(SITE)
     done = CliRunner().invoke(cli, ["explain", "a/x", str(folder), "--raw", raw, "--json"])
     assert done.exit_code == 0, done.output
-    found = json.loads(done.output)["steps"]
+    all_steps = json.loads(done.output)["steps"]
     return [
-        (one["name"], one["how"], one.get("value")) for one in found if one["name"] in {"bridge", "server"}
+        (step["name"], step["how"], step.get("value"))
+        for step in all_steps
+        if step["name"] in {"bridge", "server"}
     ]
 
 
-def test_each_target_has_a_step_with_what_it_gets(tmp_path: Path) -> None:
+def test_each_target_has_a_step_with_the_value_it_receives(tmp_path: Path) -> None:
     assert steps(tmp_path, "0015") == [
         ("bridge", "→ b/x, value * 2", 42),
         ("bridge", "→ b/ok: the quality", 0),
@@ -44,8 +46,8 @@ def test_each_target_has_a_step_with_what_it_gets(tmp_path: Path) -> None:
     ]
 
 
-def test_what_is_held_back_says_so(tmp_path: Path) -> None:
+def test_value_that_a_bridge_does_not_write_is_marked(tmp_path: Path) -> None:
     assert steps(tmp_path, "0065")[:2] == [
-        ("bridge", "→ b/x, value * 2: held back", None),
+        ("bridge", "→ b/x, value * 2: not written", None),
         ("bridge", "→ b/ok: the quality", 1),
     ]

@@ -1,4 +1,4 @@
-"""`gateway explain` at a CAN device, which says more values than are taken."""
+"""`gateway explain` for a CAN device, which sends values more often than they are sampled."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ devices: {pump: {link: bus, tags: {speed: {at: "0x181:0|16@1+"}}}}
 
 
 class Running:
-    """A gateway whose last scan had this value. As `LivePorts`."""
+    """A fake `LivePorts` whose last scan returned this reading."""
 
     def __init__(self, reading: Reading) -> None:
         self._reading = reading
@@ -39,12 +39,12 @@ class Running:
     def interventions(self, _point: str) -> tuple[()]:
         return ()
 
-    def standing(self, *_place: object) -> None:
+    def standing(self, *_args: object) -> None:
         return None
 
 
 @pytest.mark.parametrize(("value", "last"), [(5, ["message", "bits", "raw", "quality"]), (4, ["last scan"])])
-def test_a_message_that_came_after_the_last_scan_is_told_from_it(
+def test_message_newer_than_the_last_scan_is_shown_separately(
     value: int, last: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE)
@@ -54,14 +54,14 @@ def test_a_message_that_came_after_the_last_scan_is_told_from_it(
         point=layout.points[0], value=value, quality=GOOD, received_ns=1, monotonic_ns=1,
         source_time_ns=None, scan="normal", change=1,
     )  # fmt: skip
-    monkeypatch.setattr(explain, "held", lambda *_place: b"\x05\x00")
+    monkeypatch.setattr(explain, "held", lambda *_args: b"\x05\x00")
     guide = Guide(
-        compiled, clock=SystemClock(), routes=lambda *_rule: (), objection=lambda _said: "",
-        command_topics=lambda _tag: (), live=Running(reading),  # type: ignore[arg-type]  # what it asks of one
+        compiled, clock=SystemClock(), routes=lambda *_rule: (), objection=lambda _command: "",
+        command_topics=lambda _tag: (), live=Running(reading),  # type: ignore[arg-type]  # a partial fake
     )  # fmt: skip
-    found = guide.explain(Question(tag="pump/speed"))
-    assert found.value == value
-    steps = {step.name: step.value for step in found.steps}
+    explanation = guide.explain(Question(tag="pump/speed"))
+    assert explanation.value == value
+    steps = {step.name: step.value for step in explanation.steps}
     assert steps["raw"] == 5
     assert set(last) <= set(steps)
     assert ("last scan" in steps) == (value != 5)

@@ -1,4 +1,4 @@
-"""What calculated tags would be, beside what a gateway with these values makes of them."""
+"""Tests of `what-if`: the values that calculated tags would have for other inputs."""
 
 from __future__ import annotations
 
@@ -38,27 +38,27 @@ NOW = {
 }
 
 
-def test_what_follows_from_other_values(tmp_path: Path) -> None:
+def test_dependent_tags_are_recalculated(tmp_path: Path) -> None:
     plan = compiled(tmp_path, *TAGS).virtual
-    found = what_if(plan, NOW, {"pump-1/u": 5})
-    assert set(found.changes) == {
+    result = what_if(plan, NOW, {"pump-1/u": 5})
+    assert set(result.changes) == {
         Change("hall/sum", (3.0, 0), (7.0, 0)),
         Change("hall/half", (1.5, 0), (3.5, 0)),
         Change("hall/rarely", (10.0, 0), (50.0, 0)),
     }
-    assert found.unknown == ("hall/energy", "hall/cost", "hall/strange")
+    assert result.unknown == ("hall/energy", "hall/cost", "hall/strange")
 
 
-def test_calculated_tags_can_have_other_values_too(tmp_path: Path) -> None:
+def test_calculated_tags_can_be_overridden(tmp_path: Path) -> None:
     plan = compiled(tmp_path, *TAGS).virtual
     assert what_if(plan, NOW, {"hall/sum": 8.0}).changes == (Change("hall/half", (1.5, 0), (4.0, 0)),)
     assert what_if(plan, NOW, {"hall/energy": 1.0}).changes == (Change("hall/cost", (100.0, 0), (2.0, 0)),)
 
 
-def test_what_is_bad_stays_bad(tmp_path: Path) -> None:
+def test_bad_values_stay_bad(tmp_path: Path) -> None:
     plan, lost = compiled(tmp_path, *TAGS).virtual, (None, BAD | COMM_LOST)
     now = NOW | {"pump-2/u": lost, "hall/sum": lost, "hall/half": lost}
-    assert [one.tag for one in what_if(plan, now, {"pump-1/u": 5}).changes] == ["hall/rarely"]
+    assert [change.tag for change in what_if(plan, now, {"pump-1/u": 5}).changes] == ["hall/rarely"]
 
 
 OVER_TIME = (
@@ -71,44 +71,44 @@ OVER_TIME = (
 )
 
 
-def test_tags_over_time_and_what_is_made_of_them_are_named(tmp_path: Path) -> None:
+def test_window_tags_and_their_dependents_are_listed_as_unknown(tmp_path: Path) -> None:
     site = compiled(tmp_path, *OVER_TIME)
-    found = what_if(site.virtual, NOW, {"pump-1/u": 5}, site.windows)
-    assert (found.changes, set(found.unknown)) == (
+    result = what_if(site.virtual, NOW, {"pump-1/u": 5}, site.windows)
+    assert (result.changes, set(result.unknown)) == (
         (),
         {"hall/peak", "hall/month", "hall/rest", "hall/high"},
     )
     assert what_if(site.virtual, NOW, {"pump-1/u": 3}, site.windows).unknown.count("hall/high") == 0
     assert what_if(site.virtual, NOW, {"pump-1/on": False}, site.windows).unknown == ("hall/batch",)
-    found = what_if(site.virtual, NOW | {"hall/peak": (1.0, 0)}, {"hall/peak": 40.0}, site.windows)
-    assert found.changes == (Change("hall/rest", (99.0, 0), (60.0, 0)),)
-    assert found.unknown == ("hall/month",)
+    result = what_if(site.virtual, NOW | {"hall/peak": (1.0, 0)}, {"hall/peak": 40.0}, site.windows)
+    assert result.changes == (Change("hall/rest", (99.0, 0), (60.0, 0)),)
+    assert result.unknown == ("hall/month",)
 
 
-def test_what_a_bridge_gives_is_shown(tmp_path: Path) -> None:
+def test_bridge_output_is_shown(tmp_path: Path) -> None:
     bridge = "bridge: [{from: pump-1/u, to: pump-2/max, expr: value * 2}]\n"
     site = compiled(
         tmp_path,
         *OVER_TIME,
         site=bridge + SITE.replace('"hr:1", type: uint16', '"hr:1", type: uint16, write: {}'),
     )
-    found = what_if(site.virtual, NOW, {"pump-1/u": 5}, site.windows)
-    assert [(one.tag, one.after) for one in found.changes] == [
+    result = what_if(site.virtual, NOW, {"pump-1/u": 5}, site.windows)
+    assert [(change.tag, change.after) for change in result.changes] == [
         ("bridge:pump-1/u = value * 2 as int", (10, 0))
     ]
 
 
-def test_the_command_asks_a_running_gateway(tmp_path: Path) -> None:
+def test_command_queries_a_running_gateway(tmp_path: Path) -> None:
     compiled(tmp_path, *TAGS, *OVER_TIME)
     source = FakeSource()
     source.point_list = [point(name, value) for name, (value, _) in NOW.items()]
     with served(source) as url:
 
-        def ask(word: str) -> Result:
-            return CliRunner().invoke(cli, ["what-if", word, "--config", str(tmp_path), "--url", url])
+        def run_what_if(assignment: str) -> Result:
+            return CliRunner().invoke(cli, ["what-if", assignment, "--config", str(tmp_path), "--url", url])
 
-        lines = [line.split() for line in ask("pump-1/u=5").output.splitlines()]
+        lines = [line.split() for line in run_what_if("pump-1/u=5").output.splitlines()]
         assert ["hall/sum", "3", "\N{RIGHTWARDS ARROW}", "7"] in lines
         assert "hall/peak would change too, but depends on earlier values".split() in lines
         assert lines[-1] == ["nothing", "was", "written"]
-        assert "found no tag 'pump-1/uu', expected" in str(ask("pump-1/uu=5").exception)
+        assert "found no tag 'pump-1/uu', expected" in str(run_what_if("pump-1/uu=5").exception)

@@ -1,4 +1,4 @@
-"""Smoothing and autoregression beside those of statsmodels, which runs in an environment of its own."""
+"""Compare smoothing and autoregression with statsmodels, which runs in a separate environment."""
 
 from __future__ import annotations
 
@@ -30,27 +30,27 @@ json.dump({"smoothed": smoothed, "arima": arima}, sys.stdout)
 """
 
 
-def test_forecasts_are_those_of_statsmodels() -> None:
-    """The same smoothing; an autoregression that errs no more than one whose order is the true one."""
+def test_forecasts_match_statsmodels() -> None:
+    """Smoothing is identical. Autoregression is about as accurate as an ARIMA model of the true order."""
     dice = random.Random(3)
     weeks = [float(dice.random() < 0.7) for _ in range(30)]
     values = [0.0, 0.0]
     while len(values) < 320:
         values.append(1.2 * values[-1] - 0.5 * values[-2] + dice.gauss(0, 1))
-    asked = {"weeks": weeks, "newest": NEWEST, "values": values, "origins": list(ORIGINS)}
+    request = {"weeks": weeks, "newest": NEWEST, "values": values, "origins": list(ORIGINS)}
     program = [require("statsmodels"), "-c", PROGRAM]
-    done = subprocess.run(program, input=json.dumps(asked), capture_output=True, text=True, check=True)
-    theirs = json.loads(done.stdout)
+    done = subprocess.run(program, input=json.dumps(request), capture_output=True, text=True, check=True)
+    reference = json.loads(done.stdout)
     reads = Reads()
-    reads.end_shift(0, {"recipes"})  # it is known from then on
+    reads.end_shift(0, {"recipes"})  # registers the key
     reads.habits["recipes"].shifts.clear()
     for was in weeks:
         reads.end_shift(0, {"recipes"} if was else set())
-    assert reads.expect(0)["recipes"] == pytest.approx(theirs["smoothed"])
-    ours = [autoregressive(values[:end], 1, differences=0) for end in ORIGINS]
+    assert reads.expect(0)["recipes"] == pytest.approx(reference["smoothed"])
+    forecasts = [autoregressive(values[:end], 1, differences=0) for end in ORIGINS]
     truth = [values[end] for end in ORIGINS]
-    assert off(ours, truth) <= 1.1 * off(theirs["arima"], truth)
+    assert off(forecasts, truth) <= 1.1 * off(reference["arima"], truth)
 
 
 def off(guesses, truth):
-    return sum(abs(one - other) for one, other in zip(guesses, truth, strict=True))
+    return sum(abs(guess - actual) for guess, actual in zip(guesses, truth, strict=True))

@@ -1,4 +1,4 @@
-"""Questions with a deadline: an analyst far away answers, else a process of this machine."""
+"""Forecast requests with a deadline: a remote analyst responds, or else a local process does."""
 
 import asyncio
 import importlib.util
@@ -28,7 +28,7 @@ EXAMPLE = Path(__file__).parents[3] / "examples" / "analyst.py"
 
 
 class Site:
-    """A history, and an uplink whose other end says what `answer` gives."""
+    """A fake history, and an uplink whose remote analyst responds with the result of `answer`."""
 
     def __init__(self, values, answer=None, **section):
         self.values, self.answer, self.asked = values, answer, []
@@ -48,14 +48,14 @@ class Site:
     def wall_ns(self):
         return 1_000_000 * MINUTE_NS
 
-    def ask(self, question, *, done, failed):
-        end = question.to_ns // question.every_ns * question.every_ns
+    def ask(self, query, *, done, failed):
+        end = query.to_ns // query.every_ns * query.every_ns
         done(
             Page(
                 rows=tuple(
                     Bucket(
-                        point=LEVEL, start_ns=end - (back + 1) * question.every_ns,
-                        end_ns=end - back * question.every_ns, count=1, not_good=0,
+                        point=LEVEL, start_ns=end - (back + 1) * query.every_ns,
+                        end_ns=end - back * query.every_ns, count=1, not_good=0,
                         minimum=value, maximum=value, mean=value, first=value, last=value, good=1.0,
                     )
                     for back, value in reversed(list(enumerate(reversed(self.values))))
@@ -68,11 +68,11 @@ class Site:
     async def publish(self, uplink, topic, payload):
         self.asked.append((uplink, topic.decode(), json.loads(payload)))
         self.was_asked.set()
-        if self.answer is not None and (said := self.answer(payload)) is not None:
+        if self.answer is not None and (response := self.answer(payload)) is not None:
             message = CommandMessage(
                 uplink=uplink,
                 topic="a/answer",
-                payload=said,
+                payload=response,
                 arrival=None,
                 acknowledge=lambda: None,
                 reply=None,
@@ -87,19 +87,19 @@ class Site:
         return asyncio.run(go())
 
 
-def test_a_process_of_this_machine_answers_and_stays_within_the_range_of_the_tag():
+def test_local_forecast_is_clamped_to_the_range_of_the_tag():
     advice = Site([float(value) for value in range(20, 99)]).forecast()
     assert (advice.tag, advice.unit, advice.value, advice.high) == ("tank/level", "%", 100.0, 100.0)
     assert advice.clamped
     assert advice.by.startswith("this gateway, ")
 
 
-def test_a_value_that_nobody_knows_now_is_foreseen_from_when_it_was_known():
+def test_forecast_starts_from_the_last_known_value():
     advice = Site([float(value) for value in range(60)] + [None] * 6).forecast()
     assert advice.value == pytest.approx(59 + 6 + 12, abs=3)
 
 
-def test_an_analyst_far_away_answers_first_and_the_example_is_one():
+def test_remote_analyst_is_preferred_and_the_example_analyst_works():
     spec = importlib.util.spec_from_file_location("analyst", EXAMPLE)
     example = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(example)
@@ -107,9 +107,9 @@ def test_an_analyst_far_away_answers_first_and_the_example_is_one():
     advice = site.forecast()
     assert advice.by == "cloud, example"
     assert 50 < advice.value < 51
-    [(uplink, topic, question)] = site.asked
-    assert (uplink, topic, question["every_s"], question["unit"]) == ("cloud", "plant/gw1/analyze", 300, "%")
-    assert question["values"][-3:] == [50.0, None, 51.0]
+    [(uplink, topic, request)] = site.asked
+    assert (uplink, topic, request["every_s"], request["unit"]) == ("cloud", "plant/gw1/analyze", 300, "%")
+    assert request["values"][-3:] == [50.0, None, 51.0]
 
 
 @pytest.mark.parametrize(
@@ -121,12 +121,12 @@ def test_an_analyst_far_away_answers_first_and_the_example_is_one():
         None,
     ],
 )
-def test_without_a_useful_answer_in_time_this_gateway_answers(said):
+def test_forecast_is_local_without_a_valid_remote_response_in_time(said):
 
-    def answer(payload):
+    def respond(payload):
         return said and said.replace(b"%s", json.loads(payload)["id"].encode())
 
-    site = Site([50.0] * 50, answer, uplink="cloud", topic="t", within="1s")
+    site = Site([50.0] * 50, respond, uplink="cloud", topic="t", within="1s")
     site.section = site.section.model_copy(update={"within_ns": 50_000_000})
     assert site.forecast().by == "this gateway, smoothing"
 
@@ -136,12 +136,12 @@ def test_without_a_useful_answer_in_time_this_gateway_answers(said):
     [
         ([50.0] * 50, "tank/levle", 60, "there is no tag tank/levle"),
         ([50.0] * 50, "tank/level", 8 * 86_400, "expected 1s to 7d"),
-        ([None] * 50, "tank/level", 60, "nothing is recorded of tank/level"),
-        ([50.0] * 30, "tank/level", 60, "too little is recorded of tank/level: 150s, and 3m are needed"),
-        ([50.0] * 50 + [None] * 24, "tank/level", 60, "9m are needed, as it has no good value since 2m"),
+        ([None] * 50, "tank/level", 60, "no history is recorded for tank/level"),
+        ([50.0] * 30, "tank/level", 60, "not enough history for tank/level: found 150s, need 3m"),
+        ([50.0] * 50 + [None] * 24, "tank/level", 60, "need 9m, as it has had no good value for 2m"),
     ],
 )
-def test_why_nobody_can_say(values, tag, ahead_s, why):
+def test_impossible_forecast_is_rejected_with_the_reason(values, tag, ahead_s, why):
     with pytest.raises(GatewayError, match=why):
         Site(values).forecast(tag, ahead_s)
 
@@ -150,13 +150,13 @@ def over_http(site, query="tag=tank/level&ahead=1h"):
     return send(router_of(routes(ports_with(site.analysis))), "GET", f"/v1/analyze?{query}")
 
 
-def test_over_http_and_only_two_at_once():
+def test_http_allows_only_two_concurrent_forecasts():
     async def go():
         site = Site([50.0] * 50)
         pending = [over_http(site) for _ in range(2)]
         await asyncio.sleep(0)
         third = over_http(site).result()
-        assert (third.code, b"ask again" in third.body) == (503, True)
+        assert (third.code, b"try again" in third.body) == (503, True)
         async with asyncio.timeout(analyze.LOCAL_S):
             response, _ = await asyncio.gather(*pending)
         assert msgspec.json.decode(response.body)["value"] == 50.0
@@ -165,7 +165,7 @@ def test_over_http_and_only_two_at_once():
     asyncio.run(go())
 
 
-def test_who_waits_for_an_analyst_far_away_is_told_that_the_gateway_stops():
+def test_pending_remote_forecast_fails_when_the_gateway_stops():
     async def go():
         site = Site([50.0] * 50, uplink="cloud", topic="t", within="30s")
         await site.analysis.start(site.section)
@@ -174,7 +174,7 @@ def test_who_waits_for_an_analyst_far_away_is_told_that_the_gateway_stops():
         await site.analysis.stop()
         async with asyncio.timeout(analyze.LOCAL_S):
             response = await pending
-        assert (response.code, b"the gateway stops" in response.body) == (503, True)
+        assert (response.code, b"the gateway is stopping" in response.body) == (503, True)
 
     asyncio.run(go())
 
@@ -196,7 +196,7 @@ def advise_on(site, values, choices=()):
     return asyncio.run(go())
 
 
-def test_only_applications_can_ask_about_a_series():
+def test_only_applications_can_request_a_series_forecast():
     async def go():
         site = Site([1.0] * 30)
         await site.analysis.start(site.section)
@@ -216,19 +216,19 @@ def test_only_applications_can_ask_about_a_series():
     asyncio.run(go())
 
 
-def test_policies_get_the_choice_of_an_analyst_far_away():
-    def answer(payload):
-        said = {"value": 3, "low": 2, "high": 4, "confidence": 0.8, "choice": "wait"}
-        return json.dumps({"id": json.loads(payload)["id"], **said}).encode()
+def test_policies_get_the_choice_of_the_remote_analyst():
+    def respond(payload):
+        fields = {"value": 3, "low": 2, "high": 4, "confidence": 0.8, "choice": "wait"}
+        return json.dumps({"id": json.loads(payload)["id"], **fields}).encode()
 
-    site = Site([1.0] * 30, answer, uplink="cloud", topic="a")
+    site = Site([1.0] * 30, respond, uplink="cloud", topic="a")
     advice = advise_on(site, [1.0], ["later", "wait"])
     assert (advice.value, advice.choice, advice.by) == (3, "wait", "cloud")
     site.forecast()
-    assert [question.get("choices") for _, _, question in site.asked] == [["later", "wait"], None]
+    assert [request.get("choices") for _, _, request in site.asked] == [["later", "wait"], None]
 
 
-def test_this_machine_foresees_the_hour_in_which_a_site_reads():
+def test_local_forecast_predicts_the_hour_in_which_a_site_reads():
     hours = [float(hour % 24 == 14) for hour in range(24 * 10 + 14)]
     advice = advise_on(Site([]), hours)
     assert advice.value == pytest.approx(1, abs=0.1)

@@ -1,4 +1,4 @@
-"""What values will be, beside what they were then."""
+"""Compare forecasts with the values that actually followed."""
 
 import math
 import random
@@ -29,36 +29,36 @@ def series(kind, count=500, seed=3):
 
 @pytest.mark.long
 @pytest.mark.parametrize("kind", ["day", "walks", "ramp", "returns"])
-def test_the_truth_is_between_low_and_high_about_as_often_as_it_says(kind):
-    said, inside = [], 0
+def test_prediction_interval_coverage_matches_its_confidence(kind):
+    confidences, inside = [], 0
     for seed in range(40):
         values = list(series(kind, seed=seed))
-        found = forecast(values[:-12], 12, day=DAY)
-        said.append(found.confidence)
-        inside += found.low <= values[-1] <= found.high
-    assert inside / 40 >= sum(said) / 40 - 0.2
+        result = forecast(values[:-12], 12, day=DAY)
+        confidences.append(result.confidence)
+        inside += result.low <= values[-1] <= result.high
+    assert inside / 40 >= sum(confidences) / 40 - 0.2
     assert inside / 40 > 0.6
 
 
 @pytest.mark.long
-def test_it_is_better_than_to_say_that_nothing_changes():
+def test_forecast_beats_the_naive_last_value_forecast():
     for kind in ("ramp", "day"):
         values = list(series(kind))
         truth = [values[end + 11] for end in range(300, 480, 9)]
-        ours = [forecast(values[:end], 12, day=DAY).value for end in range(300, 480, 9)]
+        forecasts = [forecast(values[:end], 12, day=DAY).value for end in range(300, 480, 9)]
         same = [values[end - 1] for end in range(300, 480, 9)]
-        assert off(ours, truth) < 0.5 * off(same, truth), kind
+        assert off(forecasts, truth) < 0.5 * off(same, truth), kind
 
 
 def off(guesses, truth):
-    return sum(abs(one - other) for one, other in zip(guesses, truth, strict=True))
+    return sum(abs(guess - actual) for guess, actual in zip(guesses, truth, strict=True))
 
 
-def test_the_autoregressive_weights_solve_the_equations_of_yule_and_walker():
-    """Beside numpy's solution of the whole matrix."""
+def test_autoregressive_weights_solve_the_yule_walker_equations():
+    """The reference is numpy's solution of the full matrix."""
     values = list(series("returns", 300))
-    apart = numpy.array(values) - numpy.mean(values)
-    related = [float(apart[lag:] @ apart[: len(apart) - lag]) / len(apart) for lag in range(7)]
+    centred = numpy.array(values) - numpy.mean(values)
+    related = [float(centred[lag:] @ centred[: len(centred) - lag]) / len(centred) for lag in range(7)]
     best = None
     for order in range(1, 7):
         matrix = [[related[abs(row - column)] for column in range(order)] for row in range(order)]
@@ -67,11 +67,11 @@ def test_the_autoregressive_weights_solve_the_equations_of_yule_and_walker():
         criterion = len(values) * math.log(error) + 2 * order
         if best is None or criterion < best[0]:
             best = criterion, weights
-    expected = float(numpy.mean(values) + best[1] @ apart[::-1][: len(best[1])])
+    expected = float(numpy.mean(values) + best[1] @ centred[::-1][: len(best[1])])
     assert autoregressive(values, 1, differences=0) == pytest.approx(expected)
 
 
-def test_gaps_hold_the_value_before_and_too_little_gives_nothing():
+def test_gaps_are_forward_filled_and_short_series_give_no_forecast():
     assert filled([None, math.nan, 1.0, None, 3.0]) == [1.0, 1.0, 3.0]
     assert forecast([None] * 100 + [1.0] * 20, 1) is None
     assert forecast([1.0] * 40, 20) is None

@@ -1,4 +1,4 @@
-"""Gateways share by the store of a cluster: members, and gateways outside with a copy of it."""
+"""Gateways synchronise through a cluster's store, both as members and as non-members with a cached copy."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from gateway.pipeline.plan.kinds import kinds
 
 
 class Store:
-    """As `ClusterSource`, of a cluster that always answers."""
+    """A fake `ClusterSource` for a cluster that always responds."""
 
     def __init__(self) -> None:
         self.changes: list[ChangeView] = []
@@ -66,8 +66,8 @@ class Store:
             self.changed.set()
             done(Applied(done="", revision=len(self.changes)))
         else:
-            held = {one.key: KeyView(key=one.key, value=one.value) for one in self.changes}
-            done(KeysView(revision=len(self.changes), keys=tuple(held.values()), is_all=True))
+            latest = {change.key: KeyView(key=change.key, value=change.value) for change in self.changes}
+            done(KeysView(revision=len(self.changes), keys=tuple(latest.values()), is_all=True))
 
     def follow(self, interest: Interest, *, done: Callable[[ChangesView], None], refused: object) -> None:
         async def wait() -> None:
@@ -81,7 +81,7 @@ class Store:
 
 
 class Gateway:
-    """Answers whatever it hears, as the service does."""
+    """A gateway that responds to every update it receives, as the service does."""
 
     def __init__(self, name: str, store: Store) -> None:
         self.side = OtherSide(SavedSide(State(site=f"{name}/1")), new_site=str)
@@ -94,44 +94,44 @@ class Gateway:
         )
         self.exchange.use(["recipes"])
 
-    def heard(self, topic: str, news: News) -> None:
-        self.side.hear(news)
+    def heard(self, topic: str, update: News) -> None:
+        self.side.hear(update)
         self.exchange.send(topic, self.side)
 
 
-def test_each_change_is_told_once_and_then_there_is_silence() -> None:
+def test_each_change_is_sent_once_and_then_traffic_stops() -> None:
     async def go() -> None:
         store = Store()
         gateways = [Gateway("gw-1", store), Gateway("gw-2", store)]
 
         async def pass_time() -> None:
             for _ in range(20):
-                for one in gateways:
-                    one.exchange.each_second()
+                for gateway in gateways:
+                    gateway.exchange.each_second()
                 for _ in range(10):
                     await asyncio.sleep(0)
 
         await pass_time()
-        for number, one in enumerate(gateways, 1):
+        for number, gateway in enumerate(gateways, 1):
             before = len(store.changes)
-            one.side.replica.write({"documents/steel": number}, 1_000 * number)
-            one.exchange.send("recipes", one.side)
+            gateway.side.replica.write({"documents/steel": number}, 1_000 * number)
+            gateway.exchange.send("recipes", gateway.side)
             await pass_time()
-            told = store.changes[before:]
-            assert [change.key for change in told] == [
+            sent = store.changes[before:]
+            assert [change.key for change in sent] == [
                 f"recipes/gw-{number}",
                 f"recipes/gw-{3 - number}",
             ]
-            for each in gateways:
-                assert each.side.replica.changes("documents/steel")[-1].value == number
-        for one in gateways:
-            for task in one.tasks:
+            for peer in gateways:
+                assert peer.side.replica.changes("documents/steel")[-1].value == number
+        for gateway in gateways:
+            for task in gateway.tasks:
                 task.cancel()
 
     asyncio.run(go())
 
 
-def test_what_is_too_long_for_a_value_is_a_file(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_state_too_large_for_a_value_is_stored_as_a_file(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cluster, "AGAIN_S", 0.0)
 
     async def go() -> None:
@@ -140,8 +140,8 @@ def test_what_is_too_long_for_a_value_is_a_file(monkeypatch: pytest.MonkeyPatch)
 
         async def pass_time() -> None:
             for _ in range(20):
-                for one in (first, second):
-                    one.exchange.each_second()
+                for gateway in (first, second):
+                    gateway.exchange.each_second()
                 for _ in range(10):
                     await asyncio.sleep(0)
 
@@ -155,21 +155,22 @@ def test_what_is_too_long_for_a_value_is_a_file(monkeypatch: pytest.MonkeyPatch)
         await pass_time()
         assert len(second.side.replica) == 30
         assert second.exchange.trouble == ""
-        first.side.replica.write({"documents/0": 1}, 2_000)  # all of it again, and not each second
+        # needs the whole file again, which is rate-limited
+        first.side.replica.write({"documents/0": 1}, 2_000)
         first.exchange.send("recipes", first.side)
         await pass_time()
         assert second.side.replica.changes("documents/0")[-1].value != 1
         monkeypatch.setattr(cluster, "FILE_EVERY_S", 0.0)
         await pass_time()
         assert second.side.replica.changes("documents/0")[-1].value == 1
-        for one in (first, second):
-            for task in one.tasks:
+        for gateway in (first, second):
+            for task in gateway.tasks:
                 task.cancel()
 
     asyncio.run(go())
 
 
-def test_a_gateway_outside_shares_with_a_cluster_too(tmp_path: Any) -> None:
+def test_non_member_gateway_can_sync_through_a_cluster(tmp_path: Any) -> None:
     text = "version: 1\ngateway: {name: gw1}\nsync: [{documents: recipes, uplink: cluster, topic: recipes}]\n"
     (tmp_path / "gateway.yaml").write_text(text)
     [error] = check(tmp_path, kinds()).errors

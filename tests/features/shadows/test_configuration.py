@@ -1,4 +1,4 @@
-"""The configuration that a cloud sees, wants otherwise, and that a person takes over."""
+"""The configuration shadow: the cloud sees the files and requests changes, and an operator applies them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ MORE = "scan: {fast: 1s}\n"
 
 
 class Rig:
-    """A configuration with a state directory inside, as on a workbench."""
+    """A configuration with the state directory inside it, as in a development setup."""
 
     def __init__(self, home: Path, rule: BothChanged = "newest") -> None:
         self.home = home
@@ -57,7 +57,7 @@ class Rig:
         work()
 
     async def want(self, at_ms: int | None = None, **files: str) -> dict[str, str]:
-        """What is said of them."""
+        """Set the desired contents of files, and return the delta."""
         values = {f"desired/{name}": text for name, text in files.items()}
         self.shared.hear(DesiredChange(values=values, at_ms=at_ms))
         await self.shared.look()
@@ -66,10 +66,14 @@ class Rig:
     def told(self, part: str) -> dict[str, str]:
         replica = self.side.replica
         last = {path: replica.changes(path)[-1] for path in replica if path.startswith(f"{part}/")}
-        return {path.removeprefix(f"{part}/"): one.value for path, one in last.items() if not one.is_removed}
+        return {
+            path.removeprefix(f"{part}/"): change.value
+            for path, change in last.items()
+            if not change.is_removed
+        }
 
 
-def test_what_is_wanted_is_checked_and_a_person_takes_it_over(
+def test_desired_configuration_is_validated_and_applied_by_an_operator(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:
@@ -81,10 +85,10 @@ def test_what_is_wanted_is_checked_and_a_person_takes_it_over(
             "more/scan.yaml:1:14: found '1 second', expected a duration"
         )
         delta = await rig.want(**{"../elsewhere.yaml": "x"})
-        assert "its name is not" in delta["../elsewhere.yaml"]
+        assert "not a valid name" in delta["../elsewhere.yaml"]
         rig.shared.discard()
         delta = await rig.want(**{"more/scan.yaml": "scan: {fast: 2s}\n"})
-        assert delta == {"more/scan.yaml": "no errors: `gateway shadow confirm configuration` takes it over"}
+        assert delta == {"more/scan.yaml": "no errors: apply it with `gateway shadow confirm configuration`"}
         assert (tmp_path / "more" / "scan.yaml").read_text() == MORE
 
         monkeypatch.chdir(tmp_path)
@@ -95,7 +99,7 @@ def test_what_is_wanted_is_checked_and_a_person_takes_it_over(
         await rig.shared.look()
         assert rig.told("delta") == {}
         assert rig.told("reported")["more/scan.yaml"] == "scan: {fast: 2s}\n"
-        assert "nothing is wanted" in str(
+        assert "there is no valid desired configuration" in str(
             CliRunner().invoke(cli, ["shadow", "confirm", "configuration"]).exception
         )
 
@@ -105,7 +109,9 @@ def test_what_is_wanted_is_checked_and_a_person_takes_it_over(
 @pytest.mark.parametrize(
     ("rule", "counts"), [("newest", "here"), ("gateway", "here"), ("cloud", "there"), ("ask", "neither")]
 )
-def test_a_file_that_both_sides_changed(tmp_path: Path, rule: BothChanged, counts: str) -> None:
+def test_conflict_rule_decides_when_both_sides_change_a_file(
+    tmp_path: Path, rule: BothChanged, counts: str
+) -> None:
     async def main() -> None:
         rig = Rig(tmp_path, rule)
         await rig.shared.look()

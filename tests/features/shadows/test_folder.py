@@ -1,4 +1,6 @@
-"""Documents in a folder, shared with the other end: changed by people, by a cloud, by both, and torn."""
+"""A folder of documents synchronised with a peer: local, remote and concurrent changes, and
+partial writes.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,7 @@ from tests.virtual_time import run
 
 
 class Rig:
-    """A folder and a cloud."""
+    """A shared folder and its peer in the cloud."""
 
     def __init__(self, path: Path, rule: BothChanged = "newest", before: Rig | None = None) -> None:
         self.path = path
@@ -52,17 +54,17 @@ class Rig:
         return {path.stem: json.loads(path.read_text()) for path in self.path.iterdir()}
 
     async def talk(self) -> None:
-        """Until both are silent."""
+        """Exchange updates until both sides are idle."""
         for _ in range(10):
             await self.folder.look()
-            while (news := self.folder.side.next_news()) is not None:
-                self.folder.side.sent(news)
-                self.cloud.hear(encode_news(news))
+            while (update := self.folder.side.next_news()) is not None:
+                self.folder.side.sent(update)
+                self.cloud.hear(encode_news(update))
             message = self.cloud.next_message()
             if message is not None:
-                said = decode(message.encode())
-                assert isinstance(said, News)
-                self.folder.hear(said)
+                decoded = decode(message.encode())
+                assert isinstance(decoded, News)
+                self.folder.hear(decoded)
 
 
 def test_both_ends_have_the_same_documents(tmp_path: Path) -> None:
@@ -81,7 +83,7 @@ def test_both_ends_have_the_same_documents(tmp_path: Path) -> None:
     run(main())
 
 
-def test_changes_of_both_ends_are_joined(tmp_path: Path) -> None:
+def test_changes_of_both_ends_are_merged(tmp_path: Path) -> None:
     async def main() -> None:
         rig = Rig(tmp_path / "recipes", "fields")
         rig.put("steel", {"speed": 3, "heat": 1})
@@ -105,7 +107,7 @@ def test_changes_of_both_ends_are_joined(tmp_path: Path) -> None:
         ("set", {"who": ["a", "b"]}, {"who": ["b", "c"]}, {"who": {"d": True}}, {"who": ["b", "c", "d"]}),
     ],
 )
-def test_both_ends_change_a_document_at_the_same_time(
+def test_conflict_rule_decides_concurrent_changes_of_a_document(
     tmp_path: Path, rule: BothChanged, before: Any, here: Any, there: Any, expected: Any
 ) -> None:
     async def main() -> None:
@@ -129,7 +131,7 @@ def test_both_ends_change_a_document_at_the_same_time(
     run(main())
 
 
-def test_two_versions_are_kept_until_somebody_chooses(tmp_path: Path) -> None:
+def test_both_versions_are_kept_until_the_conflict_is_resolved(tmp_path: Path) -> None:
     async def main() -> None:
         rig = Rig(tmp_path / "recipes", "ask")
         rig.put("steel", {"speed": 1})
@@ -138,7 +140,7 @@ def test_two_versions_are_kept_until_somebody_chooses(tmp_path: Path) -> None:
         await rig.folder.look()
         rig.cloud.want({"steel": {"speed": 3}}, "documents")
         await rig.talk()
-        rig.put("steel", {"speed": 4})  # whoever goes on here does not decide
+        rig.put("steel", {"speed": 4})  # a further local edit does not resolve the conflict
         await rig.talk()
         assert rig.files() == {"steel": {"speed": 4}}
         versions = tmp_path / "recipes.undecided"
@@ -153,27 +155,27 @@ def test_two_versions_are_kept_until_somebody_chooses(tmp_path: Path) -> None:
         await rig.talk()
         assert rig.files() == rig.cloud.documents == {"steel": {"speed": 3}}
         assert (rig.cloud.delta, versions.exists()) == ({}, False)
-        assert rig.folder.choose("steel", "cloud") == "there are no two versions to choose between"
+        assert rig.folder.choose("steel", "cloud") == "there is no conflict to resolve"
 
     run(main())
 
 
 @pytest.mark.parametrize("rule", ["fields", "sum", "set"])
-def test_documents_stay_whole_where_another_rule_applies(tmp_path: Path, rule: BothChanged) -> None:
+def test_documents_stay_intact_when_the_rule_changes(tmp_path: Path, rule: BothChanged) -> None:
     async def main() -> None:
         value = {"good": 3, "who": ["a"], "more": {"x": None}}
         rig = Rig(tmp_path / "recipes", rule)
         rig.put("steel", value)
         await rig.talk()
-        again = Rig(tmp_path / "recipes", "newest", before=rig)
-        again.cloud.both_changed = "newest"
-        await again.talk()
-        assert again.files() == again.cloud.documents == {"steel": value}
+        restarted = Rig(tmp_path / "recipes", "newest", before=rig)
+        restarted.cloud.both_changed = "newest"
+        await restarted.talk()
+        assert restarted.files() == restarted.cloud.documents == {"steel": value}
 
     run(main())
 
 
-def test_nothing_is_left_of_a_document_that_one_end_removed(tmp_path: Path) -> None:
+def test_document_removed_at_one_end_is_removed_completely(tmp_path: Path) -> None:
     async def main() -> None:
         rig = Rig(tmp_path / "recipes", "fields")
         rig.put("steel", {"speed": 1, "heat": 1})
@@ -199,7 +201,7 @@ def test_file_keeps_the_order_of_its_fields(tmp_path: Path) -> None:
     run(main())
 
 
-def test_file_that_somebody_is_editing_is_not_replaced(tmp_path: Path) -> None:
+def test_file_that_is_being_edited_is_not_replaced(tmp_path: Path) -> None:
     async def main() -> None:
         rig = Rig(tmp_path / "recipes")
         rig.put("steel", {"speed": 3})
@@ -217,9 +219,9 @@ def test_file_that_somebody_is_editing_is_not_replaced(tmp_path: Path) -> None:
     run(main())
 
 
-def test_somebody_who_changes_a_file_right_after_the_gateway_is_heard(tmp_path: Path) -> None:
+def test_edit_right_after_the_gateway_writes_a_file_is_detected(tmp_path: Path) -> None:
     class Quick(RealFileSystem):
-        """An editor that waits for the file."""
+        """Simulates an editor that changes the file as soon as it appears."""
 
         is_waiting = True
 
@@ -231,7 +233,7 @@ def test_somebody_who_changes_a_file_right_after_the_gateway_is_heard(tmp_path: 
 
     async def main() -> None:
         rig = Rig(tmp_path / "recipes")
-        rig.folder._filesystem = Quick()  # type: ignore[misc]  # as if it were made with it
+        rig.folder._filesystem = Quick()  # type: ignore[misc]  # inject the file system
         rig.cloud.want({"steel": {"speed": 3}}, "documents")
         await rig.talk()
         assert rig.files() == rig.cloud.documents == {"steel": {"speed": 4}}
@@ -239,7 +241,7 @@ def test_somebody_who_changes_a_file_right_after_the_gateway_is_heard(tmp_path: 
     run(main())
 
 
-def test_file_that_cannot_be_shared_says_why(tmp_path: Path) -> None:
+def test_file_that_cannot_be_shared_is_reported_with_the_reason(tmp_path: Path) -> None:
     async def main() -> None:
         rig = Rig(tmp_path / "recipes")
         rig.put("two words", 1)
@@ -248,14 +250,14 @@ def test_file_that_cannot_be_shared_says_why(tmp_path: Path) -> None:
         (rig.path / "loud.JSON").write_text("1")
         await rig.talk()
         assert rig.cloud.documents == {}
-        assert {name: why.split()[0] for name, why in rig.cloud.delta.items()} == {
+        assert {name: reason.split()[0] for name, reason in rig.cloud.delta.items()} == {
             "two words": "its", "long": "found", "loud": "found",
         }  # fmt: skip
 
     run(main())
 
 
-def test_what_changed_while_the_gateway_was_stopped_is_a_change(tmp_path: Path) -> None:
+def test_changes_made_while_the_gateway_was_stopped_are_synchronised(tmp_path: Path) -> None:
     async def main() -> None:
         rig = Rig(tmp_path / "recipes")
         rig.put("steel", {"speed": 3})
@@ -264,15 +266,15 @@ def test_what_changed_while_the_gateway_was_stopped_is_a_change(tmp_path: Path) 
         rig.put("steel", {"speed": 4})
         (rig.path / "old.json").unlink()
         rig.cloud.want({"brass": 1}, "documents")
-        again = Rig(tmp_path / "recipes", before=rig)
-        again.cloud.greet()
-        await again.talk()
-        assert again.files() == again.cloud.documents == {"steel": {"speed": 4}, "brass": 1}
+        restarted = Rig(tmp_path / "recipes", before=rig)
+        restarted.cloud.greet()
+        await restarted.talk()
+        assert restarted.files() == restarted.cloud.documents == {"steel": {"speed": 4}, "brass": 1}
 
     run(main())
 
 
-def test_a_program_may_write_a_document_whole(tmp_path: Path) -> None:
+def test_peer_may_replace_a_whole_document(tmp_path: Path) -> None:
     async def main() -> None:
         rig = Rig(tmp_path / "recipes", "fields")
         rig.put("steel", {"speed": 9, "heat": 1})

@@ -1,4 +1,4 @@
-"""Two ends of a topic: greetings, answers, cuts, lost disks, and greengrass shadow-manager#98."""
+"""Both ends of a topic: handshakes, responses, disconnects, lost disks, and Greengrass shadow-manager#98."""
 
 from __future__ import annotations
 
@@ -16,30 +16,30 @@ def end(name: str, saved: SavedSide | None = None) -> OtherSide:
 
 
 def talk(*ends: OtherSide, lost: int = 0) -> int:
-    """Until both are silent; the first `lost` messages do not arrive. How many went."""
+    """Exchange messages until both ends are idle, dropping the first `lost`. Return the number sent."""
     count = 0
     while True:
-        news = [one.next_news() for one in ends]
-        if not any(news):
+        updates = [side.next_news() for side in ends]
+        if not any(updates):
             return count
-        for one, other, said in zip(ends, reversed(ends), news, strict=True):
-            if said is not None:
+        for side, other, update in zip(ends, reversed(ends), updates, strict=True):
+            if update is not None:
                 count += 1
-                one.sent(said)
+                side.sent(update)
                 if count > lost:
-                    heard = decode(encode_news(said))
-                    assert isinstance(heard, News)
-                    other.hear(heard)
+                    received = decode(encode_news(update))
+                    assert isinstance(received, News)
+                    other.hear(received)
         assert count < 100
 
 
-def values(one: OtherSide) -> dict[str, object]:
+def values(side: OtherSide) -> dict[str, object]:
     return {
-        path: last.value for path in one.replica if not (last := one.replica.changes(path)[-1]).is_removed
+        path: last.value for path in side.replica if not (last := side.replica.changes(path)[-1]).is_removed
     }
 
 
-def test_both_ends_agree_and_are_silent_then() -> None:
+def test_both_ends_converge_and_then_stop_sending() -> None:
     gateway, cloud = end("gw/1"), end("cloud")
     cloud.replica.write({"desired/sp": 80}, 1_000)
     gateway.replica.write({"reported/sp": 78.5}, 1_001)
@@ -49,17 +49,17 @@ def test_both_ends_agree_and_are_silent_then() -> None:
     assert cloud.next_news() is None
 
 
-def test_only_what_is_newer_goes() -> None:
+def test_only_newer_changes_are_sent() -> None:
     gateway, cloud = end("gw/1"), end("cloud")
     gateway.replica.write({f"reported/t{number}": number for number in range(100)}, 1_000)
     talk(gateway, cloud)
     gateway.replica.write({"reported/t7": 8}, 2_000)
-    news = gateway.next_news()
-    assert news is not None
-    assert set(news.paths) == {"reported/t7"}
+    update = gateway.next_news()
+    assert update is not None
+    assert set(update.paths) == {"reported/t7"}
 
 
-def test_what_was_lost_is_told_after_the_next_greeting() -> None:
+def test_lost_changes_are_resent_after_the_next_handshake() -> None:
     gateway, cloud = end("gw/1"), end("cloud")
     talk(gateway, cloud)
     gateway.replica.write({"reported/sp": 1}, 1_000)
@@ -70,7 +70,7 @@ def test_what_was_lost_is_told_after_the_next_greeting() -> None:
     assert values(cloud) == {"reported/sp": 1}
 
 
-def test_many_paths_come_in_parts_and_a_cut_resumes() -> None:
+def test_many_paths_are_sent_in_parts_and_resume_after_a_disconnect() -> None:
     gateway, cloud = end("gw/1"), end("cloud")
     talk(gateway, cloud)
     for number in range(1_000):
@@ -80,16 +80,16 @@ def test_many_paths_come_in_parts_and_a_cut_resumes() -> None:
     assert len(first.paths) == 200
     gateway.sent(first)
     cloud.hear(first)
-    gateway.connected()  # the line was cut
+    gateway.connected()  # reconnected
     rest = gateway.next_news()
     assert rest is not None
     assert not set(rest.paths) & set(first.paths)
-    assert talk(gateway, cloud) <= 4 + 5  # parts and answers, which cross: nothing goes twice
+    assert talk(gateway, cloud) <= 4 + 5  # parts and responses cross, but nothing is sent twice
     assert len(values(cloud)) == 1_000
 
 
-def test_shadow_that_is_made_again_after_it_was_deleted_stays() -> None:
-    """Greengrass deleted it at once, on both sides (shadow-manager#98)."""
+def test_shadow_recreated_after_deletion_is_kept() -> None:
+    """Greengrass deleted it again immediately, on both sides (shadow-manager#98)."""
     gateway, cloud = end("gw/1"), end("cloud")
     cloud.replica.write({"desired/sp": 80}, 1_000)
     talk(gateway, cloud)
@@ -101,7 +101,7 @@ def test_shadow_that_is_made_again_after_it_was_deleted_stays() -> None:
     assert values(gateway) == values(cloud) == {"desired/sp": 60}
 
 
-def test_gateway_with_a_new_disk_learns_what_is_wanted() -> None:
+def test_gateway_with_a_new_disk_recovers_the_desired_values() -> None:
     gateway, cloud = end("gw/1"), end("cloud")
     gateway.replica.write({"desired/sp": 70}, 1_000)
     talk(gateway, cloud)
@@ -110,7 +110,7 @@ def test_gateway_with_a_new_disk_learns_what_is_wanted() -> None:
     assert values(new) == {"desired/sp": 70}
 
 
-def test_gateway_with_an_old_copy_of_its_disk_learns_what_it_said() -> None:
+def test_gateway_restored_from_an_old_disk_recovers_its_later_changes() -> None:
     gateway, cloud = end("gw/1"), end("cloud")
     gateway.replica.write({"reported/a": 1, "desired/a": 1}, 1_000)
     talk(gateway, cloud)

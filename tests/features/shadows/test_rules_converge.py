@@ -1,4 +1,4 @@
-"""Random histories of each rule: whatever was changed while others were not heard, all come to the same."""
+"""Random histories for each conflict rule: all sites converge, whatever they changed while disconnected."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from gateway.core.both_changed import BothChanged, is_alike, read, read_all, wri
 from gateway.core.replica import Replica, State
 from tests.seeds import seeds
 
-HISTORIES = 100  # of each seed and rule
+HISTORIES = 100  # per seed and rule
 PATH = "documents/steel"
 NAMES = "abc"
 
@@ -22,29 +22,29 @@ def scalar(dice: random.Random) -> Any:
 
 
 def document(dice: random.Random, depth: int = 2) -> Any:
-    """Anything that people write, often of the same fields."""
-    what = dice.random()
-    if depth and what < 0.6:
+    """Return a random document. Field names are drawn from a small set, so they often collide."""
+    roll = dice.random()
+    if depth and roll < 0.6:
         return {name: document(dice, depth - 1) for name in NAMES if dice.random() < 0.6}
-    if depth and what < 0.8:
+    if depth and roll < 0.8:
         return [scalar(dice) for _ in range(dice.randrange(4))]
     return scalar(dice)
 
 
 def edited(dice: random.Random, value: Any) -> Any:
-    """As somebody changes a file: mostly a single place in it."""
+    """Return the value after a typical manual edit, which mostly changes a single field."""
     if isinstance(value, dict) and value and dice.random() < 0.8:
         name = dice.choice(sorted(value))
         if dice.random() < 0.2:
-            return {one: own for one, own in value.items() if one != name}
+            return {key: child for key, child in value.items() if key != name}
         return {**value, name: edited(dice, value[name])}
     if isinstance(value, list) and dice.random() < 0.8:
-        return [one for one in value if dice.random() < 0.8] + [scalar(dice)]
+        return [element for element in value if dice.random() < 0.8] + [scalar(dice)]
     return None if dice.random() < 0.1 else document(dice)
 
 
 class World:
-    """Sites that change one document, and hear each other now and then; messages come doubled and late."""
+    """Sites that edit one document and exchange updates occasionally. Messages can be duplicated and late."""
 
     def __init__(self, dice: random.Random, rule: BothChanged, change: Callable[[random.Random, Any], Any]):
         self.dice, self.rule, self.change = dice, rule, change
@@ -54,50 +54,50 @@ class World:
         self.now_ms = 1_000
 
     def value(self, replica: Replica) -> Any:
-        found = read(replica, PATH, self.rule)
-        return None if found is None else found.value
+        result = read(replica, PATH, self.rule)
+        return None if result is None else result.value
 
     def step(self) -> None:
-        one, other = self.dice.sample(self.sites, 2)
+        replica, other = self.dice.sample(self.sites, 2)
         self.now_ms += self.dice.choice([0, 1, 50])
         if self.dice.random() < 0.5:
             now_ms = self.dice.choice([self.now_ms, self.now_ms, 0])  # a clock may be wrong
-            value = self.change(self.dice, self.value(one))
+            value = self.change(self.dice, self.value(replica))
             decides = self.dice.random() < 0.5
-            write(one, PATH, value, self.rule, now_ms, decides=decides)
+            write(replica, PATH, value, self.rule, now_ms, decides=decides)
             if decides or self.rule in {"fields", "sum", "set"}:
-                self.wrote(one, value)
+                self.wrote(replica, value)
             return
-        news = one.news_for(self.dice.choice([{}, other.seen]))
-        self.late.append((other, news))
+        update = replica.news_for(self.dice.choice([{}, other.seen]))
+        self.late.append((other, update))
         if self.dice.random() < 0.7:
-            to, news = self.dice.choice(self.late)
-            to.merge(news)
+            to, update = self.dice.choice(self.late)
+            to.merge(update)
 
     def wrote(self, replica: Replica, value: Any) -> None:
-        """Who changed it sees what he wrote, unless others have a say."""
+        """Check that the writer reads back its own value, unless the rule prefers another site."""
         if self.rule not in {"gateway", "cloud"}:
-            found = self.value(replica)
-            assert found == value or is_alike(_set_like(found), _set_like(value), self.rule)
+            actual = self.value(replica)
+            assert actual == value or is_alike(_set_like(actual), _set_like(value), self.rule)
 
     def settle(self) -> None:
         for _ in range(2 * len(self.sites)):
-            for one in self.sites:
+            for replica in self.sites:
                 for other in self.sites:
-                    if one is not other:
-                        other.merge(one.news_for(other.seen))
+                    if replica is not other:
+                        other.merge(replica.news_for(other.seen))
 
 
 def _set_like(value: Any) -> Any:
-    """A list has each element once."""
+    """Normalise the value so that lists compare as sets."""
     if isinstance(value, dict):
-        return {name: _set_like(own) for name, own in value.items()}
-    return sorted({repr(one): one for one in value}.items()) if isinstance(value, list) else value
+        return {name: _set_like(child) for name, child in value.items()}
+    return sorted({repr(element): element for element in value}.items()) if isinstance(value, list) else value
 
 
 @pytest.mark.parametrize("rule", get_args(BothChanged))
 @seeds(1, of=100)
-def test_all_sides_come_to_the_same(seed: int, rule: BothChanged) -> None:
+def test_all_sites_converge(seed: int, rule: BothChanged) -> None:
     for number in range(HISTORIES):
         world = World(random.Random(f"{seed}/{number}/{rule}"), rule, edited)
         for _ in range(world.dice.choice([5, 20, 40])):
@@ -111,7 +111,7 @@ def test_all_sides_come_to_the_same(seed: int, rule: BothChanged) -> None:
 
 
 @seeds(1, of=100)
-def test_nothing_that_somebody_counted_is_lost_or_counted_twice(seed: int) -> None:
+def test_sum_rule_neither_loses_nor_duplicates_increments(seed: int) -> None:
     for number in range(HISTORIES):
         counted = {"good": 0, "bad": 0}
 
@@ -130,18 +130,18 @@ def test_nothing_that_somebody_counted_is_lost_or_counted_twice(seed: int) -> No
 
 
 @seeds(1, of=100)
-def test_lists_have_what_was_added_and_not_what_was_removed(seed: int) -> None:
-    """Each element is added by one site only, and removed at most once: so it is known what must be there."""
+def test_set_rule_keeps_added_elements_and_drops_removed_ones(seed: int) -> None:
+    """Each element is added by one site and removed at most once, so the expected set is known."""
     for number in range(HISTORIES):
-        there: set[int] = set()
+        expected: set[int] = set()
         count = iter(range(1000))
 
-        def change(dice: random.Random, value: Any, there: set[int] = there, count: Any = count) -> Any:
-            gone = {one for one in value if dice.random() < 0.2}
+        def change(dice: random.Random, value: Any, expected: set[int] = expected, count: Any = count) -> Any:
+            removed = {element for element in value if dice.random() < 0.2}
             new = next(count)
-            there.difference_update(gone)
-            there.add(new)
-            return [one for one in value if one not in gone] + [new]
+            expected.difference_update(removed)
+            expected.add(new)
+            return [element for element in value if element not in removed] + [new]
 
         world = World(random.Random(f"{seed}/{number}"), "set", change)
         write(world.sites[0], PATH, [], "set", 1_000)
@@ -149,4 +149,4 @@ def test_lists_have_what_was_added_and_not_what_was_removed(seed: int) -> None:
         for _ in range(40):
             world.step()
         world.settle()
-        assert [world.value(replica) for replica in world.sites] == [sorted(there)] * len(world.sites)
+        assert [world.value(replica) for replica in world.sites] == [sorted(expected)] * len(world.sites)

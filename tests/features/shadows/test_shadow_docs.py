@@ -1,4 +1,4 @@
-"""Every example of docs/shadow.md is what it says."""
+"""The examples in docs/shadow.md are valid and match the real output."""
 
 from __future__ import annotations
 
@@ -32,16 +32,16 @@ def test_example_has_no_error(example: str, tmp_path: Path) -> None:
     assert errors_in(tmp_path) == ()
 
 
-def test_message_is_one() -> None:
+def test_example_message_round_trips() -> None:
     [example] = re.findall(r"```json\n(\{\"from\".*?)```", PAGE, re.DOTALL)
-    news = decode(example.encode())
-    assert isinstance(news, News)
-    assert json.loads(encode_news(news)) == json.loads(example)
+    update = decode(example.encode())
+    assert isinstance(update, News)
+    assert json.loads(encode_news(update)) == json.loads(example)
 
 
-def test_list_looks_like_that() -> None:
+def test_example_table_matches_the_real_output() -> None:
     [example] = re.findall(r"\$ gateway shadow\n(.*?)```", PAGE, re.DOTALL)
-    old = "wanted 12 min ago, and written by itself within 30 s only: confirm it"
+    old = "set 12 min ago, but only written automatically within 30 s: confirm it"
     views = (
         ShadowView(name="press/sp", desired=80, reported=50, delta=old, uplink="cloud", topic=""),
         ShadowView(name="press/pressure", reported=4.8, uplink="cloud", topic=""),

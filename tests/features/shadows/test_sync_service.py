@@ -1,4 +1,4 @@
-"""Shadows of a configuration from the hub to the other end, with a device that does what it is told."""
+"""Tests of the shadow service, from the hub to the peer, with a fake device."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def compiled(tmp_path: Path, rule: str = "newest") -> Compiled:
 
 
 class Room:
-    """A service with its hub, a device that takes commands, and an uplink."""
+    """A sync service with its hub, a fake device that accepts commands, and a fake uplink."""
 
     def __init__(self, site: Compiled, disk: FaultyFileSystem | None = None) -> None:
         self.site = site
@@ -86,12 +86,12 @@ class Room:
             values = [self.values[point.tag] if not quality else None for point in layout.points]
             self.rig.put(layout, *values, quality=quality)
 
-    async def execute(self, said: ParsedCommand, *, issuer: str, policy: Policy) -> CommandResult:
+    async def execute(self, command: ParsedCommand, *, issuer: str, policy: Policy) -> CommandResult:
         if self.refuses is not None:
             outcome, cause, reason = self.refuses
             return CommandResult(id="", outcome=outcome, cause=cause, reason=reason)
-        self.asked.append((said.tag, said.value))
-        self.values[said.tag] = said.value
+        self.asked.append((command.tag, command.value))
+        self.values[command.tag] = command.value
         return CommandResult(id="", outcome=Outcome.SENT)
 
     async def _check(self, files: Mapping[str, str]) -> list[str]:
@@ -129,11 +129,11 @@ class Room:
     def now_ms(self, ago_s: float = 0) -> int:
         return self.rig.clock.now_ns // 1_000_000 - int(ago_s * 1000)
 
-    def hear(self, said: object, *, retained: bool = False) -> None:
+    def hear(self, message: object, *, retained: bool = False) -> None:
         def acknowledge() -> None:
             self.acknowledged += 1
 
-        payload = said if isinstance(said, bytes) else msgspec.json.encode(said)
+        payload = message if isinstance(message, bytes) else msgspec.json.encode(message)
         self.service.hear(
             CommandMessage(
                 uplink="cloud",
@@ -146,148 +146,150 @@ class Room:
         )
 
     def shown(self, tag: str = "sp") -> Any:
-        [one] = [one for one in self.service._pages.listed().tags if one.name == f"press/{tag}"]
-        return one
+        [view] = [
+            candidate for candidate in self.service._pages.listed().tags if candidate.name == f"press/{tag}"
+        ]
+        return view
 
     def told(self, part: str) -> dict[str, Any]:
-        """What the other end knows, from all messages."""
-        found: dict[str, Any] = {}
+        """Return one section of the shadow as the peer sees it, by replaying all sent messages."""
+        section: dict[str, Any] = {}
         for message in self.sent:
             for group in message.get("changes", []):
-                found |= group.get(part, {})
+                section |= group.get(part, {})
                 for path in group.get("removed", []):
-                    found.pop(path.removeprefix(f"{part}/"), None) if path.startswith(f"{part}/") else None
-        return found
+                    section.pop(path.removeprefix(f"{part}/"), None) if path.startswith(f"{part}/") else None
+        return section
 
 
-def test_young_wish_is_written_and_an_old_one_waits(tmp_path: Path) -> None:
+def test_recent_desired_value_is_written_and_old_one_is_not(tmp_path: Path) -> None:
     async def main() -> None:
-        room = await Room(compiled(tmp_path)).start()
-        assert room.told("reported") == {"sp": 50, "mode": 1, "temp": 20}
-        room.hear({"t": room.now_ms(5), "desired": {"sp": 80, "mode": "off"}})
-        await room.seconds(3)
-        assert sorted(room.asked) == [("mode", 0), ("sp", 80)]
-        assert room.told("delta") == {}
-        room.hear({"t": room.now_ms(31), "desired": {"sp": 90}})
-        await room.seconds(2)
-        assert room.shown().desired == 80  # it was changed since
-        room.hear(
+        rig = await Room(compiled(tmp_path)).start()
+        assert rig.told("reported") == {"sp": 50, "mode": 1, "temp": 20}
+        rig.hear({"t": rig.now_ms(5), "desired": {"sp": 80, "mode": "off"}})
+        await rig.seconds(3)
+        assert sorted(rig.asked) == [("mode", 0), ("sp", 80)]
+        assert rig.told("delta") == {}
+        rig.hear({"t": rig.now_ms(31), "desired": {"sp": 90}})
+        await rig.seconds(2)
+        assert rig.shown().desired == 80  # a newer change takes precedence
+        rig.hear(
             {
                 "from": "cloud",
                 "has": {"cloud": 5},
                 "changes": [{"by": "cloud", "at": 5, "desired": {"temp": 1}}],
             }
         )
-        await room.seconds(2)
-        assert "read-only" in room.shown("temp").delta
-        assert room.acknowledged == 3
+        await rig.seconds(2)
+        assert "read-only" in rig.shown("temp").delta
+        assert rig.acknowledged == 3
 
     run(main())
 
 
-def test_wish_for_a_device_that_is_away_is_written_while_it_is_young(tmp_path: Path) -> None:
+def test_desired_value_for_an_offline_device_is_written_only_while_recent(tmp_path: Path) -> None:
     async def main() -> None:
-        room = await Room(compiled(tmp_path)).start()
-        room.refuses = (Outcome.REJECTED, RefusalCause.OFFLINE, "press is offline: no answer")
-        room.hear({"t": room.now_ms(), "desired": {"sp": 80}})
-        await room.seconds(3)
-        assert room.shown().delta == "press is offline: no answer"
-        room.refuses = None
-        await room.seconds(8)
-        assert room.asked == [("sp", 80)]
-        room.refuses = (Outcome.REJECTED, RefusalCause.OFFLINE, "press is offline: no answer")
-        room.hear({"t": room.now_ms(), "desired": {"sp": 90}})
-        await room.seconds(40)
-        room.refuses = None
-        await room.seconds(40)
-        assert room.asked == [("sp", 80)]
-        assert "confirm it" in room.told("delta")["sp"]
+        rig = await Room(compiled(tmp_path)).start()
+        rig.refuses = (Outcome.REJECTED, RefusalCause.OFFLINE, "press is offline: no answer")
+        rig.hear({"t": rig.now_ms(), "desired": {"sp": 80}})
+        await rig.seconds(3)
+        assert rig.shown().delta == "press is offline: no answer"
+        rig.refuses = None
+        await rig.seconds(8)
+        assert rig.asked == [("sp", 80)]
+        rig.refuses = (Outcome.REJECTED, RefusalCause.OFFLINE, "press is offline: no answer")
+        rig.hear({"t": rig.now_ms(), "desired": {"sp": 90}})
+        await rig.seconds(40)
+        rig.refuses = None
+        await rig.seconds(40)
+        assert rig.asked == [("sp", 80)]
+        assert "confirm it" in rig.told("delta")["sp"]
 
     run(main())
 
 
-def test_command_without_an_answer_is_not_repeated(tmp_path: Path) -> None:
+def test_command_with_an_unknown_outcome_is_not_retried(tmp_path: Path) -> None:
     async def main() -> None:
-        room = await Room(compiled(tmp_path)).start()
-        room.refuses = (Outcome.UNKNOWN, RefusalCause.DEVICE, "no answer in time")
-        room.hear({"t": room.now_ms(), "desired": {"sp": 80}})
-        await room.seconds(2)
-        room.refuses = None
-        await room.seconds(10)
-        assert room.asked == []
-        assert room.shown().delta == "no answer in time"
+        rig = await Room(compiled(tmp_path)).start()
+        rig.refuses = (Outcome.UNKNOWN, RefusalCause.DEVICE, "no answer in time")
+        rig.hear({"t": rig.now_ms(), "desired": {"sp": 80}})
+        await rig.seconds(2)
+        rig.refuses = None
+        await rig.seconds(10)
+        assert rig.asked == []
+        assert rig.shown().delta == "no answer in time"
 
     run(main())
 
 
-def test_what_somebody_sets_here_is_wanted_and_not_written_twice(tmp_path: Path) -> None:
+def test_local_command_becomes_the_desired_value_and_is_not_written_twice(tmp_path: Path) -> None:
     async def main() -> None:
-        room = await Room(compiled(tmp_path)).start()
-        room.service.commanded(SET_70, SET_70.result(Outcome.SENT))
-        await asyncio.sleep(0.5)  # its device was not read since
-        assert room.told("desired") == {"sp": 70}
-        room.values["sp"] = 70
-        await room.seconds(2)
-        assert (room.asked, room.told("delta")) == ([], {})
+        rig = await Room(compiled(tmp_path)).start()
+        rig.service.commanded(SET_70, SET_70.result(Outcome.SENT))
+        await asyncio.sleep(0.5)  # the device has not been read again yet
+        assert rig.told("desired") == {"sp": 70}
+        rig.values["sp"] = 70
+        await rig.seconds(2)
+        assert (rig.asked, rig.told("delta")) == ([], {})
 
     run(main())
 
 
 def test_value_that_the_device_changes_later_is_a_delta(tmp_path: Path) -> None:
     async def main() -> None:
-        room = await Room(compiled(tmp_path)).start()
-        room.hear({"t": room.now_ms(), "desired": {"sp": 80}})
-        await room.seconds(3)
-        room.values["sp"] = 70  # somebody at the machine
-        await room.seconds(3)
-        assert room.asked == [("sp", 80)]
-        assert "shows another value since" in room.told("delta")["sp"]
-        assert room.told("reported")["sp"] == 70
+        rig = await Room(compiled(tmp_path)).start()
+        rig.hear({"t": rig.now_ms(), "desired": {"sp": 80}})
+        await rig.seconds(3)
+        rig.values["sp"] = 70  # changed by an operator at the machine
+        await rig.seconds(3)
+        assert rig.asked == [("sp", 80)]
+        assert "now reports a different one" in rig.told("delta")["sp"]
+        assert rig.told("reported")["sp"] == 70
 
     run(main())
 
 
 def test_bad_value_is_not_reported_as_a_value(tmp_path: Path) -> None:
     async def main() -> None:
-        room = await Room(compiled(tmp_path)).start()
-        room.scan(BAD | COMM_LOST)
+        rig = await Room(compiled(tmp_path)).start()
+        rig.scan(BAD | COMM_LOST)
         await asyncio.sleep(0.5)
-        await asyncio.gather(*room.tasks)
-        assert room.told("quality") == dict.fromkeys(["sp", "mode", "temp"], "bad/comm-lost")
-        assert room.told("reported") == {}
-        await room.seconds(1)
-        assert (room.told("quality"), room.told("reported")["sp"]) == ({}, 50)
+        await asyncio.gather(*rig.tasks)
+        assert rig.told("quality") == dict.fromkeys(["sp", "mode", "temp"], "bad/comm-lost")
+        assert rig.told("reported") == {}
+        await rig.seconds(1)
+        assert (rig.told("quality"), rig.told("reported")["sp"]) == ({}, 50)
 
     run(main())
 
 
 def test_shadow_can_be_emptied_and_filled_again(tmp_path: Path) -> None:
     async def main() -> None:
-        room = await Room(compiled(tmp_path)).start()
-        for wanted in (80, None, 90):
-            room.hear({"t": room.now_ms(), "desired": None if wanted is None else {"sp": wanted}})
-            await room.seconds(3)
-            assert room.told("desired") == ({} if wanted is None else {"sp": wanted})
-        assert room.asked == [("sp", 80), ("sp", 90)]
-        room.hear({"t": room.now_ms() // 1000, "desired": {"sp": 1}})
-        assert "may be seconds" in room.service.status().last_unusable
+        rig = await Room(compiled(tmp_path)).start()
+        for desired in (80, None, 90):
+            rig.hear({"t": rig.now_ms(), "desired": None if desired is None else {"sp": desired}})
+            await rig.seconds(3)
+            assert rig.told("desired") == ({} if desired is None else {"sp": desired})
+        assert rig.asked == [("sp", 80), ("sp", 90)]
+        rig.hear({"t": rig.now_ms() // 1000, "desired": {"sp": 1}})
+        assert "may be seconds" in rig.service.status().last_unusable
 
     run(main())
 
 
-def test_message_that_comes_twice_is_carried_out_once(tmp_path: Path) -> None:
+def test_duplicate_message_is_executed_once(tmp_path: Path) -> None:
     async def main() -> None:
-        room = await Room(compiled(tmp_path)).start()
-        at = room.now_ms()
+        rig = await Room(compiled(tmp_path)).start()
+        at = rig.now_ms()
         changes = [{"at": at, "desired": {"sp": 80}}, {"at": at, "by": "other", "reported": {"sp": 999}}]
         message = {"from": "cloud", "has": {"cloud": at, "other": at}, "changes": changes}
-        room.hear(message)
-        room.hear(message)
-        await room.seconds(2)
-        room.hear(message)
-        await room.seconds(2)
-        assert room.asked == [("sp", 80)]
-        assert room.told("reported")["sp"] == 80  # only the gateway says what is there
+        rig.hear(message)
+        rig.hear(message)
+        await rig.seconds(2)
+        rig.hear(message)
+        await rig.seconds(2)
+        assert rig.asked == [("sp", 80)]
+        assert rig.told("reported")["sp"] == 80  # only the gateway may set reported values
 
     run(main())
 
@@ -295,37 +297,39 @@ def test_message_that_comes_twice_is_carried_out_once(tmp_path: Path) -> None:
 def test_message_is_acknowledged_once_it_is_on_disk(tmp_path: Path) -> None:
     async def main() -> None:
         disk = FaultyFileSystem()
-        room = await Room(compiled(tmp_path), disk).start()
+        rig = await Room(compiled(tmp_path), disk).start()
         disk.write_error = errno.EIO
-        room.hear({"t": room.now_ms(), "desired": {"sp": 80}})
-        await room.seconds(2)
-        assert room.acknowledged == 0
-        assert "cannot be written" in room.service.health().warnings[0]
+        rig.hear({"t": rig.now_ms(), "desired": {"sp": 80}})
+        await rig.seconds(2)
+        assert rig.acknowledged == 0
+        assert "cannot be written" in rig.service.health().warnings[0]
         disk.write_error = 0
-        await room.seconds(2)
-        assert (room.acknowledged, room.service.health().warnings) == (1, ())
+        await rig.seconds(2)
+        assert (rig.acknowledged, rig.service.health().warnings) == (1, ())
 
     run(main())
 
 
-def test_wish_that_comes_before_the_clock_is_synchronised_is_written_after_it(tmp_path: Path) -> None:
+def test_desired_value_is_written_once_the_clock_is_synchronised(tmp_path: Path) -> None:
     async def main() -> None:
-        room = await Room(compiled(tmp_path)).start()
-        room.refuses = (Outcome.REJECTED, RefusalCause.AGE, "our clock is not synchronised")
-        room.hear({"t": room.now_ms(), "desired": {"sp": 80}})
-        await room.seconds(3)
-        assert room.shown().delta == "our clock is not synchronised"
-        room.refuses = None
-        await room.seconds(5)
-        assert room.asked == [("sp", 80)]
+        rig = await Room(compiled(tmp_path)).start()
+        rig.refuses = (Outcome.REJECTED, RefusalCause.AGE, "our clock is not synchronised")
+        rig.hear({"t": rig.now_ms(), "desired": {"sp": 80}})
+        await rig.seconds(3)
+        assert rig.shown().delta == "our clock is not synchronised"
+        rig.refuses = None
+        await rig.seconds(5)
+        assert rig.asked == [("sp", 80)]
 
     run(main())
 
 
-def test_messages_that_are_of_no_use_are_told_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_invalid_messages_are_logged_once_per_reason(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     async def main() -> None:
-        room = await Room(compiled(tmp_path)).start()
-        before = room.service.status()
+        rig = await Room(compiled(tmp_path)).start()
+        before = rig.service.status()
         for message in (
             b'{"desired":{"sp"', b'{"desired":{"sp"', b"\xff", b"[]", b"{}", b'{"desired":1}',
             b'{"desire":{"sp":1}}', b'\xef\xbb\xbf{"desired":[]}',
@@ -334,112 +338,114 @@ def test_messages_that_are_of_no_use_are_told_once(tmp_path: Path, caplog: pytes
             b'{"from":"c","has":{"c":7},"changes":[{"by":"c","at":7,"other":{}}, 5]}',
             b'{"from":"c","has":{"c":1e999}}', b'{"t":9000000000000,"desired":{"sp":1}}', b"[]",
         ):  # fmt: skip
-            room.hear(message)
-        room.hear({"desired": {"sp": 1}}, retained=True)
-        await room.seconds(1)
-        reasons = [record.reason for record in caplog.records if "changes nothing" in record.message]  # type: ignore[attr-defined]  # of `extra`
+            rig.hear(message)
+        rig.hear({"desired": {"sp": 1}}, retained=True)
+        await rig.seconds(1)
+        reasons = [
+            record.reason for record in caplog.records if "invalid shadow message ignored" in record.message
+        ]  # type: ignore[attr-defined]  # of `extra`
         assert len(reasons) == len(set(reasons)) > 10, "the log has each once"
-        assert room.service.status().unusable_messages_total == 18
-        assert room.acknowledged == 18
-        assert (room.asked, room.shown().desired) == ([], None)
-        assert before.differing == room.service.status().differing == 0
+        assert rig.service.status().unusable_messages_total == 18
+        assert rig.acknowledged == 18
+        assert (rig.asked, rig.shown().desired) == ([], None)
+        assert before.differing == rig.service.status().differing == 0
 
     run(main())
 
 
-def test_what_was_wanted_survives_a_restart_and_is_not_written_then(tmp_path: Path) -> None:
+def test_desired_value_survives_a_restart_but_is_not_written_automatically(tmp_path: Path) -> None:
     async def main() -> None:
         disk, site = FaultyFileSystem(), compiled(tmp_path)
-        room = await Room(site, disk).start()
-        room.hear({"desired": {"sp": 80}})  # nobody knows how old it is
-        await room.seconds(1)
-        assert room.acknowledged == 1
-        again = await Room(site, disk).start()  # as after a power cut
-        await again.seconds(2)
-        assert again.shown().desired == 80
-        assert "confirm it" in again.shown().delta
-        assert again.asked == []
+        rig = await Room(site, disk).start()
+        rig.hear({"desired": {"sp": 80}})  # no timestamp, so its age is unknown
+        await rig.seconds(1)
+        assert rig.acknowledged == 1
+        restarted = await Room(site, disk).start()  # as after a power cut
+        await restarted.seconds(2)
+        assert restarted.shown().desired == 80
+        assert "confirm it" in restarted.shown().delta
+        assert restarted.asked == []
 
     run(main())
 
 
-def test_nothing_differs_before_the_device_was_read(tmp_path: Path) -> None:
+def test_no_delta_before_the_device_is_read(tmp_path: Path) -> None:
     async def main() -> None:
         disk, site = FaultyFileSystem(), compiled(tmp_path)
-        room = await Room(site, disk).start()
-        room.hear({"t": room.now_ms(), "desired": {"sp": 80}})
-        await room.seconds(3)
-        await room.service.stop()
-        again = Room(site, disk)
-        again.rig.clock.now_ns += 3600 * S
-        again.values["sp"] = None  # not read yet
-        await again.start()
-        await again.seconds(2)
-        assert again.shown().delta == ""
-        again.values["sp"] = 80
-        await again.seconds(2)
-        assert not any("delta" in group for one in again.sent for group in one.get("changes", []))
-        assert again.asked == []
+        rig = await Room(site, disk).start()
+        rig.hear({"t": rig.now_ms(), "desired": {"sp": 80}})
+        await rig.seconds(3)
+        await rig.service.stop()
+        restarted = Room(site, disk)
+        restarted.rig.clock.now_ns += 3600 * S
+        restarted.values["sp"] = None  # not read yet
+        await restarted.start()
+        await restarted.seconds(2)
+        assert restarted.shown().delta == ""
+        restarted.values["sp"] = 80
+        await restarted.seconds(2)
+        assert not any("delta" in group for message in restarted.sent for group in message.get("changes", []))
+        assert restarted.asked == []
 
     run(main())
 
 
-def test_what_somebody_set_here_is_not_written_again_after_a_restart(tmp_path: Path) -> None:
+def test_local_command_is_not_written_again_after_a_restart(tmp_path: Path) -> None:
     async def main() -> None:
         disk, site = FaultyFileSystem(), compiled(tmp_path)
-        room = await Room(site, disk).start()
-        room.service.commanded(SET_70, SET_70.result(Outcome.SENT))
-        await room.seconds(1)
-        again = Room(site, disk)
-        again.values["sp"] = 60  # somebody at the machine
-        await again.start()
-        await again.seconds(3)
-        assert again.asked == []
-        assert "shows another value" in again.shown().delta
+        rig = await Room(site, disk).start()
+        rig.service.commanded(SET_70, SET_70.result(Outcome.SENT))
+        await rig.seconds(1)
+        restarted = Room(site, disk)
+        restarted.values["sp"] = 60  # changed by an operator at the machine
+        await restarted.start()
+        await restarted.seconds(3)
+        assert restarted.asked == []
+        assert "now reports a different one" in restarted.shown().delta
 
     run(main())
 
 
-def test_damaged_file_is_told_and_the_cloud_knows_the_rest(tmp_path: Path) -> None:
+def test_damaged_state_file_is_reported_and_the_shadow_is_rebuilt(tmp_path: Path) -> None:
     async def main() -> None:
         disk = FaultyFileSystem()
-        room = await Room(compiled(tmp_path), disk).start()
-        await room.service.stop()
+        rig = await Room(compiled(tmp_path), disk).start()
+        await rig.service.stop()
         disk.entries[STATE / "shadows"].content[20] ^= 1
-        again = await Room(compiled(tmp_path), disk).start()
-        await again.seconds(2)
-        assert "is damaged" in again.service.health().warnings[0]
-        assert again.told("reported") == {"sp": 50, "mode": 1, "temp": 20}
-        assert again.sent[0]["from"] != room.sent[0]["from"]
+        restarted = await Room(compiled(tmp_path), disk).start()
+        await restarted.seconds(2)
+        assert "is damaged" in restarted.service.health().warnings[0]
+        assert restarted.told("reported") == {"sp": 50, "mode": 1, "temp": 20}
+        assert restarted.sent[0]["from"] != rig.sent[0]["from"]
 
     run(main())
 
 
-def test_both_changed_while_the_line_was_down(tmp_path: Path) -> None:
-    async def settled(rule: str) -> tuple[Any, Any]:
-        room = await Room(compiled(tmp_path, rule)).start()
-        [site] = [one["from"] for one in room.sent[-1:]]
-        room.connection = 0
-        await room.seconds(1)
-        place, shadow = next(iter(room.service._devices.shadows()))
-        shadow.want("sp", 70, room.now_ms())
-        await room.seconds(1)
-        at = room.now_ms()
-        room.hear(
+def test_conflict_rule_decides_when_both_sides_changed_while_disconnected(tmp_path: Path) -> None:
+    async def resolve(rule: str) -> tuple[Any, Any]:
+        rig = await Room(compiled(tmp_path, rule)).start()
+        [site] = [message["from"] for message in rig.sent[-1:]]
+        rig.connection = 0
+        await rig.seconds(1)
+        address, shadow = next(iter(rig.service._devices.shadows()))
+        shadow.want("sp", 70, rig.now_ms())
+        await rig.seconds(1)
+        at = rig.now_ms()
+        rig.hear(
             {
                 "from": "cloud",
                 "has": {"cloud": at},
                 "changes": [{"by": "cloud", "at": at, "desired": {"sp": 90}}],
             }
         )
-        await room.seconds(2)
-        assert (site.startswith("gw/"), place.uplink) == (True, "cloud")
-        return room.shown().desired, room.shown().choices
+        await rig.seconds(2)
+        assert (site.startswith("gw/"), address.uplink) == (True, "cloud")
+        return rig.shown().desired, rig.shown().choices
 
     async def main() -> None:
-        assert await settled("newest") == (90, ())
-        assert await settled("gateway") == (70, ())
-        assert await settled("cloud") == (90, ())
-        assert await settled("ask") == (None, (70, 90))
+        assert await resolve("newest") == (90, ())
+        assert await resolve("gateway") == (70, ())
+        assert await resolve("cloud") == (90, ())
+        assert await resolve("ask") == (None, (70, 90))
 
     run(main())

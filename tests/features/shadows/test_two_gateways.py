@@ -1,4 +1,4 @@
-"""Two gateways that read the same device and share its shadow in a cluster: they do not answer each other."""
+"""Two gateways that read one device and share its shadow in a cluster do not trigger each other endlessly."""
 
 from __future__ import annotations
 
@@ -16,35 +16,35 @@ def shadow(site: str) -> Shadow:
     return Shadow("press", OtherSide(SavedSide(State(site=site)), new_site=str), TAGS)
 
 
-def hear(one: Shadow, other: Shadow) -> None:
-    """As over the store of the cluster: everything that the other knows."""
-    news = decode(encode_news(other.side.everything()))
-    assert isinstance(news, News)
-    one.hear(news)
+def hear(receiver: Shadow, sender: Shadow) -> None:
+    """Pass the sender's whole state to the receiver, as the cluster's store does."""
+    update = decode(encode_news(sender.side.everything()))
+    assert isinstance(update, News)
+    receiver.hear(update)
 
 
-def test_different_readings_of_one_device_end_in_silence() -> None:
-    one, other = shadow("gw-1/a"), shadow("gw-2/b")
-    one.read("sp", 50.1, GOOD)
-    other.read("sp", 50.2, GOOD)
+def test_different_readings_of_one_device_cause_no_update_loop() -> None:
+    first, second = shadow("gw-1/a"), shadow("gw-2/b")
+    first.read("sp", 50.1, GOOD)
+    second.read("sp", 50.2, GOOD)
     now_ms, writes = 1_000, 0
     for _ in range(10):
         now_ms += 100
-        writes += one.tell({}, now_ms) + other.tell({}, now_ms)
-        hear(one, other)
-        hear(other, one)
+        writes += first.tell({}, now_ms) + second.tell({}, now_ms)
+        hear(first, second)
+        hear(second, first)
     assert writes == 2
-    reported = {each.side.replica.changes("reported/sp")[-1].value for each in (one, other)}
+    reported = {gateway.side.replica.changes("reported/sp")[-1].value for gateway in (first, second)}
     assert len(reported) == 1
 
 
-def test_wish_of_one_is_known_to_the_other() -> None:
-    one, other = shadow("gw-1/a"), shadow("gw-2/b")
-    one.want("sp", 70, 1_000)
-    hear(other, one)
-    found = other.wanted_now("sp")
-    assert found is not None
-    assert found.value == 70
-    other.want("sp", None, 2_000)
-    hear(one, other)
-    assert one.wanted_now("sp") is None
+def test_desired_value_propagates_to_the_other_gateway() -> None:
+    first, second = shadow("gw-1/a"), shadow("gw-2/b")
+    first.want("sp", 70, 1_000)
+    hear(second, first)
+    desired = second.wanted_now("sp")
+    assert desired is not None
+    assert desired.value == 70
+    second.want("sp", None, 2_000)
+    hear(first, second)
+    assert first.wanted_now("sp") is None

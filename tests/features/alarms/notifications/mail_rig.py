@@ -17,7 +17,10 @@ ANNA = "anna@plant.example"
 
 
 class Mailbox:
-    """Answers RCPT with the code in the address, as in `550@plant.example`, and fails at QUIT."""
+    """An SMTP handler that replies to RCPT with the code in the address (`550@plant.example`).
+
+    QUIT always fails.
+    """
 
     def __init__(self) -> None:
         self.delivered: list[list[str]] = []
@@ -57,10 +60,10 @@ def serving(**options: Any) -> Iterator[tuple[Mailbox, int]]:
 
 
 def piece(what: str = "new", **fields: Any) -> Piece:
-    known = {
+    defaults = {
         "name": "tank/level:high", "state": "active", "priority": "high", "device": "tank", "tag": "level",
         "condition": "high", "text": "Feed tank above 90 %", "active": True, "acknowledged": False,
         "confirmed": False, "value": 91, "unit": "%", "limit": 90.0, "quality": "good",
         "since": "2026-05-01T07:10:51.317Z", "changed": "2026-05-01T07:12:00Z", "sequence": 1,
     }  # fmt: skip
-    return Piece(what=what, alarm=AlarmView(**{**known, **fields}))
+    return Piece(what=what, alarm=AlarmView(**{**defaults, **fields}))

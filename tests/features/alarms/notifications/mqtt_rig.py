@@ -31,7 +31,7 @@ BOARD = """notify:
 
 
 class Plant:
-    """Alarms, as the alarm service has them, and a broker."""
+    """A notification service with a fake alarm service and a fake broker."""
 
     def __init__(self, state: Path) -> None:
         self.clock = Told()
@@ -44,7 +44,7 @@ class Plant:
         self._told: Any = None
         self._tasks: list[Coroutine[Any, Any, None]] = []
         self.service = Notifications(
-            alarms=lambda: self,  # type: ignore[arg-type, return-value]  # as much of it as is used
+            alarms=lambda: self,  # type: ignore[arg-type, return-value]  # partial fake
             clock=self.clock,
             filesystem=RealFileSystem(),
             state=state,
@@ -63,7 +63,7 @@ class Plant:
             self.messages.append((topic.decode(), msgspec.json.decode(payload)))
         return self.refusal
 
-    # As `Alarms`
+    # The `Alarms` interface
 
     def current(self) -> list[AlarmState]:
         return list(self.states.values())
@@ -71,21 +71,26 @@ class Plant:
     def find(self, name: str) -> AlarmState | None:
         return self.states.get(name)
 
-    def subscribe(self, told: Any) -> Any:
-        self._told = told
+    def subscribe(self, callback: Any) -> Any:
+        self._told = callback
         return lambda: None
 
     def report(self, source: str, faults: list[Fault], *, part: str = "") -> None:
-        self.faults[source + part] = [one.text for one in faults]
+        self.faults[source + part] = [fault.text for fault in faults]
 
     def lost(self, _device: str) -> None: ...
 
-    # What happens
+    # Test controls
 
     def alarm(self, source: str = "tank/level", **fields: Any) -> None:
-        known = {"condition": "high", "priority": AlarmPriority.HIGH, "is_acknowledged": False, "sequence": 1}
+        defaults = {
+            "condition": "high",
+            "priority": AlarmPriority.HIGH,
+            "is_acknowledged": False,
+            "sequence": 1,
+        }
         state = AlarmState(
-            source=source, quality=0, onset_sequence=1, **{"is_active": True, **known, **fields}
+            source=source, quality=0, onset_sequence=1, **{"is_active": True, **defaults, **fields}
         )
         self.states[state.name] = state
         self._told(state)

@@ -45,14 +45,16 @@ class Plant:
 
     def start(self, saved: bytes) -> None:
         self.boot_second = self.second
-        known, first = list(self.register.saved()), self.register.last + 1
+        saved_states, first = list(self.register.saved()), self.register.last + 1
         self.register = AlarmRegister(lambda state, _: self.recipient.observe(state, self.now), first=first)
-        self.register.set(self.specs, ClockReading(*self.now), known=known)
+        self.register.set(self.specs, ClockReading(*self.now), known=saved_states)
         config = Recipient.model_validate(self.config)
         self.recipient = RecipientState(
             "shift", config, msgspec.json.decode(saved, type=SavedLedger), self.now
         )
-        self.recipient.reconcile([one.state for one in self.register.listed()], self.find, self.now)
+        self.recipient.reconcile(
+            [registered.state for registered in self.register.listed()], self.find, self.now
+        )
         self.recipient.set_local_time(weekday=0, minute=self.minute)
 
     def restart(self, *, after_s: int = 0) -> None:
@@ -61,8 +63,8 @@ class Plant:
         self.start(saved)
 
     def find(self, name: str) -> AlarmState | None:
-        found = self.register.find(name)
-        return None if found is None else found.shown()
+        registered = self.register.find(name)
+        return None if registered is None else registered.shown()
 
     def set(self, holds: bool, source: str = "tank") -> None:
         reading = Reading(value=95 if holds else 0)
@@ -71,13 +73,15 @@ class Plant:
         )
 
     def do(self, action: AlarmAction, source: str = "tank", **fields: Any) -> None:
-        found, now = self.register.get(f"{source}:high"), ClockReading(*self.now)
+        registered, now = self.register.get(f"{source}:high"), ClockReading(*self.now)
         request = Request(action=action, by="anna", comment="seen", **fields)
-        if not objection(request, found.state, shelve_max_ns=3600 * S):
-            self.register.accept(self.register.proposed(found, now, **changes(request, now.wall_ns)), now)
+        if not objection(request, registered.state, shelve_max_ns=3600 * S):
+            self.register.accept(
+                self.register.proposed(registered, now, **changes(request, now.wall_ns)), now
+            )
 
     def run(self, seconds: int, address: str = ANNA) -> list[str]:
-        """Let time pass, and return the mails that `address` gets meanwhile."""
+        """Advance the clock, and return the mails that `address` receives meanwhile."""
         first = len(self.mails)
         for _ in range(seconds):
             self.second += 1
@@ -86,10 +90,13 @@ class Plant:
             for ledger in list(self.recipient.ledgers):
                 ledger.advance(self.find, self.now)
                 if ledger.outbox.is_due(self.now.monotonic_ns):
-                    pieces = ledger.outbox.take(lambda _: True)
+                    notifications = ledger.outbox.take(lambda _: True)
                     self.attempts.append(self.second)
-                    self.mails += [(one, pieces) for one in ledger.addresses if one not in self.down]
-                    rejected = {one: Rejection(f"450 {one}") for one in ledger.addresses if one in self.down}
+                    self.mails += [(to, notifications) for to in ledger.addresses if to not in self.down]
+                    rejected = {to: Rejection(f"450 {to}") for to in ledger.addresses if to in self.down}
                     self.recipient.finish(ledger, rejected, self.now)
-        mails = [pieces for to, pieces in self.mails[first:] if to == address]
-        return [" ".join(f"{one.what}:{one.alarm.device}" for one in pieces) for pieces in mails]
+        mails = [notifications for to, notifications in self.mails[first:] if to == address]
+        return [
+            " ".join(f"{notification.what}:{notification.alarm.device}" for notification in notifications)
+            for notifications in mails
+        ]

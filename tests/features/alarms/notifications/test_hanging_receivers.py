@@ -1,4 +1,4 @@
-"""Who hangs holds up nobody else who is to be told."""
+"""A recipient that hangs does not delay notifications to other recipients."""
 
 from __future__ import annotations
 
@@ -36,16 +36,16 @@ async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
     writer.close()
 
 
-def test_a_mail_server_that_hangs_delays_neither_the_pager_nor_the_end(tmp_path: Path) -> None:
+def test_hanging_mail_server_delays_neither_the_webhook_nor_shutdown(tmp_path: Path) -> None:
     async def main() -> None:
-        hangs = socket.create_server(("127.0.0.1", 0))  # takes connections, and says nothing
+        hangs = socket.create_server(("127.0.0.1", 0))  # accepts connections but never responds
         pager = await asyncio.start_server(answer, "127.0.0.1", 0)
         ports = {"hangs": hangs.getsockname()[1], "answers": pager.sockets[0].getsockname()[1]}
         (tmp_path / "gateway.yaml").write_text(SITE.format(**ports))
         alarms: Any = SimpleNamespace(
             current=list,
             find=lambda _name: None,
-            subscribe=lambda _told: lambda: None,
+            subscribe=lambda _callback: lambda: None,
             report=lambda *_: None,
             lost=lambda _: None,
         )

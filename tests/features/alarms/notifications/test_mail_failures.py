@@ -1,4 +1,4 @@
-"""Partial SMTP failures, non-ASCII logins and deadlines, against aiosmtpd and a silent server."""
+"""Partial SMTP failures, non-ASCII logins and timeouts, against aiosmtpd and an unresponsive server."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def test_only_the_rejected_addresses_are_reported() -> None:
         rejected = send_mail(
             server, [ANNA, "550@plant.example", "450@plant.example", "jörg@plant.example"], "a", "b"
         )
-        assert {address[:4]: one.is_permanent for address, one in rejected.items()} == {
+        assert {address[:4]: rejection.is_permanent for address, rejection in rejected.items()} == {
             "550@": True,
             "450@": False,
             "jörg": True,
@@ -65,11 +65,11 @@ def test_a_non_ascii_login_is_sent_as_utf_8(excluded: str, tmp_path: Path) -> No
     "gateway.features.alarms.notifications.mail.TIMEOUT_S",
     "gateway.features.alarms.notifications.webhook.TIMEOUT_S",
 )
-def test_a_silent_server_is_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unresponsive_server_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(mail, "TIMEOUT_S", 0.05)
     monkeypatch.setattr(webhook, "TIMEOUT_S", 0.05)
-    with socket.create_server((LOOPBACK, 0)) as silent:
-        port = silent.getsockname()[1]
+    with socket.create_server((LOOPBACK, 0)) as listener:
+        port = listener.getsockname()[1]
         with pytest.raises(NotSent, match="timed out"):
             send_mail(mail_server(port), [ANNA], "a", "b")
         with pytest.raises(NotSent, match="timed out"):

@@ -1,4 +1,4 @@
-"""Mails and webhooks as others receive them: a mail server and a verifier that were not written here."""
+"""Mails and webhooks, as received by a third-party mail server and signature verifier."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ SENDER = Sender(
 )
 
 
-def test_people_read_what_where_and_since_when() -> None:
-    pieces = [piece("over", value=0, onset_value=91),
+def test_mail_shows_the_alarm_its_source_and_its_times() -> None:
+    notifications = [piece("over", value=0, onset_value=91),
               piece(name="pump:silent", text="", tag="", device="pump", value=None, limit=None,
                                    priority="urgent")]  # fmt: skip
-    assert subject(SENDER, pieces) == "[gw1] pump:silent and 1 more"
-    assert body(SENDER, pieces, more=3).splitlines() == [
+    assert subject(SENDER, notifications) == "[gw1] pump:silent and 1 more"
+    assert body(SENDER, notifications, more=3).splitlines() == [
         "URGENT  pump:silent",
         "  pump",
         "  since 2026-05-01 09:10:51+02:00",
@@ -47,7 +47,7 @@ def test_people_read_what_where_and_since_when() -> None:
         "  since 2026-05-01 09:10:51+02:00",
         "  until 2026-05-01 09:12:00+02:00",
         "",
-        "… and 3 more alarms, which follow.",
+        "… and 3 more alarms in the following messages.",
         "--",
         "Edge gateway gw1 at hall",
         "https://gw1:8443/alarms",
@@ -55,7 +55,7 @@ def test_people_read_what_where_and_since_when() -> None:
 
 
 class Mailbox:
-    """Takes mails, or refuses."""
+    """An SMTP handler that accepts mails, or replies with `refuses` if that is set."""
 
     def __init__(self) -> None:
         self.mails: list[Any] = []
@@ -98,7 +98,7 @@ def mailbox(tmp_path: Path) -> Iterator[tuple[Mailbox, int, Path]]:
 
 
 @pytest.mark.interop
-def test_a_mail_arrives_over_tls_and_no_text_adds_a_header(
+def test_mail_arrives_over_tls_and_alarm_text_cannot_inject_a_header(
     mailbox: tuple[Mailbox, int, Path], tmp_path: Path
 ) -> None:
     box, port, ca = mailbox
@@ -107,11 +107,13 @@ def test_a_mail_arrives_over_tls_and_no_text_adds_a_header(
         {"server": f"localhost:{port}", "from": "gw1@plant.example", "username": "gw1",
          "password_file": str(tmp_path / "password"), "ca": str(ca)}
     )  # fmt: skip
-    pieces = [piece(text="Türe offen\r\nBcc: all@plant.example")]
-    send_mail(server, ["anna@plant.example"], subject(SENDER, pieces), body(SENDER, pieces, more=0))
-    (found,) = box.mails
-    message = email.message_from_bytes(found.content, policy=email.policy.default)
-    assert found.rcpt_tos == ["anna@plant.example"]
+    notifications = [piece(text="Türe offen\r\nBcc: all@plant.example")]
+    send_mail(
+        server, ["anna@plant.example"], subject(SENDER, notifications), body(SENDER, notifications, more=0)
+    )
+    (envelope,) = box.mails
+    message = email.message_from_bytes(envelope.content, policy=email.policy.default)
+    assert envelope.rcpt_tos == ["anna@plant.example"]
     assert message["Bcc"] is None
     assert message["Subject"] == "[gw1] Türe offen  Bcc: all@plant.example"
     assert "Türe offen" in message.get_content()
@@ -125,15 +127,15 @@ def test_a_mail_arrives_over_tls_and_no_text_adds_a_header(
 
 
 @pytest.mark.interop
-def test_a_webhook_is_signed_so_that_others_can_check_it(tmp_path: Path) -> None:
+def test_webhook_signature_is_accepted_by_the_standardwebhooks_library(tmp_path: Path) -> None:
     require("standardwebhooks")
     from standardwebhooks.webhooks import Webhook
 
-    heard: list[tuple[dict[str, str], bytes]] = []
+    received: list[tuple[dict[str, str], bytes]] = []
 
     class Receiver(http.server.BaseHTTPRequestHandler):
         def do_POST(self) -> None:
-            heard.append((dict(self.headers), self.rfile.read(int(self.headers["Content-Length"]))))
+            received.append((dict(self.headers), self.rfile.read(int(self.headers["Content-Length"]))))
             self.send_response(204 if self.path == "/gw1?a=b" else 410)
             self.end_headers()
 
@@ -149,7 +151,7 @@ def test_a_webhook_is_signed_so_that_others_can_check_it(tmp_path: Path) -> None
         url = f"http://{LOOPBACK}:{server.server_port}"
         now_s = int(datetime.datetime.now(datetime.UTC).timestamp())
         post(f"{url}/gw1?a=b", tmp_path / "secret", "msg_1", json.dumps({"a": 1}).encode(), now_s=now_s)
-        fields, data = heard[0]
+        fields, data = received[0]
         assert Webhook(secret).verify(data, {name.lower(): text for name, text in fields.items()}) == {"a": 1}
         with pytest.raises(NotSent, match="answers 410"):
             post(url, None, "msg_2", b"{}", now_s=now_s)

@@ -1,4 +1,4 @@
-"""Messages about alarms on a topic: kept while the broker is away, and its failure is an alarm."""
+"""Notifications over MQTT: they are queued while the broker is down, and a failure raises an alarm."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ def test_a_flood_is_one_message_and_reminders_follow_until_it_is_acknowledged(tm
         for number in range(30):
             plant.alarm(f"pump-{number}/speed")
         await plant.seconds(60)
-        [(topic, said)] = plant.messages
+        [(topic, message)] = plant.messages
         assert topic == "board/hall/gw1"
-        assert (said["type"], said["gateway"], len(said["alarms"])) == ("alarms", "gw1", 30)
+        assert (message["type"], message["gateway"], len(message["alarms"])) == ("alarms", "gw1", 30)
         for number in range(1, 30):
             plant.alarm(f"pump-{number}/speed", is_acknowledged=True)
         await plant.seconds(700)
-        (_, again) = plant.messages[-1]
-        assert [one["what"] for one in again["alarms"]] == ["reminder"]
-        assert again["id"] != said["id"]
+        (_, reminder) = plant.messages[-1]
+        assert [entry["what"] for entry in reminder["alarms"]] == ["reminder"]
+        assert reminder["id"] != message["id"]
         plant.alarm("pump-0/speed", is_acknowledged=True)
         await plant.seconds(1200)
         assert len(plant.messages) == 2
@@ -39,35 +39,38 @@ def test_a_flood_is_one_message_and_reminders_follow_until_it_is_acknowledged(tm
     run(main())
 
 
-def test_what_a_broker_that_is_away_missed_comes_after_a_restart_too(tmp_path: Path) -> None:
+def test_notifications_missed_during_a_broker_outage_are_sent_after_restart(tmp_path: Path) -> None:
     async def main() -> None:
         plant = Plant(tmp_path)
         await plant.service.start(site(tmp_path))
-        plant.refusal = LinkError("the broker is not connected")
+        plant.refusal = LinkError("not connected to the broker")
         plant.alarm()
         await plant.seconds(30)
         assert plant.faults["notify board"] == [
-            "board cannot be told of alarms: cloud: the broker is not connected"
+            "cannot send alarm notifications to board: cloud: not connected to the broker"
         ]
-        assert len({msgspec.json.decode(one)["id"] for one in plant.tried}) == 1  # the same message again
+        # retries keep the same ID
+        assert len({msgspec.json.decode(payload)["id"] for payload in plant.tried}) == 1
         [status] = plant.service.recipients()
         assert (status.by, status.waiting) == ("mqtt", 1)
         await plant.service.stop()
 
-        anew = Plant(tmp_path)
-        anew.states = plant.states
-        await anew.service.start(site(tmp_path))
-        await anew.seconds(10)
-        [(_, said)] = anew.messages
-        assert [(one["what"], one["alarm"]["name"]) for one in said["alarms"]] == [("new", "tank/level:high")]
-        assert anew.faults["notify board"] == []
-        await anew.service.stop()
+        restarted = Plant(tmp_path)
+        restarted.states = plant.states
+        await restarted.service.start(site(tmp_path))
+        await restarted.seconds(10)
+        [(_, message)] = restarted.messages
+        assert [(entry["what"], entry["alarm"]["name"]) for entry in message["alarms"]] == [
+            ("new", "tank/level:high")
+        ]
+        assert restarted.faults["notify board"] == []
+        await restarted.service.stop()
 
     run(main())
 
 
 @reaches("gateway.features.alarms.notifications.uplink_message.TIMEOUT_S")
-def test_a_test_message_says_why_it_did_not_arrive(tmp_path: Path) -> None:
+def test_test_message_reports_why_delivery_failed(tmp_path: Path) -> None:
     async def main() -> None:
         plant = Plant(tmp_path)
         await plant.service.start(site(tmp_path))
@@ -87,13 +90,16 @@ def test_a_test_message_says_why_it_did_not_arrive(tmp_path: Path) -> None:
     ("recipient", "wrong"),
     [
         ("mqtt: {uplink: clod, topic: a}", "no uplink 'clod', expected cloud"),
-        ("mqtt: {uplink: host, topic: a}", "an uplink of kind sparkplug, which takes no messages"),
+        ("mqtt: {uplink: host, topic: a}", "an uplink of kind sparkplug, which does not support messages"),
         ("mqtt: {uplink: cloud, topic: 'a/{tag}'}", "unknown placeholder {tag}"),
-        ("mqtt: {uplink: cloud, topic: a}, webhook: 'http://b'", "found webhook and mqtt, expected one of"),
-        ("priority: low", "found no mail, webhook or mqtt, expected one of"),
+        (
+            "mqtt: {uplink: cloud, topic: a}, webhook: 'http://b'",
+            "found webhook and mqtt, expected exactly one of",
+        ),
+        ("priority: low", "found no mail, webhook or mqtt, expected exactly one of"),
     ],
 )
-def test_a_recipient_that_cannot_be_reached_so_is_said(tmp_path: Path, recipient: str, wrong: str) -> None:
+def test_invalid_mqtt_recipient_is_a_configuration_error(tmp_path: Path, recipient: str, wrong: str) -> None:
     (tmp_path / "gateway.yaml").write_text(f"{SITE}notify: {{to: {{board: {{{recipient}}}}}}}\n")
     [error] = check(tmp_path, kinds()).errors
     assert wrong in error

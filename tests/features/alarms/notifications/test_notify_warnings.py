@@ -1,4 +1,4 @@
-"""Warnings about alarms and values that never arrive, in `gateway check` and in the running service."""
+"""Warnings about alarms and values that reach no destination, in `gateway check` and at run time."""
 
 from __future__ import annotations
 
@@ -64,8 +64,8 @@ def test_check_warns(text: str, expected: list[str], tmp_path: Path) -> None:
     assert result.exit_code == 0, result.output
     warnings = [line for line in result.output.splitlines() if line.endswith("(warning)")]
     assert len(warnings) == len(expected), warnings
-    for line, words in zip(warnings, expected, strict=True):
-        assert words in line
+    for line, fragment in zip(warnings, expected, strict=True):
+        assert fragment in line
 
 
 def test_a_test_message_must_pass_the_filter(tmp_path: Path) -> None:

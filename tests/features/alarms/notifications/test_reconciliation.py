@@ -1,4 +1,6 @@
-"""What a recipient is sent, and when: the real alarm register, with a clock that the test moves."""
+"""Tests of which notifications a recipient gets and when, with the real alarm register and a
+virtual clock.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +48,7 @@ def test_reminders_end_with_the_acknowledgement_even_if_one_is_queued() -> None:
     assert plant.run(1300) == []
 
 
-def test_the_filter_and_silenced_alarms() -> None:
+def test_filtered_and_silenced_alarms_are_not_sent() -> None:
     low = alarm("door", priority=AlarmPriority.MEDIUM)
     plant = Plant(low, alarm("boiler"), alarm("tank"), match=["*/*", "!boiler/*"])
     plant.do(AlarmAction.OUT_OF_SERVICE)
@@ -57,7 +59,7 @@ def test_the_filter_and_silenced_alarms() -> None:
     assert plant.run(100) == ["new:tank"]
 
 
-def test_outside_the_hours_only_what_still_needs_attention_waits() -> None:
+def test_alarms_outside_the_hours_are_sent_later_only_if_still_active() -> None:
     plant = Plant(alarm("tank"), alarm("pump"), hours="06:00-18:00", days=["monday"])
     plant.minute = 3 * 60
     plant.run(1)
@@ -100,7 +102,7 @@ def test_the_end_of_shelving_is_sent(before_s: int, expected: str, restarts: boo
 
 
 @reaches("gateway.features.alarms.notifications.outbox.ENTRIES_MAX")
-def test_a_flood_is_sent_worst_first_and_completely() -> None:
+def test_flood_is_sent_completely_and_highest_priority_first() -> None:
     doors = [f"door{number}" for number in range(1200)]
     plant = Plant(*map(alarm, doors), alarm("gas", priority=URGENT), after="1s")
     for source in (*doors, "gas"):
@@ -112,7 +114,7 @@ def test_a_flood_is_sent_worst_first_and_completely() -> None:
     assert plant.attempts[:3] == [6, 66, 126]
 
 
-def test_chatter_during_an_outage_is_counted_and_takes_no_room() -> None:
+def test_chatter_during_an_outage_is_counted_and_does_not_grow_the_queue() -> None:
     plant = Plant()
     plant.down = {ANNA}
     for _ in range(100):
@@ -174,7 +176,7 @@ def test_a_rejected_address_does_not_affect_the_others_and_catches_up() -> None:
     plant.down = set()
     assert plant.run(700, BEN) == ["new:tank new:pump"]
     assert [to for to, _ in plant.mails].count(ANNA) == 2
-    assert [sorted(one.addresses) for one in plant.recipient.ledgers] == [[ANNA, BEN]]
+    assert [sorted(ledger.addresses) for ledger in plant.recipient.ledgers] == [[ANNA, BEN]]
     assert plant.recipient.component(plant.now.monotonic_ns).state is ComponentState.OK
 
 
@@ -202,7 +204,7 @@ def test_the_end_of_an_acknowledged_alarm_is_sent_after_a_restart() -> None:
     assert plant.run(100) == ["over:tank"]
 
 
-def test_an_alarm_that_was_removed_during_a_restart_is_over() -> None:
+def test_alarm_removed_during_a_restart_is_sent_as_cleared() -> None:
     plant = Plant()
     plant.set(True)
     plant.run(100)
@@ -211,7 +213,7 @@ def test_an_alarm_that_was_removed_during_a_restart_is_over() -> None:
     assert plant.run(100) == ["over:tank"]
 
 
-def test_an_alarm_is_not_over_before_its_value_was_read() -> None:
+def test_alarm_is_not_sent_as_cleared_before_its_value_is_read() -> None:
     plant = Plant()
     plant.set(True)
     plant.run(100)
@@ -222,7 +224,7 @@ def test_an_alarm_is_not_over_before_its_value_was_read() -> None:
     assert plant.run(100) == ["over:tank"]
 
 
-def test_the_state_of_an_older_release_is_taken_over_whole() -> None:
+def test_state_of_an_older_release_is_migrated_completely() -> None:
     plant = Plant(alarm("tank"), alarm("pump"))
     plant.set(True)
     waiting = []
@@ -238,7 +240,7 @@ def test_the_state_of_an_older_release_is_taken_over_whole() -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_after_any_history_each_address_ends_up_with_the_truth(seed: int) -> None:
+def test_each_address_ends_up_with_the_current_state_after_any_history(seed: int) -> None:
     chance, sources = random.Random(seed), ("tank", "pump", "gas")
     specs = alarm("tank"), alarm("pump", latch=True), alarm("gas", priority=URGENT)
     plant = Plant(*specs, mail=[ANNA, BEN], after=chance.choice(["0s", "20s"]))
@@ -258,7 +260,12 @@ def test_after_any_history_each_address_ends_up_with_the_truth(seed: int) -> Non
     plant.down = set()
     plant.run(800)
     for address in (ANNA, BEN):
-        last = {one.alarm.device: one.what for to, pieces in plant.mails if to == address for one in pieces}
+        last = {
+            notification.alarm.device: notification.what
+            for to, notifications in plant.mails
+            if to == address
+            for notification in notifications
+        }
         for source in sources:
             state = plant.register.get(f"{source}:high").state
             if state.is_active and not state.is_acknowledged:

@@ -1,4 +1,6 @@
-"""Recovery from refused messages, reloads and restarts: real services and servers, and a virtual clock."""
+"""Recovery from rejected messages, reloads and restarts, with real services and servers and a
+virtual clock.
+"""
 
 from __future__ import annotations
 
@@ -59,7 +61,7 @@ class Pager:
         body = await reader.readexactly(int(length[1]))
         if (status := self.status(body)) == 200:
             entries = msgspec.json.decode(body)["alarms"]
-            self.received += [one["alarm"]["text"] for one in entries if one["what"] == "new"]
+            self.received += [entry["alarm"]["text"] for entry in entries if entry["what"] == "new"]
         writer.write(b"HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n" % status)
         writer.close()
 
@@ -87,10 +89,10 @@ class Pager:
 
 @contextlib.asynccontextmanager
 async def running(directory: Path) -> AsyncIterator[Pager]:
-    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await pager.answer(reader, writer)
 
-    async with await asyncio.start_server(answer, "127.0.0.1", 0) as server:
+    async with await asyncio.start_server(respond, "127.0.0.1", 0) as server:
         pager: Pager = Pager(directory, server.sockets[0].getsockname()[1])
         await pager.room.started(compiled(directory, pager.site))
         await pager.service.start(load(directory, kinds()))
@@ -113,7 +115,7 @@ def test_a_message_that_is_too_large_is_split(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("status", [400, 422])
-def test_a_refused_entry_blocks_no_other_and_is_kept(tmp_path: Path, status: int) -> None:
+def test_rejected_entry_is_kept_and_does_not_block_others(tmp_path: Path, status: int) -> None:
     async def main() -> None:
         async with running(tmp_path) as pager:
             pager.status = lambda body: status if b"poison" in body else 200
@@ -132,14 +134,14 @@ def test_a_refused_entry_blocks_no_other_and_is_kept(tmp_path: Path, status: int
     asyncio.run(main())
 
 
-def test_a_refused_entry_takes_turns_with_reminders() -> None:
-    refused, other = [alarm_view(AlarmState(source=name, condition="high")) for name in "ab"]
-    outbox, sent = Outbox([Piece(what="new", alarm=refused)]), []
+def test_rejected_entry_alternates_with_reminders() -> None:
+    rejected, other = [alarm_view(AlarmState(source=name, condition="high")) for name in "ab"]
+    outbox, sent = Outbox([Piece(what="new", alarm=rejected)]), []
     for _ in range(4):
         outbox.add(Piece(what="reminder", alarm=other), 0)
-        (piece,) = outbox.take(lambda pieces: len(pieces) == 1)
-        sent.append(piece.what)
-        if piece.what == "new":
+        (notification,) = outbox.take(lambda pieces: len(pieces) == 1)
+        sent.append(notification.what)
+        if notification.what == "new":
             outbox.refused("400", 0)
         else:
             outbox.delivered(0)
@@ -147,7 +149,7 @@ def test_a_refused_entry_takes_turns_with_reminders() -> None:
 
 
 @pytest.mark.parametrize(("code", "expected"), [(552, ContentRefused), (554, ContentRefused), (451, NotSent)])
-def test_smtp_replies_to_the_data(code: int, expected: type[NotSent]) -> None:
+def test_smtp_reply_to_data_determines_the_error_type(code: int, expected: type[NotSent]) -> None:
     async def refuse(*_: Any) -> str:
         return f"{code} no"
 
@@ -158,7 +160,7 @@ def test_smtp_replies_to_the_data(code: int, expected: type[NotSent]) -> None:
     assert caught.type is expected
 
 
-def test_smtp_refuses_the_announced_size() -> None:
+def test_smtp_size_limit_is_a_content_rejection() -> None:
     with serving(data_size_limit=1000) as (_, port), pytest.raises(ContentRefused) as caught:
         send_mail(mail_server(port, tls="off"), [ANNA], "subject", "text\n" * 1000)
     assert isinstance(caught.value.__cause__, smtplib.SMTPSenderRefused)
@@ -167,7 +169,7 @@ def test_smtp_refuses_the_announced_size() -> None:
 @pytest.mark.parametrize(
     ("refusal", "expected"), [("payload too large: found 900 bytes", ContentRefused), ("forbidden", NotSent)]
 )
-def test_refusals_of_a_broker(refusal: str, expected: type[NotSent]) -> None:
+def test_broker_rejection_determines_the_error_type(refusal: str, expected: type[NotSent]) -> None:
     async def refuse(*_: object) -> str:
         return refusal
 
@@ -199,15 +201,15 @@ def test_a_reload_ends_the_backoff(tmp_path: Path, is_in_flight: bool) -> None:
             pager.raise_alarms("a")
             await pager.run(100)
             if is_in_flight:
-                reloaded, answer = asyncio.Event(), pager.answer
+                reloaded, respond = asyncio.Event(), pager.answer
                 connected = asyncio.Event()
 
-                async def answer_late(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+                async def respond_late(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
                     connected.set()
                     await reloaded.wait()
-                    await answer(reader, writer)
+                    await respond(reader, writer)
 
-                pager.answer = answer_late  # type: ignore[method-assign]  # the response must be late
+                pager.answer = respond_late  # type: ignore[method-assign]  # the response must be late
                 pager.room.rig.clock.now_ns += 600 * S
                 pager.service.each_second()
                 await connected.wait()
@@ -256,10 +258,10 @@ def test_an_upgrade_keeps_the_undelivered_end_of_a_latched_alarm() -> None:
 def test_shelving_ends_after_a_start_with_a_slow_clock(changed_ns: int, corrected: bool, end_s: int) -> None:
     plant = Plant()
     plant.do(AlarmAction.SHELVE, for_ns=600 * S)
-    known = [msgspec.structs.replace(one, changed_ns=changed_ns) for one in plant.register.saved()]
+    saved_states = [msgspec.structs.replace(state, changed_ns=changed_ns) for state in plant.register.saved()]
     register = AlarmRegister(lambda *_: None)
     register.shelve_max_ns = 3600 * S
-    register.set(plant.specs, ClockReading(WALL_NS - 30 * DAY, 0), known=known)
+    register.set(plant.specs, ClockReading(WALL_NS - 30 * DAY, 0), known=saved_states)
     for second in (end_s - 1, end_s):
         register.each_second(ClockReading(WALL_NS - (0 if corrected else 30 * DAY) + second * S, second * S))
         assert register.get("tank:high").state.is_silenced_by_people == (second < end_s)
@@ -268,13 +270,13 @@ def test_shelving_ends_after_a_start_with_a_slow_clock(changed_ns: int, correcte
 def test_a_flood_continues_across_a_restart(tmp_path: Path) -> None:
     async def main() -> None:
         site = compiled(tmp_path, SITE.replace("    alarm: {silent: 30s, priority: urgent}\n", ""))
-        room = await Room(FaultyFileSystem()).started(site)
-        room.service.report("tank", [Fault(code=str(number), text="x") for number in range(11)])
-        await room.service.stop()
-        room = await Room(room.disk).started(site)
-        await room.seconds(590)
-        assert room.listed()["gw:flood"].is_active
-        await room.seconds(20)
-        assert not room.listed()["gw:flood"].is_active
+        rig = await Room(FaultyFileSystem()).started(site)
+        rig.service.report("tank", [Fault(code=str(number), text="x") for number in range(11)])
+        await rig.service.stop()
+        rig = await Room(rig.disk).started(site)
+        await rig.seconds(590)
+        assert rig.listed()["gw:flood"].is_active
+        await rig.seconds(20)
+        assert not rig.listed()["gw:flood"].is_active
 
     asyncio.run(main())

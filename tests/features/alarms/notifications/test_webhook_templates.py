@@ -31,7 +31,8 @@ from tests.peers import LOOPBACK
 
 AWKWARD = 'Tür "3" \\ {token} {text} <!channel> [a](b)\r\nX-Added: 1 ' + "€" * 30
 SHOWN = AWKWARD.replace("\r\n", "  ")
-COURIER = Courier(Sender(gateway="gw1", site="hall", zone=datetime.UTC, console=""), None, None)  # type: ignore[arg-type]  # no uplink
+# no uplink
+COURIER = Courier(Sender(gateway="gw1", site="hall", zone=datetime.UTC, console=""), None, None)  # type: ignore[arg-type]
 
 
 class Receiver(http.server.HTTPServer):
@@ -66,14 +67,18 @@ def receiver() -> Iterator[Receiver]:
         thread.join()
 
 
-def send(recipient: Recipient, *pieces: Piece) -> str:
-    message = Message(id="msg_1", wall_ns=0, pieces=pieces or (piece(text=AWKWARD, priority="urgent"),))
-    return "".join(one.reason for one in asyncio.run(COURIER.send(recipient, [""], message)).values())
+def send(recipient: Recipient, *notifications: Piece) -> str:
+    message = Message(
+        id="msg_1", wall_ns=0, pieces=notifications or (piece(text=AWKWARD, priority="urgent"),)
+    )
+    return "".join(
+        rejection.reason for rejection in asyncio.run(COURIER.send(recipient, [""], message)).values()
+    )
 
 
 def example(name: str, receiver: Receiver, folder: Path) -> Recipient:
     """Load a recipient of the manual, with only its host replaced."""
-    [text] = [one for one in blocks("yaml") if f"    {name}:\n" in one]
+    [text] = [block for block in blocks("yaml") if f"    {name}:\n" in block]
     text = re.sub(r"https://[\w.]+", receiver.url, text).replace("credential:ntfy", "token")
     (folder / "gateway.yaml").write_text(AROUND + DEVICES + text)
     (folder / "token").write_text("tk_secret\n")
@@ -131,7 +136,7 @@ def test_a_flood_is_split_to_fit_a_chat_message(receiver: Receiver) -> None:
     assert b"".join(bodies).count(b" offen") == 50
 
 
-def test_whole_placeholders_keep_their_type_and_a_token_goes_where_it_is_named(
+def test_lone_placeholder_keeps_its_type_and_token_goes_in_the_named_header(
     receiver: Receiver, tmp_path: Path
 ) -> None:
     (tmp_path / "token").write_text("abc")
@@ -153,7 +158,7 @@ def test_whole_placeholders_keep_their_type_and_a_token_goes_where_it_is_named(
     assert message["all"][0]["alarm"]["text"] == AWKWARD
 
 
-def test_a_login_in_the_url_is_sent_as_basic(receiver: Receiver) -> None:
+def test_credentials_in_the_url_are_sent_as_basic_authentication(receiver: Receiver) -> None:
     url = receiver.url.replace("//", "//gw1:p%40ß@") + "/hälle 1?a=%20"
     assert send(Recipient.model_validate({"webhook": url})) == ""
     [(path, headers, _)] = receiver.requests
@@ -198,7 +203,7 @@ def test_a_private_ca_verifies_the_webhook(tmp_path: Path) -> None:
         ("headers: {A: '{token}'}", "{token} without token_file"),
     ],
 )
-def test_a_wrong_template_is_an_error(keys: str, expected: str, tmp_path: Path) -> None:
+def test_invalid_template_is_a_configuration_error(keys: str, expected: str, tmp_path: Path) -> None:
     notify = f"notify: {{to: {{chat: {{webhook: 'http://b', {keys}}}}}}}\n"
     (tmp_path / "gateway.yaml").write_text(AROUND + DEVICES + notify)
     [error] = check(tmp_path, kinds()).errors

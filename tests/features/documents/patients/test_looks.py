@@ -1,4 +1,4 @@
-"""Who looks at patients is written down before anybody sees them."""
+"""Access to patient data is audited before the data is returned."""
 
 from __future__ import annotations
 
@@ -18,7 +18,9 @@ from tests.pipeline.journal.support import ToldClock
 
 
 async def looks(folder: Path) -> list[Answer]:
-    """One with an audit that works, one where its disk has failed."""
+    """Confirm an assignment, then list the patients twice: with a working audit log, and after a disk
+    failure.
+    """
     has_failed = False
 
     async def work_now(work) -> None:
@@ -32,21 +34,21 @@ async def looks(folder: Path) -> list[Answer]:
     )  # fmt: skip
     await devices.use(PatientsSection.model_validate({"adt": "his", "beds": {"ICU^3": "monitor-3"}}))
     confirm = "do=confirm&device=monitor-3&number=4711&by=anna"
-    answers: list[Answer] = []
+    responses: list[Answer] = []
     router = router_of(routes(ports_with(SimpleNamespace(patient_source=lambda: devices), clock=ToldClock())))
     for method, query in (("PUT", confirm), ("GET", ""), ("GET", "")):
-        has_failed = len(answers) == 2
-        answers.append(await send(router, method, f"{PATH}?{query}", who="root"))
+        has_failed = len(responses) == 2
+        responses.append(await send(router, method, f"{PATH}?{query}", who="root"))
     devices.close()
-    return answers
+    return responses
 
 
-def test_nobody_sees_patients_while_the_audit_cannot_be_written(tmp_path: Path) -> None:
+def test_patient_data_is_withheld_while_the_audit_log_cannot_be_written(tmp_path: Path) -> None:
     confirmed, seen, hidden = asyncio.run(looks(tmp_path))
     assert (confirmed.code, seen.code, hidden.code) == (200, 200, 503)
     assert b"4711" in seen.body
     assert b"4711" not in hidden.body
-    assert b"the audit cannot be written" in hidden.body
+    assert b"cannot write the audit log" in hidden.body
     (file,) = (tmp_path / "audit").glob("patients-*")
     assert [line.split(b'"did":"')[1].split(b'"')[0] for line in file.read_bytes().splitlines()] == [
         b"confirm",

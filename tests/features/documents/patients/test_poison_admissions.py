@@ -1,4 +1,4 @@
-"""An ADT message that raises halfway changes nothing."""
+"""An ADT message whose processing raises halfway changes nothing."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ BEDS = {"ICU^3^A": ["monitor-3", "pump-3a"], "ICU^4": "monitor-4"}
 
 
 class Ward:
-    """A register, and a clock that is told the time."""
+    """A patient register with a virtual clock."""
 
     def __init__(self, folder: Path, assign: str = "adt") -> None:
         self.clock = ToldClock()
@@ -34,15 +34,15 @@ class Ward:
             section, KIND, filesystem=RealFileSystem(), state=self.folder, clock=self.clock, run_in_thread=now
         )
 
-    def adt(self, event: str, number: str, place: str = "", *, at: int = 0, rest: str = "") -> None:
+    def adt(self, event: str, number: str, bed: str = "", *, at: int = 0, rest: str = "") -> None:
         time = f"202601010{at // 3600}{at // 60 % 60:02}{at % 60:02}+0000"
         message = (
             f"MSH|^~\\&|HIS|WARD|||{time}||ADT^{event}|C|P|2.5\rEVN||{time}\r"
-            f"PID|||{number}^^^CLINIC||DOE^JANE\rPV1||I|{place}\r{rest}"
+            f"PID|||{number}^^^CLINIC||DOE^JANE\rPV1||I|{bed}\r{rest}"
         )
         self.clock.now_wall_ns = max(self.clock.now_wall_ns, NOON + at * S)
         asyncio.run(self.register.take(message.encode()))
 
     def who(self, device: str, at: float) -> str:
-        found = self.register.patient_of(device, NOON + int(at * S))
-        return "" if found is None else found.number
+        patient = self.register.patient_of(device, NOON + int(at * S))
+        return "" if patient is None else patient.number

@@ -1,4 +1,4 @@
-"""moto's shadow of AWS IoT: updates come as lines of JSON, the whole shadow goes back after each."""
+"""moto's AWS IoT shadow. It reads updates as JSON lines and prints the whole shadow after each."""
 
 import json
 import sys
