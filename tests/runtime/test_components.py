@@ -58,24 +58,24 @@ def test_a_driver_that_hangs_in_a_request_stalls() -> None:
     assert link(wire=WireCounts(requests=9)).after(30) == {}
 
 
-def test_the_server_of_an_outside_driver_is_full_by_its_level() -> None:
+def test_fullness_of_a_third_party_server_is_derived_from_its_level() -> None:
     report = LinkReport(state=LinkState.UP, address="")
     server = server_component("scada", report, task="", levels=[CONNECTIONS.at(4, 4, 0)], feeds=())
     assert Plant(server).after(0) == {"server/scada": "degraded"}
 
 
-def test_a_member_that_is_away_is_blamed_and_the_released_warning_is_shown_once() -> None:
+def test_unreachable_member_is_blamed_and_the_released_warning_is_shown_once() -> None:
     assert members(cluster()).after(0) == {}
     plant = members(cluster(3))
     assert plant.after(0) == {"member/3": "down"}
     assert plant.last.warnings == ("cluster: no other member may fail now: member 3 is not reached",)
 
 
-def test_a_missing_majority_is_blamed_on_the_members_that_are_away() -> None:
+def test_a_missing_majority_is_blamed_on_the_unreachable_members() -> None:
     plant = members(cluster(2, 3, leader=None))
     assert plant.after(0) == {"member/2": "down", "member/3": "down"}
     assert (plant.last.reasons, plant.last.warnings) == (
-        ("cluster: nobody leads, nothing can be written",),
+        ("cluster: no leader, writes are not possible",),
         (),
     )
     assert members(cluster(leader=None)).after(0) == {"member/1": "down"}
@@ -89,7 +89,7 @@ def test_a_replica_is_not_blamed_for_its_member() -> None:
     assert len(plant.last.warnings) == 2
 
 
-def test_a_full_listener_of_the_storage_process_is_named() -> None:
+def test_a_full_listener_of_the_storage_process_is_reported() -> None:
     state = StorageState(listeners={"http": ListenerLoad(connections=200, limit=200)})
     assert Plant(*storage_components(state, None, SiteProgress())).after(0) == {
         "server/storage http": "degraded"

@@ -1,4 +1,4 @@
-"""What a reload takes for a correction: of a topic, of texts and attributes, of an expression."""
+"""Changes that a reload treats as corrections: of a topic, of labels and attributes, or of an expression."""
 
 from __future__ import annotations
 
@@ -46,24 +46,27 @@ def site(folder: Path, *changes: tuple[str, str]) -> Site:
 
 
 def after(folder: Path, *changes: tuple[str, str]) -> dict[str, str]:
-    """Old topic → new one."""
+    """Return the new topic of each corrected rule, by old topic."""
     before = {stream_name(rule): rule for rule in site(folder).publish}
-    found = corrected_rules(before, site(folder, *changes))
-    return {before[name].model.topic: rule.model.topic for name, rule in found.items()}
+    corrected = corrected_rules(before, site(folder, *changes))
+    return {before[name].model.topic: rule.model.topic for name, rule in corrected.items()}
 
 
 def test_a_rule_with_another_topic_is_the_same_rule(tmp_path: Path) -> None:
     assert after(tmp_path) == {}
     assert after(tmp_path, ("a/{hall}/{tag}", "c/{tag}")) == {"a/{hall}/{tag}": "c/{tag}"}
-    both = after(tmp_path, ("a/{hall}/{tag}", "c/{tag}"), ("b/{device}", "d"))
-    assert both == {"a/{hall}/{tag}": "c/{tag}", "b/{device}": "d"}
+    corrected = after(tmp_path, ("a/{hall}/{tag}", "c/{tag}"), ("b/{device}", "d"))
+    assert corrected == {"a/{hall}/{tag}": "c/{tag}", "b/{device}": "d"}
 
 
-def test_a_rule_that_is_gone_or_about_something_else_is_not(tmp_path: Path) -> None:
-    gone = '  - {match: "*/flow", uplink: cloud, topic: "b/{device}"}\n'
-    assert after(tmp_path, (gone, "")) == {}
+def test_removed_rule_or_rule_for_other_tags_is_not_a_correction(tmp_path: Path) -> None:
+    removed_rule = '  - {match: "*/flow", uplink: cloud, topic: "b/{device}"}\n'
+    assert after(tmp_path, (removed_rule, "")) == {}
     assert after(tmp_path, ('"*/flow", uplink: cloud, topic: "b', '"*/mode", uplink: cloud, topic: "c')) == {}
-    assert after(tmp_path, (gone, gone.replace("b/", "c/") + gone.replace("b/", "d/"))) == {}
+    assert (
+        after(tmp_path, (removed_rule, removed_rule.replace("b/", "c/") + removed_rule.replace("b/", "d/")))
+        == {}
+    )
 
 
 @pytest.mark.parametrize(
@@ -72,14 +75,14 @@ def test_a_rule_that_is_gone_or_about_something_else_is_not(tmp_path: Path) -> N
         ("{1: old}", "{1: new, 2: more}", True),
         ("hall: h1", "hall: h2", True),
         ("value * 2", "value * 3", True),
-        (", expr: value * 2", "", False),  # the driver's limits hang on it
+        (", expr: value * 2", "", False),  # the driver's limits depend on it
         ('at: "hr:1"', 'at: "hr:2"', False),
-        ("unit: l", "unit: m3", False),  # the journal's values are in the old one
+        ("unit: l", "unit: m3", False),  # the journal's values are in the old unit
         ("unit: 1", "unit: 2", False),
         ("version: 1", "version: 1\nscan: {normal: 3s}", False),
     ],
 )
-def test_a_link_stays_open_for_what_its_driver_need_not_know(
+def test_link_stays_open_for_changes_that_do_not_affect_its_driver(
     before: str,
     then: str,
     is_kept: bool,
@@ -92,7 +95,7 @@ def test_a_link_stays_open_for_what_its_driver_need_not_know(
     assert (now.links["plc"] is parts) is is_kept
 
 
-def test_what_waits_is_shown_with_the_texts_and_attributes_of_today(tmp_path: Path) -> None:
+def test_backlog_is_published_with_the_current_labels_and_attributes(tmp_path: Path) -> None:
     old = site(tmp_path)
     (layout,) = compile_site(old).layouts
     batch = Batch(layout=layout, values=(1, 2.0), received_ns=0)
@@ -104,29 +107,31 @@ def test_what_waits_is_shown_with_the_texts_and_attributes_of_today(tmp_path: Pa
     assert as_now(layout, now) is layout
 
 
-def test_texts_of_a_tag_that_is_something_else_now_are_not_those_of_before(tmp_path: Path) -> None:
+def test_old_values_keep_their_labels_if_the_tag_type_changed(tmp_path: Path) -> None:
     (layout,) = compile_site(site(tmp_path)).layouts
     now = site(tmp_path, ("type: uint16, enum: {1: old}", "bit: 0, enum: {1: open}"))
     assert as_now(layout, now).points[0].labels == ((1, "old"),)
 
 
-def test_a_topic_that_names_what_a_device_never_had_leaves_its_values_on_the_old_one(tmp_path: Path) -> None:
+def test_values_stay_on_the_old_topic_if_the_new_one_needs_a_missing_attribute(tmp_path: Path) -> None:
     old = site(tmp_path).publish[0]
     now = site(tmp_path, ("hall: h1", "line: l1"), ("a/{hall}/{tag}", "c/{line}/{tag}"))
-    gone = Layout(
+    removed = Layout(
         device="gone",
         scan="",
         points=[Point(device="gone", tag="mode", type=ValueType.INT)],
         attributes={"hall": "h9"},
     )
     compiler = RuleCompiler(now, {stream_name(old): (now.publish[0], old)})
-    (route,) = compiler.routes(stream_name(old), gone)
-    assert route.messages(Batch(layout=gone, values=(1,), received_ns=0)) == [(b"a/h9/mode", b'{"x":null}')]
+    (route,) = compiler.routes(stream_name(old), removed)
+    assert route.messages(Batch(layout=removed, values=(1,), received_ns=0)) == [
+        (b"a/h9/mode", b'{"x":null}')
+    ]
 
 
-def test_a_layout_is_shown_only_as_one_of_the_same_points() -> None:
-    one, other = (
+def test_display_texts_can_only_be_copied_between_layouts_with_the_same_points() -> None:
+    first, other = (
         Layout(device="d", scan="", points=[Point(device="d", tag=tag, type=ValueType.INT)]) for tag in "ab"
     )
-    with pytest.raises(ValueError, match="cannot be shown as"):
-        one.show_as(other)
+    with pytest.raises(ValueError, match="cannot copy display texts from"):
+        first.show_as(other)

@@ -33,7 +33,7 @@ devices:
 HOUR_NS = 3600 * 10**9
 
 
-def test_the_key_chooses_the_time_and_a_wrong_clock_is_shown(tmp_path: Path) -> None:
+def test_timestamps_key_selects_the_time_and_a_wrong_clock_is_reported(tmp_path: Path) -> None:
     async def main() -> None:
         config, clock = tmp_path / "gateway.yaml", SystemClock()
         config.write_text(SITE % ((dead_port(),) * 2))
@@ -78,6 +78,6 @@ def test_a_connected_link_is_up_only_if_a_device_delivers(
     reasons = {"demoted": "why", "degraded": "why"}
     devices = [DeviceReport(name="d", state=state, reason=reasons.get(state, "")) for state in states]
     report = LinkReport(state=LinkState.UP, address="", devices=devices)
-    shown = effective_report(report, [tuple(map(parse, qualities))])
-    assert shown.state is expected
-    assert bool(shown.reason) is (expected is not LinkState.UP)
+    effective = effective_report(report, [tuple(map(parse, qualities))])
+    assert effective.state is expected
+    assert bool(effective.reason) is (expected is not LinkState.UP)

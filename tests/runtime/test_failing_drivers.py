@@ -1,4 +1,4 @@
-"""Drivers of somebody else's that raise where nobody expects it: their links say so, the others run."""
+"""If a third-party driver raises unexpectedly, its link reports the error and the others keep running."""
 
 from __future__ import annotations
 
@@ -40,24 +40,26 @@ async def started(directory: Path) -> tuple[Gateway, asyncio.Task[int]]:
     return gateway, task
 
 
-def test_a_server_that_cannot_be_made_is_down_and_the_other_serves(
+def test_server_that_cannot_be_created_is_down_and_the_other_keeps_serving(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     make = ServerParts.make_server
 
-    def fail(parts: ServerParts, **given: object) -> object:
+    def fail(parts: ServerParts, **kwargs: object) -> object:
         if parts.link.name == "hmi":
             raise ImportError("libvalve.so is missing")
-        return make(parts, **given)  # type: ignore[arg-type]  # passed on
+        return make(parts, **kwargs)  # type: ignore[arg-type]  # passed on
 
     monkeypatch.setattr(ServerParts, "make_server", fail)
 
     async def main() -> None:
         gateway, task = await started(tmp_path)
-        await until(lambda: {one.name: one.state for one in gateway.status.status().servers}["scada"] == "up")
-        servers = {one.name: one for one in gateway.status.status().servers}
+        await until(
+            lambda: {server.name: server.state for server in gateway.status.status().servers}["scada"] == "up"
+        )
+        servers = {server.name: server for server in gateway.status.status().servers}
         assert (servers["hmi"].state, servers["hmi"].points) == ("down", 0)
-        assert servers["hmi"].reason == "its driver fails: ImportError: libvalve.so is missing"
+        assert servers["hmi"].reason == "the driver failed: ImportError: libvalve.so is missing"
         gateway._stop.set()
         assert await task == 0
 
@@ -65,8 +67,8 @@ def test_a_server_that_cannot_be_made_is_down_and_the_other_serves(
 
 
 @pytest.mark.parametrize("asked", ["value_objection", "offline_reason"])
-def test_a_command_is_answered_whatever_its_driver_does(tmp_path: Path, asked: str) -> None:
-    def fail(_asked: object) -> str:
+def test_command_gets_a_result_even_if_its_driver_raises(tmp_path: Path, asked: str) -> None:
+    def fail(_argument: object) -> str:
         raise OSError("the library is gone")
 
     async def main() -> None:

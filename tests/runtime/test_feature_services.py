@@ -151,7 +151,7 @@ def test_an_installed_service_is_shown_found_reloaded_and_removed(tmp_path: Path
     asyncio.run(main())
 
 
-def test_wrong_answers_of_an_installed_service_are_warnings(tmp_path: Path) -> None:
+def test_invalid_return_values_of_an_installed_service_are_warnings(tmp_path: Path) -> None:
     change = """
 Counter.status = lambda self: object()
 Counter.health = lambda self: ServiceHealth(reasons=(3,))
@@ -172,8 +172,8 @@ Counter.takes_over = Counter.stop = topics = probes = fail
             assert component_settings(gateway.site, tmp_path, SystemClock()) == {}
             health = status.health()
             assert health.ok
-            for what in ("status", "health", "components", "metrics", "summary", "levels", "rates"):
-                assert any(text.startswith(f"tally: does not tell its {what}: ") for text in health.warnings)
+            for operation in ("status", "health", "components", "metrics", "summary", "levels", "rates"):
+                assert any(text.startswith(f"tally: {operation} call failed: ") for text in health.warnings)
             assert any(text.startswith("feature tally: service:topics ") for text in health.warnings)
 
     asyncio.run(main())
@@ -198,10 +198,10 @@ Counter.takes_over = Counter.stop = topics = probes = fail
             marks=pytest.mark.long,
         ),
         pytest.param("", {"settings": "service:fail"}, "it is broken", marks=pytest.mark.long),
-        pytest.param("", {"name": "journal"}, "belongs to another part", marks=pytest.mark.long),
+        pytest.param("", {"name": "journal"}, "is already used by another part", marks=pytest.mark.long),
     ],
 )
-def test_a_service_that_cannot_run_is_named_with_its_feature(
+def test_a_service_that_cannot_run_is_reported_with_its_feature(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, change: str, options: dict[str, str], reason: str
 ) -> None:
     monkeypatch.setattr("gateway.runtime.attached_service.INSTALLED_START_S", 0.05)
@@ -259,6 +259,6 @@ def test_features_that_do_not_load_are_warnings(tmp_path: Path) -> None:
             section, unused = [text for text in health.warnings if "feature " in text]
             assert "gateway.yaml:4" in section
             assert "ZeroDivisionError" in section
-            assert "feature unused of package outside_unused 1.0 does not load" in unused
+            assert "feature unused of package outside_unused 1.0 failed to load" in unused
 
     asyncio.run(main())

@@ -1,4 +1,4 @@
-"""Found tags are written down once they fit, and never faster than a gateway can reload."""
+"""Discovered tags are persisted once they are valid, and never faster than a gateway can reload."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.virtual_time import now_ns, run
 
 
 class Gateway:
-    """What the writer is given of it."""
+    """The parts of a gateway that the writer depends on."""
 
     def __init__(self, state: Path) -> None:
         self.state = state
@@ -49,25 +49,25 @@ class Gateway:
             raise ConfigError("two tags with one topic")
 
     async def find(self, *names: str) -> list[str]:
-        """What is written down afterwards."""
+        """Report discovered tags, and return the tags that are persisted afterwards."""
         self.writer.take("press", [(name, {"at": f"s={name}"}) for name in names])
         await asyncio.gather(*self.tasks)
         path = file_of(self.state, "press")
         return [*read_found(path.read_bytes()).tags] if path.exists() else []
 
 
-def test_only_new_tags_that_fit_are_taken_over(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_only_new_and_valid_tags_are_applied(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         gateway = Gateway(tmp_path)
         gateway.refused = "bad"
         assert await gateway.find("a", "bad") == []
-        assert "not taken over" in caplog.text
+        assert "discovered tags rejected" in caplog.text
         assert await gateway.find("a") == ["a"]
         assert await gateway.find("a") == ["a"]
         assert len(gateway.reloads_ns) == 1
         gateway.is_as_loaded = False
         assert await gateway.find("a", "b") == ["a"]
-        assert "wait for a reload" in caplog.text
+        assert "deferred until the next reload" in caplog.text
         gateway.is_as_loaded = True
         assert await gateway.find("a", "b") == ["a", "b"]
         assert len(gateway.reloads_ns) == 2
@@ -75,11 +75,11 @@ def test_only_new_tags_that_fit_are_taken_over(tmp_path: Path, caplog: pytest.Lo
     run(main())
 
 
-def test_a_server_that_changes_all_the_time_does_not_keep_the_gateway_busy(tmp_path: Path) -> None:
+def test_reloads_are_rate_limited_for_a_server_that_changes_constantly(tmp_path: Path) -> None:
     async def main() -> None:
         gateway = Gateway(tmp_path)
-        for turn in range(3 * TIMES_MAX):
-            assert await gateway.find(f"t{turn}") == [f"t{turn}"]
+        for number in range(3 * TIMES_MAX):
+            assert await gateway.find(f"t{number}") == [f"t{number}"]
         first, *_, last = gateway.reloads_ns
         assert len(gateway.reloads_ns) == 3 * TIMES_MAX
         assert last - first >= 2 * SPAN_NS

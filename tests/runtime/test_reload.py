@@ -1,4 +1,4 @@
-"""A reload while the gateway works: reading the files holds up nothing."""
+"""Reloading a running gateway: reading the files does not block the event loop."""
 
 from __future__ import annotations
 
@@ -26,17 +26,17 @@ http: {listen: "127.0.0.1:0"}
 """
 
 
-def test_the_loop_goes_on_while_a_configuration_is_read(
+def test_event_loop_keeps_running_while_a_configuration_is_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     config = tmp_path / "gateway.yaml"
     config.write_text(CONFIG % 1)
-    began, gate = threading.Event(), threading.Event()
+    started, gate = threading.Event(), threading.Event()
 
-    def slow(path: Path, known: object, *, before: Site) -> Site:
-        began.set()
+    def slow(path: Path, known_kinds: object, *, before: Site) -> Site:
+        started.set()
         assert gate.wait(patience(8))
-        return load(path, known, before=before)  # type: ignore[arg-type]  # as it was called
+        return load(path, known_kinds, before=before)  # type: ignore[arg-type]  # as it was called
 
     async def main() -> tuple[str, int]:
         gateway = runtime.Gateway(config, state=tmp_path / "state", clock=SystemClock())
@@ -45,7 +45,7 @@ def test_the_loop_goes_on_while_a_configuration_is_read(
         monkeypatch.setattr(config_loader, "load", slow)
         config.write_text(CONFIG % 2)
         gateway._reloader.request()
-        await until(began.is_set)  # this loop turns although the configuration is being read
+        await until(started.is_set)  # the loop keeps running while the configuration is being read
         assert gateway.site.name == "g1"
         gate.set()
         await until(lambda: gateway.site.name == "g2")
@@ -69,7 +69,7 @@ DEVICE = 'devices: {%s: {link: %s, unit: 1, tags: {a: {at: "hr:0", type: uint16,
 
 
 class Reloading:
-    """A gateway whose files are changed."""
+    """A running gateway whose configuration files the test can change."""
 
     def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.directory = directory
@@ -81,9 +81,9 @@ class Reloading:
         self.write("more/e.yaml", DEVICE % ("e", "k", "A"))
         self.write("secret", "one")
 
-        def counted(path: Path, known: object, *, before: Site) -> Site:
+        def counted(path: Path, known_kinds: object, *, before: Site) -> Site:
             self.loads += 1
-            return load(path, known, before=before)  # type: ignore[arg-type]  # as it was called
+            return load(path, known_kinds, before=before)  # type: ignore[arg-type]  # as it was called
 
         monkeypatch.setattr(config_loader, "load", counted)
 
@@ -102,14 +102,14 @@ class Reloading:
         assert await self.task == 0
 
     async def reload(self) -> int:
-        """How often the files were parsed for it."""
+        """Reload, and return how many times the files were parsed."""
         before = self.loads
         self.gateway._reloader.request()
         await until(lambda: not self.gateway._reloader.requested)
         return self.loads - before
 
 
-def test_files_are_parsed_again_only_where_one_of_them_says_something_else(
+def test_files_are_parsed_again_only_if_one_of_them_changed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:
@@ -137,17 +137,15 @@ def test_files_are_parsed_again_only_where_one_of_them_says_something_else(
     asyncio.run(main())
 
 
-def test_a_reload_leaves_nothing_of_the_configuration_before_it(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_reload_releases_the_previous_configuration(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> int:
         async with Reloading(tmp_path, monkeypatch) as site:
-            kept = site.gateway.site.devices["e"]
+            unchanged = site.gateway.site.devices["e"]
             for unit in "BCD":
                 site.write("more/d.yaml", DEVICE % ("d", "l", unit))
                 assert await site.reload() == 1
-            assert site.gateway.site.devices["e"] is kept  # what did not change is there once
-            sites = [one for one in gc.get_objects() if isinstance(one, Site)]
-            return sum(one.directory == tmp_path for one in sites)
+            assert site.gateway.site.devices["e"] is unchanged  # unchanged parts are reused
+            sites = [item for item in gc.get_objects() if isinstance(item, Site)]
+            return sum(item.directory == tmp_path for item in sites)
 
     assert asyncio.run(main()) == 1

@@ -1,4 +1,4 @@
-"""Services attach by a list. One that fails is named with its reason, and the others run."""
+"""Services are attached from a list. A failing service is reported with its reason, and the others run."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ THINGS = Bound(noun="echo", unit="things", what="things", beyond="they fall", lo
 
 
 class Echo(Service[str]):
-    """Takes the gateway's name for its section, and objects to some."""
+    """A service that uses the gateway's name as its section, and raises for some names."""
 
     def __init__(self) -> None:
         self.log: list[str] = []
         self.trouble: dict[str, Exception] = {}  # by section
         self.said = ServiceHealth()
         self.is_silent = False
-        self.gate = asyncio.Event()  # that a start waits for
+        self.gate = asyncio.Event()  # start and stop wait for this event
         self.gate.set()
 
     def _take(self, verb: str, section: str) -> None:
@@ -71,7 +71,7 @@ class Echo(Service[str]):
 
 
 class Site:
-    """A gateway whose only further service is the one under test."""
+    """A gateway whose only additional service is the one under test."""
 
     def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.echo = Echo()
@@ -145,7 +145,7 @@ def test_a_service_is_started_reloaded_shown_and_stopped(site: Site) -> None:
     asyncio.run(main())
 
 
-def test_one_that_cannot_start_is_named_and_started_by_a_later_reload(
+def test_service_that_cannot_start_is_reported_and_started_by_a_later_reload(
     site: Site, caplog: pytest.LogCaptureFixture
 ) -> None:
     site.echo.trouble["one"] = GatewayError("/dev/echo: no such device")
@@ -153,22 +153,22 @@ def test_one_that_cannot_start_is_named_and_started_by_a_later_reload(
     async def main() -> None:
         async with site:
             health, status = site.gateway.status.health, site.gateway.status
-            why = "echo: does not run: /dev/echo: no such device"
-            assert (health().ok, health().reasons) == (False, (why,))
-            assert status.status().health.reasons == (why,)
-            assert why in status.line()
+            reason = "echo: not running: /dev/echo: no such device"
+            assert (health().ok, health().reasons) == (False, (reason,))
+            assert status.status().health.reasons == (reason,)
+            assert reason in status.line()
             (line,) = [record for record in caplog.records if record.message == "a service cannot start"]
             assert vars(line)["service"] == "echo"
             assert vars(line)["reason"] == "/dev/echo: no such device"
             site.echo.trouble.clear()
-            await site.reload("one")  # the same configuration: what was in the way is not in it
+            await site.reload("one")  # the same configuration: the cause of the failure was external
             assert health().ok
             assert site.echo.log == ["start one", "start one"]
 
     asyncio.run(main())
 
 
-def test_one_that_cannot_reload_goes_on_and_says_so(site: Site) -> None:
+def test_service_that_cannot_reload_keeps_running_with_a_warning(site: Site) -> None:
     site.echo.trouble["two"] = ValueError("too loud")
 
     async def main() -> None:
@@ -178,7 +178,8 @@ def test_one_that_cannot_reload_goes_on_and_says_so(site: Site) -> None:
             assert health.ok, "it does its work"
             (warning,) = health.warnings
             assert warning == (
-                "echo: goes on as before, its new configuration is not taken over: ValueError: too loud"
+                "echo: still running with its previous configuration, because the new one could not be "
+                "applied: ValueError: too loud"
             )
             await site.reload("three")
             assert site.gateway.status.health().warnings == ()
@@ -187,18 +188,20 @@ def test_one_that_cannot_reload_goes_on_and_says_so(site: Site) -> None:
     asyncio.run(main())
 
 
-def test_what_holds_from_the_next_start_on_is_said(site: Site, caplog: pytest.LogCaptureFixture) -> None:
+def test_change_that_needs_a_restart_is_logged(site: Site, caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         async with site:
             caplog.set_level("INFO")
             await site.reload("later")
-            (line,) = [one for one in caplog.records if one.message == "configuration is taken over"]
+            (line,) = [record for record in caplog.records if record.message == "configuration applied"]
             assert vars(line)["at_next_start"] == "echo"
 
     asyncio.run(main())
 
 
-def test_one_that_cannot_be_made_leaves_the_others(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_service_that_cannot_be_created_does_not_affect_the_others(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def make(_ports: object) -> Service[Any]:
         raise ModuleNotFoundError("No module named 'echo'")
 
@@ -210,18 +213,18 @@ def test_one_that_cannot_be_made_leaves_the_others(site: Site, monkeypatch: pyte
         async with site:
             assert site.echo.log == ["start one"]
             (reason,) = site.gateway.status.health().reasons
-            assert reason == "broken: does not run: ModuleNotFoundError: No module named 'echo'"
+            assert reason == "broken: not running: ModuleNotFoundError: No module named 'echo'"
 
     asyncio.run(main())
 
 
-def test_the_gateway_works_while_a_service_takes_its_time(site: Site) -> None:
+def test_gateway_works_while_a_service_is_slow_to_start(site: Site) -> None:
     async def main() -> None:
         site.echo.gate.clear()
-        async with site:  # it is looked after already
+        async with site:  # maintenance is already running
             assert site.echo.log == []
             site.name("two")
-            site.gateway._reloader.request()  # somebody does not wait either
+            site.gateway._reloader.request()  # a reload is requested before the start has finished
             site.echo.gate.set()
             await until(lambda: site.gateway.site.name == "two" and not site.gateway._reloader.requested)
             assert site.echo.log == ["start one", "reload two"]
@@ -229,7 +232,7 @@ def test_the_gateway_works_while_a_service_takes_its_time(site: Site) -> None:
     asyncio.run(main())
 
 
-def test_one_that_does_not_end_holds_up_nobody(
+def test_service_that_does_not_stop_does_not_block_shutdown(
     site: Site, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr("gateway.runtime.attached_service.STOP_S", 0.05)
@@ -239,18 +242,18 @@ def test_one_that_does_not_end_holds_up_nobody(
             site.echo.gate.clear()
 
     asyncio.run(main())
-    (line,) = [one for one in caplog.records if one.message == "a service does not end in order"]
+    (line,) = [record for record in caplog.records if record.message == "a service did not stop cleanly"]
     assert (vars(line)["service"], vars(line)["reason"]) == ("echo", "timed out after 0.05 s")
 
 
-def test_one_that_fails_to_tell_of_itself_hides_no_other(site: Site) -> None:
+def test_service_whose_status_raises_does_not_hide_the_others(site: Site) -> None:
     async def main() -> None:
         async with site:
             status = site.gateway.status
             site.echo.is_silent = True
-            shown = status.status()
-            assert (shown.gateway, shown.services) == ("one", msgspec.UNSET)
-            assert status.health().warnings == ("echo: does not tell its status: KeyError: 'log'",)
+            report = status.status()
+            assert (report.gateway, report.services) == ("one", msgspec.UNSET)
+            assert status.health().warnings == ("echo: status call failed: KeyError: 'log'",)
             site.echo.is_silent = False
             assert status.status().services == {"echo": {"log": 1}}
             assert status.health().warnings == ()
@@ -259,7 +262,7 @@ def test_one_that_fails_to_tell_of_itself_hides_no_other(site: Site) -> None:
 
 
 class Flow(FlowService[str]):
-    """Must know what it is told of before it starts."""
+    """A flow service, which must be connected to its values before it starts."""
 
     def __init__(self) -> None:
         self.log: list[str] = []
@@ -278,14 +281,12 @@ class Flow(FlowService[str]):
         pass
 
 
-def test_one_that_is_told_of_values_starts_together_with_the_hub(
-    site: Site, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    flow, faults = Flow(), [OSError("no room")]
+def test_flow_service_starts_together_with_the_hub(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    flow, errors = Flow(), [OSError("no room")]
 
     def make(_ports: object) -> Service[Any]:
-        if faults:
-            raise faults.pop()
+        if errors:
+            raise errors.pop()
         return flow
 
     kind = ServiceKind(name="flow", section=site._section, make=make)
@@ -295,11 +296,11 @@ def test_one_that_is_told_of_values_starts_together_with_the_hub(
     async def main() -> None:
         async with site:
             health = site.gateway.status.health
-            assert health().reasons == ("flow: does not run: no room",)
+            assert health().reasons == ("flow: not running: no room",)
             await site.reload("one")
             assert flow.log == []
             (reason,) = health().reasons
-            assert reason == "flow: does not run: it is told of values from the next new configuration on"
+            assert reason == "flow: not running: it starts with the next configuration change"
             await site.reload("two")
             assert flow.log == ["connect two", "start two"]
             assert health().ok

@@ -1,4 +1,6 @@
-"""The journal of a running gateway: what waits in memory is on disk when it ends, or when memory is short."""
+"""The journal of a running gateway: values in memory are written to disk on shutdown, or when
+memory is low.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,7 @@ def fail(error: BaseException) -> None:
 
 
 class Run:
-    """A store in which values wait that nobody acknowledges."""
+    """A store with unacknowledged values."""
 
     def __init__(self, folder: Path, more: str = "") -> None:
         (folder / "gateway.yaml").write_text(CONFIG + more)
@@ -67,7 +69,7 @@ def run(tmp_path: Path) -> Run:
     return Run(tmp_path)
 
 
-def test_a_stop_writes_what_was_in_memory_only(run: Run) -> None:
+def test_stop_writes_values_that_were_only_in_memory(run: Run) -> None:
     assert run.store.spool is not None
     assert len(run.store.spool) == 3
     assert run.on_disk() == []
@@ -75,7 +77,7 @@ def test_a_stop_writes_what_was_in_memory_only(run: Run) -> None:
     assert run.on_disk() == [1, 2, 3]
 
 
-def test_what_is_in_memory_only_is_not_told_as_committed(run: Run) -> None:
+def test_values_that_are_only_in_memory_are_not_reported_as_committed(run: Run) -> None:
     store, epoch = run.store, run.store.epoch
     assert store.spool is not None
     assert store.committed() == (epoch, 0)
@@ -87,7 +89,7 @@ def test_what_is_in_memory_only_is_not_told_as_committed(run: Run) -> None:
     assert run.on_disk() == [3]
 
 
-def test_short_memory_writes_at_once_what_need_not_be_written_yet(
+def test_low_memory_spills_immediately(
     run: Run, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     spool, available = run.store.spool, [LOW_MEMORY_BYTES]
@@ -99,14 +101,14 @@ def test_short_memory_writes_at_once_what_need_not_be_written_yet(
     run.store.maintain()
     run.store.maintain()
     assert len(spool) == 0
-    assert [one.message for one in caplog.records] == [
-        "memory is short: values of rules with durability: spill go to disk"
+    assert [record.message for record in caplog.records] == [
+        "low memory: writing values of rules with durability: spill to disk"
     ]
     run.store.close()
     assert run.on_disk() == [1, 2, 3]
 
 
-def test_a_state_directory_has_one_gateway_also_where_its_journal_is_elsewhere(run: Run) -> None:
+def test_state_directory_is_locked_even_if_the_journal_is_elsewhere(run: Run) -> None:
     folder = run.state.parent
     elsewhere = f"journal: {{directory: {folder / 'elsewhere'}}}\n"
     with pytest.raises(StorageError, match="state"):

@@ -1,4 +1,4 @@
-"""What systemd is told: alive only while the loop runs and every writer of the journal answers."""
+"""The systemd watchdog is notified only while the event loop runs and every journal writer responds."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ LIMIT_S = 60.0
 
 
 class Journal:
-    """Answers unless it is told not to."""
+    """A fake journal that responds unless `hangs` is set."""
 
     def __init__(self) -> None:
         self.asked = 0
@@ -38,75 +38,75 @@ class Journal:
         return self.hangs
 
 
-def heart(journal: Journal, told: list[str], *, limit_s: float | None = LIMIT_S) -> Watchdog:
+def heart(journal: Journal, messages: list[str], *, limit_s: float | None = LIMIT_S) -> Watchdog:
     return Watchdog(
         ask=journal.ask,
         silent=journal.silent,
         status=lambda: "all is well",
         limit_s=limit_s,
-        notify=told.append,
+        notify=messages.append,
     )
 
 
-def beats(told: list[str]) -> int:
-    return sum("WATCHDOG=1" in message.splitlines() for message in told)
+def beats(messages: list[str]) -> int:
+    return sum("WATCHDOG=1" in message.splitlines() for message in messages)
 
 
-def test_it_beats_often_enough_while_the_journal_answers() -> None:
-    journal, told = Journal(), list[str]()
+def test_watchdog_is_notified_often_enough_while_the_journal_responds() -> None:
+    journal, messages = Journal(), list[str]()
 
     async def main() -> None:
-        task = asyncio.create_task(heart(journal, told).run())
+        task = asyncio.create_task(heart(journal, messages).run())
         await asyncio.sleep(10 * LIMIT_S + 1)
         task.cancel()
 
     run(main())
-    assert beats(told) == journal.asked > 10 * BEATS_MIN
-    assert told[0] == "WATCHDOG=1\nSTATUS=all is well"
-    assert set(told[1:]) == {"WATCHDOG=1"}, "words that did not change are not said again"
+    assert beats(messages) == journal.asked > 10 * BEATS_MIN
+    assert messages[0] == "WATCHDOG=1\nSTATUS=all is well"
+    assert set(messages[1:]) == {"WATCHDOG=1"}, "words that did not change are not said again"
 
 
-def test_a_journal_that_hangs_stops_the_beat_and_is_named(caplog: pytest.LogCaptureFixture) -> None:
-    journal, told = Journal(), list[str]()
+def test_hanging_journal_stops_the_heartbeat_and_is_reported(caplog: pytest.LogCaptureFixture) -> None:
+    journal, messages = Journal(), list[str]()
 
     async def main() -> None:
-        task = asyncio.create_task(heart(journal, told).run())
+        task = asyncio.create_task(heart(journal, messages).run())
         await asyncio.sleep(LIMIT_S)
-        before = beats(told)
+        before = beats(messages)
         journal.hangs = ["normal"]
         await asyncio.sleep(2 * LIMIT_S)
-        assert beats(told) == before > BEATS_MIN
+        assert beats(messages) == before > BEATS_MIN
         journal.hangs = []
         await asyncio.sleep(LIMIT_S)
-        assert beats(told) > before + BEATS_MIN
+        assert beats(messages) > before + BEATS_MIN
         task.cancel()
 
     with caplog.at_level(logging.INFO):
         run(main())
-    assert "STATUS=the journal does not answer (normal)" in told
-    said = [(record.levelname, record.message) for record in caplog.records]
-    assert said == [
-        ("ERROR", "the journal does not answer: its disk hangs"),
-        ("CRITICAL", "the journal does not answer: systemd will end this process"),
-        ("WARNING", "the journal answers again"),
+    assert "STATUS=the journal is not responding (normal)" in messages
+    logged = [(record.levelname, record.message) for record in caplog.records]
+    assert logged == [
+        ("ERROR", "the journal is not responding: disk I/O is hanging"),
+        ("CRITICAL", "the journal is not responding: systemd will terminate this process"),
+        ("WARNING", "the journal is responding again"),
     ]
 
 
-def test_without_a_watchdog_only_the_status_is_told() -> None:
-    journal, told = Journal(), list[str]()
+def test_without_a_watchdog_only_the_status_is_sent() -> None:
+    journal, messages = Journal(), list[str]()
 
     async def main() -> None:
-        task = asyncio.create_task(heart(journal, told, limit_s=None).run())
+        task = asyncio.create_task(heart(journal, messages, limit_s=None).run())
         await asyncio.sleep(100)
         task.cancel()
 
     run(main())
-    assert told == ["STATUS=all is well"]
+    assert messages == ["STATUS=all is well"]
 
 
-def test_the_watchdog_is_ours_only() -> None:
-    mine = str(os.getpid())
-    assert watchdog_s({"WATCHDOG_USEC": "60000000", "WATCHDOG_PID": mine}) == 60.0
+def test_watchdog_applies_only_to_this_process() -> None:
+    pid = str(os.getpid())
+    assert watchdog_s({"WATCHDOG_USEC": "60000000", "WATCHDOG_PID": pid}) == 60.0
     assert watchdog_s({"WATCHDOG_USEC": "60000000"}) == 60.0
     assert watchdog_s({"WATCHDOG_USEC": "60000000", "WATCHDOG_PID": "1"}) is None
     assert watchdog_s({"WATCHDOG_USEC": "soon"}) is None
@@ -123,16 +123,14 @@ def test_systemd_gets_the_datagram(kind: str, tmp_path: Path, monkeypatch: pytes
         assert systemd.recv(100) == b"READY=1"
 
 
-def test_a_systemd_that_reads_nothing_holds_up_nobody(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_full_notify_socket_does_not_block(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     journal, status = Journal(), ["first"]
-    room = int(Path("/proc/sys/net/unix/max_dgram_qlen").read_text())
+    queue_length = int(Path("/proc/sys/net/unix/max_dgram_qlen").read_text())
 
     async def main() -> None:
         watchdog = Watchdog(ask=journal.ask, silent=journal.silent, status=lambda: status[-1], limit_s=4)
         task = asyncio.create_task(watchdog.run())
-        await asyncio.sleep(room + 5.5)
+        await asyncio.sleep(queue_length + 5.5)
         status.append("second")
         await asyncio.sleep(5)
         with contextlib.suppress(BlockingIOError):
@@ -149,11 +147,11 @@ def test_a_systemd_that_reads_nothing_holds_up_nobody(
         run(main())
 
 
-# The writer's side
+# The journal writer
 
 
 class HangingDisk(RealFileSystem):
-    """`fdatasync` does not return before it is let go."""
+    """A file system whose `fdatasync` blocks until the test releases it."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -187,21 +185,21 @@ def log_on(filesystem: RealFileSystem | FaultyFileSystem, directory: Path) -> Lo
     return log
 
 
-def eventually(true: object, *, within_s: float = 5.0) -> bool:
-    """A thread of the writer gets there when it gets there."""
+def eventually(condition: object, *, within_s: float = 5.0) -> bool:
+    """Poll `condition` until it returns True or the timeout expires, while the writer's thread runs."""
     pause = threading.Event()
     for _ in range(int(within_s / 0.001)):
-        if true():  # type: ignore[operator]  # a lambda of the test
+        if condition():  # type: ignore[operator]  # a lambda of the test
             return True
         pause.wait(0.001)
     return False
 
 
-def test_a_writer_answers_when_idle_and_not_while_its_disk_hangs(tmp_path: Path) -> None:
+def test_writer_responds_when_idle_but_not_while_its_disk_hangs(tmp_path: Path) -> None:
     disk = HangingDisk()
     log = log_on(disk, tmp_path)
     writer = log.writer
-    assert not writer.is_silent, "nobody asked"
+    assert not writer.is_silent, "no probe has been sent"
     writer.ask()
     assert eventually(lambda: not writer.is_silent)
     disk.let_go.clear()
@@ -214,7 +212,7 @@ def test_a_writer_answers_when_idle_and_not_while_its_disk_hangs(tmp_path: Path)
     log.close()
 
 
-def test_a_full_disk_is_not_ill_and_a_failed_one_owes_no_answer() -> None:
+def test_writer_on_a_full_or_failed_disk_is_not_reported_as_hanging() -> None:
     disk = FaultyFileSystem()
     log = log_on(disk, Path("/log"))
     assert eventually(lambda: log.waiting_bytes() == 0)

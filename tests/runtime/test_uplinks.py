@@ -1,4 +1,4 @@
-"""What is said of uplinks that deliver nothing, and of one that cannot be made."""
+"""The health warnings for uplinks that deliver nothing, and for one that cannot be created."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ S = 1_000_000_000
 
 
 class Far:
-    """Connected, and acknowledges whatever is sent."""
+    """A fake uplink that is connected and acknowledges everything."""
 
     def __init__(self) -> None:
         self.is_connected = self.is_idle = True
@@ -38,7 +38,7 @@ class Far:
 
 
 class Site:
-    """Two uplinks, looked at each second."""
+    """Two uplinks, checked every second."""
 
     def __init__(self) -> None:
         self.now_ns = 0
@@ -58,11 +58,12 @@ class Site:
             service=lambda *_, **__: None,
         )
         self.uplinks = Uplinks(ports, committed=none, is_settled=none)
-        for name, far in self.far.items():
-            self.uplinks._running[name] = RunningUplink(none, none, far)  # type: ignore[arg-type]  # a stand-in
+        for name, uplink in self.far.items():
+            # a fake
+            self.uplinks._running[name] = RunningUplink(none, none, uplink)  # type: ignore[arg-type]
 
     def after(self, seconds: int) -> tuple[str, ...]:
-        """What is said after so long."""
+        """Advance by `seconds` and return the warnings."""
         for _ in range(seconds):
             self.now_ns += S
             self.uplinks.each_second()
@@ -76,29 +77,31 @@ def site() -> Site:
     return Site()
 
 
-def test_an_uplink_that_delivers_nothing_is_named_with_its_reason(site: Site) -> None:
+def test_an_uplink_that_delivers_nothing_is_reported_with_its_reason(site: Site) -> None:
     assert site.after(60) == ()
-    one, two = site.far.values()
-    one.is_connected = False
+    first, two = site.far.values()
+    first.is_connected = False
     assert site.after(20) == (), "it may take a moment"
-    assert site.after(20) == ("uplink one is not connected for 40 s: connection refused",)
+    assert site.after(20) == ("uplink one has been disconnected for 40 s: connection refused",)
     two.refusal = "not authorized"
-    (said,) = site.after(1)
-    assert said.startswith("nothing is delivered, values wait on disk: uplink one is not connected")
-    assert said.endswith("uplink two is refused: not authorized")
-    two.refusal, one.is_connected = "", True
+    (warning,) = site.after(1)
+    assert warning.startswith(
+        "no uplink is delivering, values are buffered on disk: uplink one has been disconnected"
+    )
+    assert warning.endswith("uplink two is refused: not authorized")
+    two.refusal, first.is_connected = "", True
     assert site.after(1) == ()
 
 
-def test_a_broker_that_acknowledges_nothing_is_no_delivery(site: Site) -> None:
+def test_broker_that_acknowledges_nothing_is_reported(site: Site) -> None:
     site.far["two"].is_idle = False
     for _ in range(5):
         site.far["two"].acknowledged += 1
         assert site.after(20) == (), "slow, but it moves"
-    assert site.after(31) == ("uplink two gets no acknowledgement for 50 s",)
+    assert site.after(31) == ("uplink two has received no acknowledgement for 50 s",)
 
 
-def test_messages_about_alarms_go_though_the_data_budget_is_used_up(
+def test_alarm_messages_are_sent_even_if_the_data_budget_is_used_up(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:

@@ -20,24 +20,28 @@ MODIFIED = {"modifierExtension": [{"url": "https://example.org/negated", "valueB
 
 @cache
 def translator(name: str) -> DocumentTranslator:
-    one = load_document_map(next(MAPS.glob(f"*/{name}.yaml")))
-    return document_translator(one, gateway="gw", site="site", patients=PatientsOfCase())
+    document_map = load_document_map(next(MAPS.glob(f"*/{name}.yaml")))
+    return document_translator(document_map, gateway="gw", site="site", patients=PatientsOfCase())
 
 
-def translated(name: str, given: Any) -> list[bytes]:
-    data = given if isinstance(given, bytes) else json.dumps(given).encode()
+def translated(name: str, source: Any) -> list[bytes]:
+    data = source if isinstance(source, bytes) else json.dumps(source).encode()
     written = translator(name).forward(Document.of(translator(name).spec.type, data))
-    return [one.document.data or b"" for one in written]
+    return [output.document.data or b"" for output in written]
 
 
-def segments(name: str, given: Any, *types: str) -> list[str]:
+def segments(name: str, source: Any, *types: str) -> list[str]:
     return [
-        line for data in translated(name, given) for line in data.decode().split("\r") if line[:3] in types
+        line for data in translated(name, source) for line in data.decode().split("\r") if line[:3] in types
     ]
 
 
 def bundle(*resources: Any) -> Any:
-    return {"resourceType": "Bundle", "type": "collection", "entry": [{"resource": one} for one in resources]}
+    return {
+        "resourceType": "Bundle",
+        "type": "collection",
+        "entry": [{"resource": resource} for resource in resources],
+    }
 
 
 def subject(number: str) -> Any:
@@ -50,5 +54,5 @@ def observation(**elements: Any) -> Any:
 
 def report(*contained: Any, **elements: Any) -> Any:
     result = [{"reference": "#a"}] if contained else []
-    own = {"status": "final", "code": {"text": "R"}, "subject": subject("1"), "result": result}
-    return {"resourceType": "DiagnosticReport", **own, "contained": list(contained), **elements}
+    defaults = {"status": "final", "code": {"text": "R"}, "subject": subject("1"), "result": result}
+    return {"resourceType": "DiagnosticReport", **defaults, "contained": list(contained), **elements}

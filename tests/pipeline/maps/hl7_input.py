@@ -25,8 +25,8 @@ def translated(
     name: str, event: str, *segments: str, sent: str = "20260131080000+0100", zone: SourceZone = NO_ZONE
 ) -> list[tuple[str, Any]]:
     message = as_bytes([f"MSH|^~\\&|LAB||GW||{sent}||{event}|1|P|2.5", *segments])
-    made = translator(f"hl7/{name}").forward(Document.of("hl7v2", message), zone)
-    return [(one.topic.decode(), json.loads(one.document.data or b"")) for one in made]
+    outputs = translator(f"hl7/{name}").forward(Document.of("hl7v2", message), zone)
+    return [(output.topic.decode(), json.loads(output.document.data or b"")) for output in outputs]
 
 
 def result(obx: str, obr: str = "OBR|1") -> tuple[Any, Any]:
@@ -39,4 +39,4 @@ PID = "PID|||1^^^H"
 
 def resource(type_: str, *lines: str, name: str = "oru-to-fhir", event: str = "ORU^R01") -> Any:
     ((_, written),) = translated(name, event, *lines)
-    return next(one["resource"] for one in written["entry"] if one["resource"]["resourceType"] == type_)
+    return next(entry["resource"] for entry in written["entry"] if entry["resource"]["resourceType"] == type_)

@@ -22,8 +22,8 @@ from tests.pipeline.maps.fhir_input import (
 from tests.pipeline.maps.hl7_input import PID, resource
 
 
-def fields(name: str, given: Any, segment: str, *numbers: int) -> list[list[str]]:
-    rows = [line.split("|") + [""] * 50 for line in segments(name, given, segment)]
+def fields(name: str, source: Any, segment: str, *numbers: int) -> list[list[str]]:
+    rows = [line.split("|") + [""] * 50 for line in segments(name, source, segment)]
     return [[row[number] for number in numbers] for row in rows]
 
 
@@ -33,10 +33,11 @@ def references(names: str) -> list[Any]:
 
 def results(listed: str, **members: str) -> list[str]:
     parts = [
-        observation(id=name, valueString=name, hasMember=references(one)) for name, one in members.items()
+        observation(id=name, valueString=name, hasMember=references(children))
+        for name, children in members.items()
     ]
-    given = bundle(report(*parts, result=references(listed)))
-    return [" ".join(row).strip() for row in fields("bundle-to-oru", given, "OBX", 5, 4)]
+    source = bundle(report(*parts, result=references(listed)))
+    return [" ".join(row).strip() for row in fields("bundle-to-oru", source, "OBX", 5, 4)]
 
 
 @pytest.mark.parametrize("listed", ["ab", "abcd"])
@@ -50,8 +51,8 @@ def test_nested_members_and_cycles() -> None:
 
 
 def test_a_retracted_report_retracts_its_results() -> None:
-    given = bundle(report(observation(valueInteger=1), status="entered-in-error"))
-    assert fields("bundle-to-oru", given, "OBX", 11) == [["W"]]
+    source = bundle(report(observation(valueInteger=1), status="entered-in-error"))
+    assert fields("bundle-to-oru", source, "OBX", 11) == [["W"]]
 
 
 @pytest.mark.parametrize(
@@ -70,9 +71,9 @@ def test_only_a_patient_becomes_a_pid(other: Any) -> None:
 def test_standard_flags_and_compound_units() -> None:
     standard = {"system": "http://terminology.hl7.org/CodeSystem/v2-0078", "code": "HH"}
     ratio = {"numerator": {"value": 5, "unit": "mg"}, "denominator": {"value": 2, "unit": "mL/min"}}
-    given = observation(valueRatio=ratio, interpretation=[{"coding": [{"code": "3"}, standard]}])
-    assert fields("observation-to-oru-r01", given, "OBX", 6, 8) == [["mg/(mL/min)", "HH"]]
-    short = json.loads(translated("observation-to-json", given)[0])
+    source = observation(valueRatio=ratio, interpretation=[{"coding": [{"code": "3"}, standard]}])
+    assert fields("observation-to-oru-r01", source, "OBX", 6, 8) == [["mg/(mL/min)", "HH"]]
+    short = json.loads(translated("observation-to-json", source)[0])
     assert (short["u"], short["flag"]) == ("mg/(mL/min)", "HH")
 
 
@@ -106,7 +107,7 @@ def test_current_numbers_come_first_and_texts_fill_gaps() -> None:
 
 
 @pytest.mark.parametrize(("kinds", "place"), [(("wa", "ro", "bd"), "W^R^B"), (("x", "x", "x"), "W R B")])
-def test_the_current_bed_and_doctor(kinds: tuple[str, ...], place: str) -> None:
+def test_the_current_bed_and_doctor_are_used(kinds: tuple[str, ...], place: str) -> None:
     role = {"type": [{"coding": [{"code": "ATND"}]}]}
     visit = {
         "resourceType": "Encounter",
@@ -140,7 +141,7 @@ def test_only_a_discharge_that_took_place_ends_a_visit(event: str, end: str, *, 
 
 
 @pytest.mark.parametrize("name", ["adt-to-fhir", "adt-to-json"])
-def test_a_patient_number_is_not_cut(name: str) -> None:
+def test_a_patient_number_is_not_truncated(name: str) -> None:
     with pytest.raises(ValueError, match="& is escaped"):
         resource("Patient", "PID|||12&3^^^H", name=name, event="ADT^A01")
 
@@ -154,7 +155,7 @@ def test_partial_birth_dates_and_several_referrers() -> None:
         translated("study-to-fhir", DICOM.example({**study, "PatientID": "1\\2"}))
 
 
-def test_a_value_without_a_quality_is_refused() -> None:
+def test_a_value_without_a_quality_is_rejected() -> None:
     with pytest.raises(ValueError, match="q: expected"):
         translated("device-value-to-oru-r01", {"device": "d", "tag": "x", "v": 1, "t": TIME})
 
@@ -168,9 +169,9 @@ def test_times_are_compared_at_their_common_precision() -> None:
 
 def test_an_escaped_ampersand_is_part_of_a_patient_number() -> None:
     patient = resource("Patient", "PID|||12\\T\\3^^^H~4&^^^H", name="adt-to-fhir", event="ADT^A01")
-    assert [one["value"] for one in patient["identifier"]] == ["12&3", "4"]
+    assert [identifier["value"] for identifier in patient["identifier"]] == ["12&3", "4"]
 
 
-def test_the_patient_number_of_a_single_result_is_not_cut() -> None:
+def test_the_patient_number_of_a_single_result_is_not_truncated() -> None:
     with pytest.raises(ValueError, match="& is escaped"):
         resource("Patient", "PID|||12&3", "OBR|1", "OBX|1|NM|a||1||||||F", name="oru-r01-to-observation")

@@ -55,36 +55,38 @@ def run(folder: Path, *arguments: object) -> tuple[int, str]:
 
 def test_outcomes_follow_from_what_the_map_does(tmp_path: Path) -> None:
     findings = MapCoverage(load_document_map(own_map(tmp_path))).check(MESSAGE.encode())
-    found = {one.value.place: one.outcome.value for one in findings}
+    outcomes = {finding.value.place: finding.outcome.value for finding in findings}
     expected = {
         "OBX-3": "ignored",
         "OBX-4": "dropped",  # only hashed
         "OBX-5.1": "carried",
         "OBX-5.2": "dropped",  # listed only for coded values
         "OBX-5[2]": "dropped",
-        "OBX-10": "carried",  # although an unknown code gives the same
+        "OBX-10": "carried",  # even though an unknown code gives the same result
         "OBX-11": "carried",
         "OBX-14": "dropped",  # its time of day
         "OBX-19": "carried",
         "OBX[2]-5.2": "ignored",
     }
-    assert {place: found[place] for place in expected} == expected
+    assert {path: outcomes[path] for path in expected} == expected
     other_event = MapCoverage(load_document_map(own_map(tmp_path))).check(
         MESSAGE.replace("R01", "R30").encode()
     )
-    assert [one.why for one in other_event if one.value.place == "OBX-14"] == ["The day is enough."]
+    assert [finding.why for finding in other_event if finding.value.place == "OBX-14"] == [
+        "The day is enough."
+    ]
 
 
-def test_each_value_is_replaced_in_its_own_place() -> None:
+def test_replacing_a_value_changes_only_its_own_field() -> None:
     data = f'{HEADER}\rPID|||a^^^b&c~d||""|e\\S\\f| \rPID|g\r'.encode()
     values = list(populated_values(data))
-    assert [(one.place, one.text) for one in values if one.place.startswith("PID")] == [
+    assert [(item.place, item.text) for item in values if item.place.startswith("PID")] == [
         ("PID-3.1", "a"), ("PID-3.4.1", "b"), ("PID-3.4.2", "c"), ("PID-3[2]", "d"),
         ("PID-6", "e^f"), ("PID[2]-1", "g"),
     ]  # fmt: skip
     for value in values:
-        assert [one.text for one in populated_values(value.replaced("x|y"))] == [
-            "x|y" if one is value else one.text for one in values
+        assert [item.text for item in populated_values(value.replaced("x|y"))] == [
+            "x|y" if item is value else item.text for item in values
         ]
 
 
@@ -96,9 +98,9 @@ def test_each_value_is_replaced_in_its_own_place() -> None:
         ("PID[2]", ""), ("PID-1.1.1.1", ""),
     ],
 )  # fmt: skip
-def test_patterns(pattern: str, texts: str) -> None:
+def test_field_path_patterns_match_the_expected_values(pattern: str, texts: str) -> None:
     values = populated_values(b"MSH|^~\\&|\rPID|a^b&c~d|||||||||e\rZX1|f\r")
-    assert "".join(one.text for one in values if PlacePattern(pattern).matches(one.steps)) == texts
+    assert "".join(item.text for item in values if PlacePattern(pattern).matches(item.steps)) == texts
 
 
 @pytest.mark.parametrize(
@@ -106,12 +108,12 @@ def test_patterns(pattern: str, texts: str) -> None:
     [
         ("ignored: PID", r"expected ignored: \["),
         ("ignored: [{at: PID}]", "why"),
-        ("ignored: [{at: PID--3, why: x}]", "found 'PID--3', expected a place such as"),
+        ("ignored: [{at: PID--3, why: x}]", "found 'PID--3', expected a field path such as"),
         ("ignored: [{at: [PID], why: x}]", "separated by spaces"),
-        ("ignored: [{at: PID, when: {PID-1: 5}, why: x}]", "a text, or a list"),
+        ("ignored: [{at: PID, when: {PID-1: 5}, why: x}]", "a string, or a list"),
     ],
 )
-def test_a_wrong_entry_is_reported_with_its_line(ignored: str, error: str, tmp_path: Path) -> None:
+def test_an_invalid_entry_is_reported_with_its_line(ignored: str, error: str, tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=rf"own\.yaml:4:\d+: .*{error}"):
         load_document_map(own_map(tmp_path, ignored))
 
@@ -121,10 +123,10 @@ def test_the_command_shows_what_a_map_and_its_shapes_ignore(tmp_path: Path) -> N
     assert code == 0, output
     assert "OBX-5 (parts 2) if OBX-2 is CE\n           The code is enough." in output
     assert "Insurance and billing" in run(tmp_path, "adt-to-fhir")[1]
-    assert "lists nothing" in run(tmp_path, own_map(tmp_path, ""))[1]
+    assert "none listed" in run(tmp_path, own_map(tmp_path, ""))[1]
 
 
-def test_the_command_lists_dropped_places_without_their_values(tmp_path: Path) -> None:
+def test_the_command_lists_dropped_field_paths_without_their_values(tmp_path: Path) -> None:
     file = tmp_path / "results.hl7"
     file.write_text(MESSAGE + MESSAGE.replace("|F|", "|Z|") + MESSAGE.replace("ORU", "ADT"))
     code, output = run(tmp_path, own_map(tmp_path), file)

@@ -1,4 +1,4 @@
-"""What docs/explain.md, docs/documents.md and docs/maps.md show is what comes out."""
+"""The examples in docs/explain.md, docs/documents.md and docs/maps.md match the actual output."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def blocks(page: str, kind: str) -> list[str]:
 
 
 def plain(output: str) -> str:
-    """Without the time of the run, and spaces at the ends of lines."""
+    """Return the output without timestamps and trailing spaces."""
     return re.sub(r"\d{13}", "TIME", "\n".join(line.rstrip() for line in output.splitlines()))
 
 
@@ -60,26 +60,28 @@ devices:
 
 
 @pytest.mark.parametrize(("name", "device"), [("DNP3", "dnp3"), ("IEC 60870-5-104", "iec104")])
-def test_bytes_of_a_station_have_the_value_that_is_shown(name: str, device: str, tmp_path: Path) -> None:
+def test_documented_raw_bytes_decode_to_the_documented_value(name: str, device: str, tmp_path: Path) -> None:
     (row,) = [line for line in EXPLAIN.splitlines() if line.startswith(f"| {name} |")]
     octets, number = re.findall(r"`([0-9A-F ]+)`.* (\d+) \|$", row)[0]
     (tmp_path / "gateway.yaml").write_text(STATIONS)
-    said = CliRunner().invoke(cli, ["explain", f"{device}/voltage", str(tmp_path), "--raw", octets])
-    assert said.output.startswith(f"{device}/voltage  {number}.0  good"), said.output
+    result = CliRunner().invoke(cli, ["explain", f"{device}/voltage", str(tmp_path), "--raw", octets])
+    assert result.output.startswith(f"{device}/voltage  {number}.0  good"), result.output
 
 
 @pytest.mark.parametrize(("command", "output"), SHOWN, ids=[command for command, _ in SHOWN])
-def test_an_explanation_is_as_it_is_shown(command: str, output: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_explain_output_matches_the_documentation(
+    command: str, output: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(ROOT)
     done = CliRunner().invoke(cli, shlex.split(command), env={"COLUMNS": "80"})
     assert plain(done.output) == plain(output)
 
 
-def test_there_are_three() -> None:
+def test_three_console_examples_are_found() -> None:
     assert len(SHOWN) == 3
 
 
-def test_the_cases_of_a_site_hold_for_the_demo(tmp_path: Path) -> None:
+def test_documented_site_cases_pass_for_the_demo(tmp_path: Path) -> None:
     (cases,) = blocks("maps.md", "yaml cases")
     shutil.copytree(ROOT / "configs" / "demo", tmp_path / "demo")
     (tmp_path / "demo" / "cases" / "plant.yaml").write_text(cases)
@@ -88,39 +90,39 @@ def test_the_cases_of_a_site_hold_for_the_demo(tmp_path: Path) -> None:
 
 
 def test_several_devices_are_in_one_message(tmp_path: Path) -> None:
-    (own,) = blocks("tags.md", "yaml hall")
-    (shown,) = re.findall(r"^hall \{.*\}$", (ROOT / "docs" / "tags.md").read_text(), re.MULTILINE)
-    plant = Plant(tmp_path, site=PUMPS + own.removeprefix("devices:\n"))
+    (snippet,) = blocks("tags.md", "yaml hall")
+    (expected,) = re.findall(r"^hall \{.*\}$", (ROOT / "docs" / "tags.md").read_text(), re.MULTILINE)
+    plant = Plant(tmp_path, site=PUMPS + snippet.removeprefix("devices:\n"))
     plant.read("pump-1", 1480)
     plant.read("pump-2", None, quality=BAD | COMM_LOST)
     plant.run_until(plant.clock.now_ns + S)
     (batch,) = [batch for _, _, batch in plant.paper.records if batch.layout.device == "hall"]
     site = plant.compiled.site
     (route,) = RuleCompiler(site).routes(stream_name(site.publish[0]), batch.layout)
-    assert [f"{topic.decode()} {payload.decode()}" for topic, payload in route.messages(batch)] == [shown]
+    assert [f"{topic.decode()} {payload.decode()}" for topic, payload in route.messages(batch)] == [expected]
 
 
 @pytest.mark.parametrize("kind", ["map", "body"])
-def test_the_map_for_documents_holds(kind: str, tmp_path: Path) -> None:
-    (one,) = blocks("documents.md", f"yaml {kind}")
-    (tmp_path / "own.yaml").write_text(one)
+def test_documented_document_map_passes_its_case(kind: str, tmp_path: Path) -> None:
+    (map_text,) = blocks("documents.md", f"yaml {kind}")
+    (tmp_path / "own.yaml").write_text(map_text)
     done = CliRunner().invoke(cli, ["test-maps", str(tmp_path / "own.yaml")])
     assert (done.exit_code, done.output) == (0, "own: 1 case, none wrong\n"), done.output
 
 
-def test_values_of_devices_become_resources_as_the_page_about_patients_says(tmp_path: Path) -> None:
-    (shown,) = [one for one in blocks("patients.md", "yaml") if "value-to-fhir" in one]
-    plant = Plant(tmp_path, site=PUMPS.replace("uplinks: {cloud", "#") + shown)
+def test_documented_device_values_become_fhir_resources(tmp_path: Path) -> None:
+    (snippet,) = [block for block in blocks("patients.md", "yaml") if "value-to-fhir" in block]
+    plant = Plant(tmp_path, site=PUMPS.replace("uplinks: {cloud", "#") + snippet)
     plant.read("pump-1", 1480)
     site = plant.compiled.site
     assert site.section(DocumentsSpec) is not None
-    one = document_translator(
+    translator = document_translator(
         site.section(DocumentsSpec).maps["value-to-fhir"], gateway="gw1", site="", patients=PatientsOfCase()
     )
     (batch,) = [batch for _, _, batch in plant.paper.records if batch.layout.device == "pump-1"]
     (route,) = RuleCompiler(site).routes(stream_name(site.publish[0]), batch.layout)
     ((_, payload),) = route.messages(batch)
-    (written,) = one.forward(Document.of("json", payload))
+    (written,) = translator.forward(Document.of("json", payload))
     device, value = json.loads(written.document.data or b"")["entry"]
     assert device["resource"]["deviceName"][0]["name"] == "pump-1"
     assert (value["resource"]["code"], value["resource"]["valueQuantity"]) == (

@@ -1,4 +1,4 @@
-"""Each value of real HL7 v2 messages is carried over by the maps, listed as ignored, or refused."""
+"""Each value of real HL7 v2 messages is carried over by the maps, listed as ignored, or rejected."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ TO_FHIR = ["adt-to-fhir", "oru-to-fhir", "orm-to-fhir"]
 NAMES = [*TO_FHIR, "adt-to-json", "oru-r01-to-observation"]
 SAMPLE_BYTES_MAX = 1500  # each value costs one translation of its message
 SAMPLE_EVERY = 29  # a prime, so that the sample does not always hit the same field of similar segments
-SHARDS = 16  # of the whole check, to keep each test short
+SHARDS = 16  # the full check is split up to keep each test short
 
 needs_corpora = pytest.mark.skipif(
-    not all(one.is_dir() for one in CORPORA), reason="no HL7 messages beside the checkout"
+    not all(folder.is_dir() for folder in CORPORA), reason="no HL7 messages beside the checkout"
 )
 
 
@@ -38,26 +38,26 @@ def coverage(name: str) -> MapCoverage:
 def messages() -> dict[bytes, str]:
     """Return each distinct message with the name of its file."""
     files = sorted(
-        one for folder in CORPORA for one in folder.rglob("*") if one.suffix.lower() in {".hl7", ".txt"}
+        path for folder in CORPORA for path in folder.rglob("*") if path.suffix.lower() in {".hl7", ".txt"}
     )
     return {message: file.name for file in files for message in split(file.read_bytes())}
 
 
 def unlisted(name: str, bytes_max: float = math.inf) -> Iterator[tuple[bytes, list[PopulatedValue]]]:
     """Yield each message that the map translates, with the values that it has to carry over."""
-    one = coverage(name)
-    refused = []
+    checker = coverage(name)
+    rejected = []
     for message, file in messages().items():
         try:
-            if len(message) > bytes_max or not one.translator.takes(message):
+            if len(message) > bytes_max or not checker.translator.takes(message):
                 continue
-            one.check(message, [])
+            checker.check(message, [])
         except ValueError:
-            refused.append(file)
+            rejected.append(file)
             continue
-        values = one.values(message)
-        yield message, [value for value in values if one.reason(value, values) is None]
-    assert len(refused) <= 5, f"refusing is no way to pass: {refused}"
+        values = checker.values(message)
+        yield message, [value for value in values if checker.reason(value, values) is None]
+    assert len(rejected) <= 5, f"refusing is no way to pass: {rejected}"
 
 
 def check(name: str, is_chosen: Callable[[int], bool], bytes_max: float = math.inf) -> None:
@@ -77,7 +77,7 @@ def check(name: str, is_chosen: Callable[[int], bool], bytes_max: float = math.i
 
 def test_all_maps_that_read_hl7_are_checked() -> None:
     files = MAPS.parent.glob("*/*.yaml")
-    assert {one.stem for one in files if load_document_map(one).read.type == "hl7v2"} == set(NAMES)
+    assert {path.stem for path in files if load_document_map(path).read.type == "hl7v2"} == set(NAMES)
 
 
 @needs_corpora
@@ -111,10 +111,12 @@ def test_results_are_carried_and_not_merely_listed(name: str) -> None:
     head = "MSH|^~\\&|LAB||GW||20260131080000||ORU^R01|1|P|2.5.1\nPID|||1\nOBR|1||7|x"
     findings = coverage(name).check((head + RESULTS).replace("\n", "\r").encode())
     clinical = [
-        one for one in findings if one.value.steps[0].name == "OBX" and int(one.value.steps[1].name) > 2
+        finding
+        for finding in findings
+        if finding.value.steps[0].name == "OBX" and int(finding.value.steps[1].name) > 2
     ]
     assert len(clinical) > 35
-    assert [one.value.place for one in clinical if one.outcome is not Outcome.CARRIED] == []
+    assert [finding.value.place for finding in clinical if finding.outcome is not Outcome.CARRIED] == []
 
 
 @pytest.mark.parametrize(("name", "event"), [("oru-to-fhir", "ORU^R01"), ("orm-to-fhir", "ORM^O01")])
@@ -131,6 +133,8 @@ def test_notes_and_details_of_an_order_are_carried(name: str, event: str) -> Non
     ]
     message = "".join(f"{segment}\rNTE|1||keep a~keep b\r" for segment in segments)
     data = message.encode()
-    findings = coverage(name).check(data, [one for one in coverage(name).values(data) if "keep" in one.text])
+    findings = coverage(name).check(
+        data, [value for value in coverage(name).values(data) if "keep" in value.text]
+    )
     assert len(findings) == 18 + 2 * len(segments)
-    assert [one.value.place for one in findings if one.outcome is not Outcome.CARRIED] == []
+    assert [finding.value.place for finding in findings if finding.outcome is not Outcome.CARRIED] == []

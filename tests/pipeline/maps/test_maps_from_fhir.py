@@ -1,4 +1,4 @@
-"""The maps that read FHIR, DICOM and device values cut nothing short and never mix up patients."""
+"""The maps that read FHIR, DICOM and device values truncate nothing and never mix up patients."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ from tests.pipeline.maps.fhir_input import (
 
 
 def order(**elements: Any) -> Any:
-    own = {"status": "active", "intent": "order", "code": {"text": "X-ray"}, "subject": subject("1")}
-    return {"resourceType": "ServiceRequest", **own, **elements}
+    defaults = {"status": "active", "intent": "order", "code": {"text": "X-ray"}, "subject": subject("1")}
+    return {"resourceType": "ServiceRequest", **defaults, **elements}
 
 
 def results(*contained: Any, **elements: Any) -> list[str]:
@@ -33,10 +33,10 @@ def results(*contained: Any, **elements: Any) -> list[str]:
 
 
 def test_contained_results_with_the_same_id_stay_with_their_patients() -> None:
-    given = bundle(
+    source = bundle(
         *(report(observation(valueInteger=number), subject=subject(f"P{number}")) for number in (4, 7))
     )
-    assert segments("bundle-to-oru", given, "PID", "OBX") == [
+    assert segments("bundle-to-oru", source, "PID", "OBX") == [
         "PID|||P4^^^&1.2&ISO",
         "OBX|1|NM|^K||4||||||F",
         "PID|||P7^^^&1.2&ISO",
@@ -46,15 +46,15 @@ def test_contained_results_with_the_same_id_stay_with_their_patients() -> None:
 
 def test_a_relative_reference_stays_on_its_server() -> None:
     entries = [
-        {"fullUrl": f"https://{host}/fhir/{one['resourceType']}/1", "resource": {**one, "id": "1"}}
+        {"fullUrl": f"https://{host}/fhir/{resource['resourceType']}/1", "resource": {**resource, "id": "1"}}
         for host in ("north", "south")
-        for one in (
+        for resource in (
             {"resourceType": "Patient", "identifier": [{"value": host}]},
             order(subject={"reference": "Patient/1"}),
         )
     ]
-    given = {"resourceType": "Bundle", "entry": entries}
-    assert segments("bundle-to-orm", given, "PID") == ["PID|||north", "PID|||south"]
+    source = {"resourceType": "Bundle", "entry": entries}
+    assert segments("bundle-to-orm", source, "PID") == ["PID|||north", "PID|||south"]
     with pytest.raises(ValueError, match="subject: expected a patient"):  # without addresses it is ambiguous
         translated("bundle-to-orm", bundle(*(entry["resource"] for entry in entries)))
 
@@ -72,8 +72,8 @@ def test_two_systems_of_one_assigner_are_two_authorities() -> None:
     numbers = [
         {"system": f"https://a.example/{name}", "value": "1", "assigner": {"display": "A"}} for name in "xy"
     ]
-    given = bundle(*({"resourceType": "Patient", "identifier": [one]} for one in numbers))
-    assert len(set(segments("bundle-to-adt", given, "PID"))) == 2
+    source = bundle(*({"resourceType": "Patient", "identifier": [number]} for number in numbers))
+    assert len(set(segments("bundle-to-adt", source, "PID"))) == 2
 
 
 DEVICE = {"resourceType": "Device", "id": "d", "identifier": [{"value": "1"}]}
@@ -126,9 +126,9 @@ TWO_UNITS = {"low": {"value": 900, "unit": "mg"}, "high": {"value": 2, "unit": "
             "expected a date",
         ),
     ],
-    ids=lambda one: one if isinstance(one, str) else "",
+    ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_what_would_change_its_meaning_is_refused(name: str, given: Any, reason: str) -> None:
+def test_input_that_would_change_its_meaning_is_rejected(name: str, given: Any, reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
         translated(name, given)
 
@@ -177,13 +177,13 @@ def test_a_small_number_has_no_exponent() -> None:
 
 def test_an_order_keeps_its_number_side_and_schedule() -> None:
     timing = {"repeat": {"frequency": 3, "period": 1, "periodUnit": "d", "when": ["AC"]}}
-    given = order(
+    source = order(
         identifier=[{"value": "77"}],
         bodySite=[{"text": "Left knee"}],
         occurrenceTiming=timing,
         asNeededCodeableConcept={"text": "Pain"},
     )
-    assert segments("bundle-to-orm", bundle(given), "ORC", "TQ1", "OBR") == [
+    assert segments("bundle-to-orm", bundle(source), "ORC", "TQ1", "OBR") == [
         "ORC|NW|77|||IP",
         "TQ1|||||||||PRN|Pain|3 times every 1 d AC",
         f"OBR|1|77||^X-ray{'|' * 42}^Left knee",
@@ -193,14 +193,14 @@ def test_an_order_keeps_its_number_side_and_schedule() -> None:
 def test_all_given_names_and_address_lines_arrive() -> None:
     names = [{"family": "Doe", "given": ["A", "B", "C"]}, {"text": "Jane Roe"}]
     patient = {"identifier": [{"value": "1"}], "name": names, "address": [{"line": ["x", "y", "z"]}]}
-    given = bundle({"resourceType": "Patient", **patient})
-    assert segments("bundle-to-adt", given, "PID") == ["PID|||1||Doe^A^B C~Jane Roe||||||x^y z"]
+    source = bundle({"resourceType": "Patient", **patient})
+    assert segments("bundle-to-adt", source, "PID") == ["PID|||1||Doe^A^B C~Jane Roe||||||x^y z"]
 
 
 def test_json_keeps_units_flags_and_times() -> None:
     flags = [{"coding": [{"code": "H"}]}, {"coding": [{"code": "U"}]}]
-    given = observation(valueRatio=RATIO, interpretation=flags, effectiveInstant=TIME)
-    (written,) = translator("observation-to-json").forward(Document.of("fhir", json.dumps(given).encode()))
+    source = observation(valueRatio=RATIO, interpretation=flags, effectiveInstant=TIME)
+    (written,) = translator("observation-to-json").forward(Document.of("fhir", json.dumps(source).encode()))
     assert written.topic == b"lab/site/uncoded"
     assert json.loads(written.document.data or b"") == {
         "name": "K", "comparator": "<", "u": "mg/h", "numerator": 5, "denominator": 24,
@@ -208,9 +208,9 @@ def test_json_keeps_units_flags_and_times() -> None:
     }  # fmt: skip
 
 
-def valid_resources(name: str, given: Any) -> list[Any]:
-    (data,) = translated(name, given)
-    assert [one for one in validate(data).findings if not one.is_warning] == []
+def valid_resources(name: str, source: Any) -> list[Any]:
+    (data,) = translated(name, source)
+    assert [finding for finding in validate(data).findings if not finding.is_warning] == []
     return [entry["resource"] for entry in json.loads(data)["entry"]]
 
 
@@ -229,8 +229,8 @@ def test_a_study_keeps_every_form_of_a_name_and_the_side_and_time_of_a_series() 
 
 
 def test_device_values_keep_their_units_and_a_gap_is_not_final() -> None:
-    given = {"device": "d", "tag": "t", "q": "good", "t": TIME, "u": "A"}
-    assert valid_resources("value-to-fhir", {**given, "v": 1e-7})[-1]["valueQuantity"]["code"] == "A"
-    assert valid_resources("value-to-fhir", {**given, "v": "<5"})[-1]["note"] == [{"text": "Unit: A"}]
-    lines = segments("device-value-to-oru-r01", {**given, "v": [1, None]}, "OBX")
+    source = {"device": "d", "tag": "t", "q": "good", "t": TIME, "u": "A"}
+    assert valid_resources("value-to-fhir", {**source, "v": 1e-7})[-1]["valueQuantity"]["code"] == "A"
+    assert valid_resources("value-to-fhir", {**source, "v": "<5"})[-1]["note"] == [{"text": "Unit: A"}]
+    lines = segments("device-value-to-oru-r01", {**source, "v": [1, None]}, "OBX")
     assert [line.split("|")[11] for line in lines] == ["F", "X"]

@@ -1,4 +1,4 @@
-"""Cases beside a configuration: the examples' hold, and what does not hold is told as a difference."""
+"""Test cases of a site: those of the sample configurations pass, and a failure is shown as a diff."""
 
 from __future__ import annotations
 
@@ -46,16 +46,16 @@ SET = "message: {topic: a/pump/flow/set, payload"
 def run(directory: Path, *cases: str, site: str = SITE) -> Result:
     (directory / "gateway.yaml").write_text(site)
     (directory / "cases").mkdir(exist_ok=True)
-    text = "".join(f"  - {{name: x, {one.replace('SET', SET)}}}\n" for one in cases)
+    text = "".join(f"  - {{name: x, {case.replace('SET', SET)}}}\n" for case in cases)
     (directory / "cases" / "own.yaml").write_text("cases:\n" + text)
     return CliRunner().invoke(cli, ["test-maps", str(directory)])
 
 
 @pytest.mark.parametrize("site", SITES, ids=lambda site: site.name)
-def test_the_cases_of_an_example_hold_and_show_every_rule(site: Path) -> None:
+def test_sample_site_cases_pass_and_cover_every_rule(site: Path) -> None:
     done = CliRunner().invoke(cli, ["test-maps", str(site)])
     assert done.exit_code == 0, done.output
-    assert re.search(r"none wrong\n.*: all \d+ rules in them\n$", done.output, re.DOTALL), done.output
+    assert re.search(r"none failed\n.*: all \d+ rules covered\n$", done.output, re.DOTALL), done.output
 
 
 @pytest.mark.parametrize(
@@ -77,7 +77,7 @@ def test_the_cases_of_an_example_hold_and_show_every_rule(site: Path) -> None:
         "message: {topic: d/pump/speed/set, payload: '6'}, refused: no device of this gateway",
     ],
 )
-def test_what_a_site_does_is_said_by_a_case(case: str, tmp_path: Path) -> None:
+def test_case_that_matches_the_site_passes(case: str, tmp_path: Path) -> None:
     done = run(tmp_path, case)
     assert done.exit_code == 0, done.output
     assert "1 case, none wrong" in done.output
@@ -93,7 +93,8 @@ def test_what_a_site_does_is_said_by_a_case(case: str, tmp_path: Path) -> None:
         ("given: {pump/mode: 1}, uplink: local, expect: {b/pump/mode: '2'}", ["- 2", "+ 1"]),
         ("given: {pump/flaw: 2}, expect: {}", ["+ no tag pump/flaw", "did you mean 'flow'"]),
         ("given: {pomp/flow: 2}, expect: {}", ["+ no device pomp", "- pump"]),
-        ('given: {pump: {"hr:0": "4366"}}, expect: {}', ["+ hr:0 alone", "- all that a tag"]),
+        ('given: {pump: {"hr:0": "4366"}}, '
+        'expect: {}', ["+ hr:0 alone", "- all the data needed for at least one tag"]),
         ("given: {pump/flow: {value: 2, quality: god}}, expect: {}", ["+ 'god'", "- good, uncertain, bad"]),
         ("SET: '60'}, written: {pump/flow: 2}", ["- pump/flow: 2", "+ pump/flow: 1"]),
         ("SET: '60'}, sent: ['06 0002 0002']", ["- 06 00 02 00 02", "+ 06 00 02 00 01"]),
@@ -102,9 +103,7 @@ def test_what_a_site_does_is_said_by_a_case(case: str, tmp_path: Path) -> None:
         ("SET: '601'}, written: {pump/flow: 10}", ["- pump/flow: 10", "+ refused: "]),
     ],
 )  # fmt: skip
-def test_what_is_not_as_a_case_says_is_shown_as_a_difference(
-    case: str, said: list[str], tmp_path: Path
-) -> None:
+def test_failing_case_is_shown_as_a_diff(case: str, said: list[str], tmp_path: Path) -> None:
     done = run(tmp_path, case)
     assert done.exit_code == 1, done.output
     assert "own.yaml:2:5: x" in done.output
@@ -116,23 +115,24 @@ def test_what_is_not_as_a_case_says_is_shown_as_a_difference(
     ("case", "said"),
     [
         ("expect: {}", "found neither given nor message, expected one of them"),
-        ("given: {a/b: 1}", "found given alone, expected expect: the messages, {} for none"),
+        (
+            "given: {a/b: 1}",
+            "found given without expect or written, expected expect: the messages, {} for none",
+        ),
         ("given: {a/b: 1}, expect: {}, refused: x", "expected message: {topic, payload}"),
         ("message: {topic: a, payload: 1}", "found a message, expected written or sent, or refused"),
         ("given: {a: 1}, expect: {}", "found a: the number 1, expected a: {address: bytes}, or a/TAG: VALUE"),
         ("given: {a/b: 1}, expekt: {}", "unknown key 'expekt'"),
     ],
 )
-def test_a_case_that_says_nothing_clear_is_refused_with_its_place(
-    case: str, said: str, tmp_path: Path
-) -> None:
+def test_invalid_case_is_rejected_with_its_location(case: str, said: str, tmp_path: Path) -> None:
     done = run(tmp_path, case)
     assert done.exit_code != 0
     assert re.search(r"own\.yaml:2:\d+: ", str(done.exception))
     assert said in str(done.exception)
 
 
-def test_a_site_without_cases_and_a_file_of_cases_alone(tmp_path: Path) -> None:
+def test_single_case_file_can_be_run_and_a_site_without_cases_is_an_error(tmp_path: Path) -> None:
     assert run(tmp_path, "given: {pump/flow: 2}, expect: {}").exit_code == 1
     (tmp_path / "cases" / "good.yaml").write_text(
         "cases: [{name: y, given: {pump/flow: 2}, expect: {a/pump/flow: {v: 120}}}]"
@@ -142,10 +142,10 @@ def test_a_site_without_cases_and_a_file_of_cases_alone(tmp_path: Path) -> None:
     for file in (tmp_path / "cases").iterdir():
         file.unlink()
     done = CliRunner().invoke(cli, ["test-maps", str(tmp_path)])
-    assert "found no cases, expected them in" in str(done.exception)
+    assert "found no test cases, expected them in" in str(done.exception)
 
 
-def test_what_bridges_write_is_compared_whole(tmp_path: Path) -> None:
+def test_all_bridge_writes_are_compared(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(
         """
 version: 1
@@ -170,10 +170,10 @@ cases:
     assert "2 cases, 1 wrong" in done.output
     for line in ("- 1", "+ 2", "- 5", "+ 3"):
         assert line in done.output, done.output
-    assert "all 1 rules in them" in done.output
+    assert "all 1 rules covered" in done.output
 
 
-def test_a_site_of_a_driver_without_cases_of_its_own_is_played_from_its_values_on(
+def test_driver_without_case_support_accepts_values_but_not_bytes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("drivers.iec104.plugin.Iec104Plugin.cases", lambda _plugin: None)
@@ -198,4 +198,4 @@ commands: [{uplink: cloud, topic: "a/{device}/{tag}/set"}]
     )
     done = run(tmp_path, *cases, site=site)
     assert "4 cases, 1 wrong" in done.output, done.output
-    assert "- pump/TAG: VALUE, as for all iec104" in done.output
+    assert "- pump/TAG: VALUE, because the iec104 driver" in done.output

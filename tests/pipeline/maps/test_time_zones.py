@@ -1,4 +1,7 @@
-"""A time has its own zone, else that of MSH-7, else that of its source; otherwise there is a warning."""
+"""A timestamp uses its own zone, else that of MSH-7, else that of its source.
+
+Otherwise a warning is logged.
+"""
 
 from __future__ import annotations
 
@@ -32,47 +35,51 @@ from tests.pipeline.maps.hl7_input import translated, translator
     ],
 )
 @pytest.mark.parametrize("name", ["oru-r01-to-observation", "oru-to-fhir"])
-def test_the_order_of_zones(
+def test_time_zone_precedence(
     name: str, time: str, sent: str, zone: str | None, expected: str, warns: bool
 ) -> None:
     warnings: list[str] = []
     segments = ("PID|||1^^^C", "OBR|1||S1|K", f"OBX|1|NM|K||4.1||||||F|||{time}")
-    made = translated(name, "ORU^R01", *segments, sent=sent, zone=SourceZone(zone, warnings.append))[-1][1]
-    resources = [entry.get("resource", {}) for entry in made["entry"]] if "entry" in made else [made]
-    times = [one["effectiveDateTime"] for one in resources if one.get("resourceType") == "Observation"]
+    output = translated(name, "ORU^R01", *segments, sent=sent, zone=SourceZone(zone, warnings.append))[-1][1]
+    resources = [entry.get("resource", {}) for entry in output["entry"]] if "entry" in output else [output]
+    times = [
+        resource["effectiveDateTime"]
+        for resource in resources
+        if resource.get("resourceType") == "Observation"
+    ]
     assert (times, bool(warnings)) == ([expected], warns)
 
 
 @pytest.mark.parametrize(("offset", "expected"), [("", "+09:00"), ("-0500", "-05:00"), ("CET", "+09:00")])
 def test_a_study_has_its_own_zone_or_that_of_its_source(offset: str, expected: str) -> None:
     study = {"StudyInstanceUID": "1.2", "StudyDate": "20260131", "StudyTime": "080500", "Modality": "CT"}
-    (made,) = translator("dicom/study-to-fhir").forward(
+    (output,) = translator("dicom/study-to-fhir").forward(
         Document.of("dicom", DICOM.example({**study, "TimezoneOffsetFromUTC": offset})),
         SourceZone("Asia/Tokyo"),
     )
-    resource = json.loads(made.document.data or b"")["entry"][1]["resource"]
+    resource = json.loads(output.document.data or b"")["entry"][1]["resource"]
     assert resource["started"] == f"2026-01-31T08:05:00{expected}"
 
 
 def test_an_admission_has_the_zone_of_the_header() -> None:
     message = b"MSH|^~\\&|HIS|WARD|||19700101030000+0100||ADT^A01|1|P|2.5\rEVN||19700101010001\rPID|||1\r"
-    assert [one.at_ns for one in HL7.admissions(message)] == [1_000_000_000]
+    assert [admission.at_ns for admission in HL7.admissions(message)] == [1_000_000_000]
 
 
 def test_a_source_without_a_zone_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     keys = {"lab": {}, "ward": {"time_zone": "Asia/Tokyo"}}
     zones = SourceZones(
         {
-            name: EndSpec(name=name, driver="x", model=SourceModel.model_validate({"driver": "x", **own}))
-            for name, own in keys.items()
+            name: EndSpec(name=name, driver="x", model=SourceModel.model_validate({"driver": "x", **options}))
+            for name, options in keys.items()
         }
     )
     times = [
         translated("adt-to-json", "ADT^A01", "EVN||202601310755", "PID|||1", sent="", zone=zones.of(name))
         for name in ("lab", "ward", "lab")
     ]
-    assert [one[0][1]["time"][10:] for one in times] == ["T07:55", "T07:55+09:00", "T07:55"]
+    assert [outputs[0][1]["time"][10:] for outputs in times] == ["T07:55", "T07:55+09:00", "T07:55"]
     (warning,) = caplog.messages
-    assert "source lab: found a time without a zone" in warning
+    assert "source lab: found a time without a time zone" in warning
     assert "0755" not in warning
     assert ("`time_zone`" in zones.warning("lab"), zones.warning("ward")) == (True, "")

@@ -1,4 +1,4 @@
-"""The shipped maps keep values whole when senders skip escapes, leave gaps or use rare codes."""
+"""The shipped maps keep values intact when senders omit escapes, leave gaps or use rare codes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def observed(obx: str) -> Any:
     return resource("Observation", PID, OBR, f"OBX|1|{obx}")
 
 
-def test_an_ampersand_does_not_cut_texts() -> None:
+def test_an_ampersand_does_not_truncate_text() -> None:
     assert observed("CE|a||E. coli & Proteus")["valueCodeableConcept"] == {
         "coding": [{"code": "E. coli & Proteus"}]
     }
@@ -36,11 +36,11 @@ def test_an_ampersand_does_not_cut_texts() -> None:
 @pytest.mark.parametrize(("sent", "values"), [("1~~3", [1, 3]), ("~~3", [3]), ("1~ ~3", [1, 3])])
 def test_repetitions_after_an_empty_one_are_kept(sent: str, values: list[int]) -> None:
     parts = observed(f"NM|a||{sent}")["component"]
-    assert [one["valueQuantity"]["value"] for one in parts if "valueQuantity" in one] == values
+    assert [part["valueQuantity"]["value"] for part in parts if "valueQuantity" in part] == values
 
 
 @pytest.mark.parametrize("unit", ["10^3/mm^3", "10^9/L", "g/m^2.7", "mL/min/1.73m^2", "m^2/s^2", "a&b"])
-def test_a_unit_with_powers_is_whole(unit: str) -> None:
+def test_a_unit_with_powers_is_kept_intact(unit: str) -> None:
     for sent in (unit, f"{unit}^{unit}", f"{unit}^^UCUM", unit.replace("^", "\\S\\")):
         assert observed(f"NM|a||5|{sent}")["valueQuantity"]["unit"] == unit
         assert result(f"NM|a||5|{sent}")[0]["u"] == unit
@@ -81,37 +81,39 @@ def test_a_time_of_zeros_equals_an_empty_field(zeros: str) -> None:
     def written(time: str) -> list[Any]:
         obr = f"OBR|1||7|x||{time}|202601310700|{time}||||||{time}||||||||{time}"
         lines = PID, obr, f"TQ1|||||||{time}|{time}", f"OBX|1|NM|a||5|||||||||{time}|||||{time}"
-        found = [resource(one, *lines) for one in ("Observation", "DiagnosticReport", "ServiceRequest")]
+        resources = [
+            resource(type_, *lines) for type_ in ("Observation", "DiagnosticReport", "ServiceRequest")
+        ]
         links = {"subject", "basedOn", "result"}  # these differ between documents
-        return [{key: value for key, value in one.items() if key not in links} for one in found]
+        return [{key: value for key, value in item.items() if key not in links} for item in resources]
 
     assert written(zeros) == written("")
 
 
-def test_a_patient_without_a_number_does_not_refuse_the_others() -> None:
+def test_a_patient_without_a_number_does_not_cause_rejection_of_the_others() -> None:
     unknown = {"resourceType": "Patient", "gender": "male"}
-    known = {"resourceType": "Patient", "identifier": [{"value": "1"}]}
-    assert len(from_fhir("bundle-to-adt", bundle(unknown, known))) == 1
+    numbered = {"resourceType": "Patient", "identifier": [{"value": "1"}]}
+    assert len(from_fhir("bundle-to-adt", bundle(unknown, numbered))) == 1
     with pytest.raises(ValueError, match="expected a patient with a number"):
         from_fhir("bundle-to-adt", bundle(unknown))
 
 
 def test_the_same_number_without_a_system_is_the_same_patient() -> None:
-    def given(number: str) -> Any:
+    def bundle_for(number: str) -> Any:
         return bundle(report(observation(valueInteger=1, subject={"identifier": {"value": number}})))
 
-    assert segments("bundle-to-oru", given("1"), "OBX")
+    assert segments("bundle-to-oru", bundle_for("1"), "OBX")
     with pytest.raises(ValueError, match="expected the same patient"):
-        from_fhir("bundle-to-oru", given("2"))
+        from_fhir("bundle-to-oru", bundle_for("2"))
 
 
 def test_a_number_with_a_huge_exponent_is_a_text() -> None:
-    given = observation(valueQuantity={"value": 1e-245, "unit": "g"})
-    assert segments("observation-to-oru-r01", given, "OBX") == ["OBX|1|ST|^K||1E-245|g|||||F"]
+    source = observation(valueQuantity={"value": 1e-245, "unit": "g"})
+    assert segments("observation-to-oru-r01", source, "OBX") == ["OBX|1|ST|^K||1E-245|g|||||F"]
 
 
 @pytest.mark.parametrize(("status", "pv1"), [("onleave", "PV1||I"), ("finished", "PV1||I|OLD")])
-def test_a_completed_location_is_only_that_of_a_discharge(status: str, pv1: str) -> None:
+def test_a_completed_location_is_used_only_for_a_discharge(status: str, pv1: str) -> None:
     location = [{"location": {"display": "OLD"}, "status": "completed"}]
     visit = {"resourceType": "Encounter", "status": status, "class": {"code": "IMP"}, "location": location}
     assert segments("bundle-to-adt", bundle({**visit, "subject": subject("1")}), "PV1") == [pv1]
@@ -127,13 +129,16 @@ def test_json_shows_that_a_result_has_a_focus(focus: Any, text: str) -> None:
 
 def test_only_a_patient_without_a_number_is_listed_as_ignored() -> None:
     unknown = {"resourceType": "Patient", "gender": "male"}
-    known = {"resourceType": "Patient", "identifier": [{"value": "1"}], "gender": "male"}
+    numbered = {"resourceType": "Patient", "identifier": [{"value": "1"}], "gender": "male"}
     checker = coverage("bundle-to-adt")
-    values = checker.values(json.dumps(bundle(unknown, known)).encode())
-    assert [checker.reason(one, values) is not None for one in values if one.text == "male"] == [True, False]
+    values = checker.values(json.dumps(bundle(unknown, numbered)).encode())
+    assert [checker.reason(value, values) is not None for value in values if value.text == "male"] == [
+        True,
+        False,
+    ]
 
 
-def test_an_ampersand_does_not_cut_demographics() -> None:
+def test_an_ampersand_does_not_truncate_demographics() -> None:
     pid = f"{PID}|||Smith & Jones" + "|" * 9 + "^Urdu & Hindi" + "|" * 8 + "Trinidad & Tobago"
     patient = resource("Patient", pid, name="adt-to-fhir", event="ADT^A08")
     assert patient["communication"][0]["language"]["text"] == "Urdu & Hindi"

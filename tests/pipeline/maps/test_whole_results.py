@@ -1,4 +1,6 @@
-"""The short maps for HL7 v2 pass on whole values, and one unusual result does not refuse the others."""
+"""The short maps for HL7 v2 pass on complete values, and one unusual result does not cause the others to be
+rejected.
+"""
 
 from __future__ import annotations
 
@@ -41,11 +43,11 @@ from tests.pipeline.maps.hl7_input import result, translated
         ("", "7"),
     ],
 )
-def test_a_value_that_fits_no_typed_field_is_whole_as_text_with_its_unit(type_: str, value: str) -> None:
+def test_value_that_fits_no_typed_field_is_kept_as_text_with_its_unit(type_: str, value: str) -> None:
     short, resource = result(f"{type_}|a||{value}|mg")
     text = value.strip("~").replace("~", "\n")
     assert short == {"code": "a", "text": text, "u": "mg"}
-    assert {key: one for key, one in resource.items() if key.startswith("value")} == {
+    assert {key: element for key, element in resource.items() if key.startswith("value")} == {
         "valueString": f"{text} mg"
     }
 
@@ -69,14 +71,14 @@ def test_every_coding_of_a_value_is_kept() -> None:
 @pytest.mark.parametrize(
     ("sent", "unit"),
     [
-        *((one, one) for one in ("10^9/L", "x10^12/L", "kg/m^2", "m/s^2", "min^-1")),
+        *((unit, unit) for unit in ("10^9/L", "x10^12/L", "kg/m^2", "m/s^2", "min^-1")),
         ("10^3/uL^^UCUM", "10^3/uL"),
         ("mm^millimetre", "mm"),
         ("bpm^1/min", "bpm"),
         ("^bpm", "bpm"),
     ],
 )
-def test_a_unit_is_whole(sent: str, unit: str) -> None:
+def test_a_unit_is_kept_intact(sent: str, unit: str) -> None:
     assert result(f"NM|a||5|{sent}")[1]["valueQuantity"] == {"value": 5, "unit": unit}
 
 
@@ -95,7 +97,7 @@ def test_fhir_gets_no_null(type_: str) -> None:
     }
 
 
-def test_a_time_of_zeros_is_no_time() -> None:
+def test_a_time_of_zeros_is_omitted() -> None:
     assert result("NM|a||5|||||||||00000000000000")[0] == {"code": "a", "v": 5}
 
 
@@ -111,7 +113,7 @@ def test_all_flags_and_the_time_of_the_order_are_kept() -> None:
 
 @pytest.mark.parametrize(("code", "status"), [("R", "preliminary"), ("I", "registered"), ("U", "final")])
 def test_the_statuses_of_monitors_are_known(code: str, status: str) -> None:
-    assert [one["status"] for one in result(f"NM|a||||||||{code}")] == [status, status]
+    assert [output["status"] for output in result(f"NM|a||||||||{code}")] == [status, status]
 
 
 @pytest.mark.parametrize(
@@ -129,26 +131,29 @@ def test_every_result_has_a_topic(sent: str, level: str, code: Any) -> None:
     assert (short[0], resource[1]["code"]) == (f"lab/s/{level}", code)
 
 
-def test_a_result_without_any_name_says_so() -> None:
+def test_a_result_without_any_name_is_marked_as_unknown() -> None:
     assert result("NM|||5")[1]["code"]["extension"][0]["valueCode"] == "unknown"
 
 
 @pytest.mark.parametrize("event", ["A09", "A10", "A25", "A26", "A27", "A45", "A60", "Z99"])
 def test_other_adt_events_are_passed_on_with_their_code(event: str) -> None:
-    ((_, made),) = translated("adt-to-json", f"ADT^{event}", "PID|||4711", "MRG|4711")
-    assert (made["event"], made["patient"]) == (event, "4711")
+    ((_, output),) = translated("adt-to-json", f"ADT^{event}", "PID|||4711", "MRG|4711")
+    assert (output["event"], output["patient"]) == (event, "4711")
 
 
 @pytest.mark.parametrize(
     ("read", "said"),
     [
         ("fields: {a: {as: number}}", "found at and body, or neither"),
-        ("fields: {a: {at: x, unless: b}, b: y}", "found no field 'b', expected a field above this one"),
+        (
+            "fields: {a: {at: x, unless: b}, b: y}",
+            "found no field 'b', expected a field declared before this one",
+        ),
         ("fields: {a: {body: '{.x | nothing}'}}", "no shape, table or conversion 'nothing'"),
         ("any: [a], fields: {a: {body: '{.x}'}}", "which has body or unless"),
     ],
 )
-def test_a_wrong_field_is_reported_with_its_place(read: str, said: str, tmp_path: Path) -> None:
+def test_an_invalid_field_is_reported_with_its_location(read: str, said: str, tmp_path: Path) -> None:
     file = tmp_path / "own.yaml"
     file.write_text(
         f"map: {{title: t, sources: []}}\nread: {{type: json, {read}}}\nwrite: [{{topic: x}}]\n"

@@ -9,12 +9,14 @@ from gateway.pipeline.plan.kinds import kinds
 
 
 def errors_in(directory: Path) -> Sequence[str]:
-    """Everything that is wrong with the configuration there, a line each, as `gateway check` says it."""
+    """Return the errors of the configuration in `directory`, one line each, as `gateway
+    check` prints them.
+    """
     report = check(directory, kinds())
     if report.site is None:
         return report.errors
     try:
         compile_site(report.site)
-    except ConfigErrors as found:
-        return found.errors
+    except ConfigErrors as error:
+        return error.errors
     return ()

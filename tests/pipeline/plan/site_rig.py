@@ -33,7 +33,7 @@ bridge:
 
 
 def compiled(folder: Path, *bridges: str) -> Compiled:
-    (folder / "gateway.yaml").write_text(HEAD + "".join(f"  - {one}\n" for one in bridges))
+    (folder / "gateway.yaml").write_text(HEAD + "".join(f"  - {bridge}\n" for bridge in bridges))
     return compile_site(load(folder, kinds()))
 
 

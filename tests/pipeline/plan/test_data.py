@@ -1,4 +1,4 @@
-"""What the plan says of data, as the configuration changes."""
+"""The plan's estimate of data volume, for different configurations."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def month(folder, *, share=1.0, **changes):
     return rule.bytes_per_month
 
 
-def test_it_follows_scans_changes_and_rules(tmp_path):
+def test_estimate_depends_on_scan_rate_change_share_and_rules(tmp_path):
     every_second = month(tmp_path)
     assert month(tmp_path, scan="10s") == pytest.approx(every_second / 10, rel=0.1)
     assert month(tmp_path, report={"min": "10s"}) == pytest.approx(every_second / 10, rel=0.1)
@@ -35,17 +35,17 @@ def test_headers_are_counted_for_each_packet():
     assert packets_bytes([1_400] * 10, is_tls=False) == pytest.approx(14_000 + 520 + 50 + 73, abs=1)
 
 
-def test_a_budget_that_will_not_last_is_told(tmp_path):
+def test_plan_warns_about_an_insufficient_budget(tmp_path):
     config(tmp_path)
     file = tmp_path / "gateway.yaml"
     text = file.read_text().replace('"url": ', '"budget": {"month": "5MB"}, "url": ')
     file.write_text(text)
-    said = CliRunner().invoke(cli, ["plan", str(tmp_path)]).output
-    assert "warning: uplink broker takes" in said
-    assert "more than its budget of 5.0 MB" in said
+    output = CliRunner().invoke(cli, ["plan", str(tmp_path)]).output
+    assert "warning: uplink broker takes" in output
+    assert "more than its budget of 5.0 MB" in output
 
 
-def test_the_status_takes_less_where_it_is_sent_less_often(tmp_path):
+def test_status_volume_scales_with_its_interval(tmp_path):
     def status_bytes(every):
         file = config(tmp_path) / "gateway.yaml"
         file.write_text(file.read_text().replace('"url": ', f'"status_every": "{every}", "url": '))

@@ -1,6 +1,6 @@
-"""docs/bridges.md: its tables of qualities are what the code does, and its words those of the program.
+"""The quality tables and messages in docs/bridges.md match the code.
 
-Run as a program it writes the tables.
+Run this module as a program to regenerate the tables.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ TARGET = Point(device="e", tag="t", type=ValueType.INT, writable=True)
 
 
 def on_modbus(quality: int) -> str:
-    """What a client reads where the value is 7."""
+    """Return what a Modbus client reads for the value 7 with this quality."""
     layout = Layout(device="d", scan="s", points=[POINT])
     image = Image([layout])
     value = None if quality & q.BAD else 7
@@ -85,8 +85,8 @@ def on_modbus(quality: int) -> str:
         point=POINT, layout=layout, column=0, table=parse("hr:0").table, field=model.field(), sentinel=None,
         holds=False, quality_at=None, is_writable=False,
     )  # fmt: skip
-    look: Any = image.snapshot
-    read = RegisterMap(Table.HOLDING_REGISTERS, [served]).read(0, 1, look, 1)
+    snapshot: Any = image.snapshot
+    read = RegisterMap(Table.HOLDING_REGISTERS, [served]).read(0, 1, snapshot, 1)
     if isinstance(read, ExceptionCode):
         return f"exception {int(read)}"
     assert read == b"\0\7"
@@ -94,13 +94,13 @@ def on_modbus(quality: int) -> str:
 
 
 def on_iec104(quality: int) -> str:
-    """The flags of a measured value."""
+    """Return the flags of a measured value with this quality."""
     flags = descriptor(quality)
     return ", ".join(str(flag.name) for flag, _ in FLAGS if flags & flag) or "no flag"
 
 
 def on_dnp3(quality: int) -> str:
-    """The flags of an analog input."""
+    """Return the flags of an analog input with this quality."""
     flags = flags_of(quality, Flags.ANALOG)
     return ", ".join(name for bit, name in ANALOG_FLAGS if flags & bit) or "not ONLINE"
 
@@ -111,7 +111,7 @@ def to_a_device(quality: int) -> str:
 
 
 def with_tables(text: str) -> str:
-    """The document with its tables as the code has it."""
+    """Return the document with its tables regenerated from the code."""
     title = (
         "quality",
         "on a Modbus server",
@@ -120,16 +120,17 @@ def with_tables(text: str) -> str:
         "written to a device",
     )
     rows = [
-        (q.describe(one), on_modbus(one), on_iec104(one), on_dnp3(one), to_a_device(one)) for one in SHOWN
+        (q.describe(quality), on_modbus(quality), on_iec104(quality), on_dnp3(quality), to_a_device(quality))
+        for quality in SHOWN
     ]
-    origins = [(words, q.describe(QUALITIES[int(flag)])) for flag, words in FLAGS]
-    origins += [(words, q.describe(DNP3_QUALITIES[kind][octet])) for kind, octet, words in DNP3_FLAGS]
+    origins = [(label, q.describe(QUALITIES[int(flag)])) for flag, label in FLAGS]
+    origins += [(label, q.describe(DNP3_QUALITIES[kind][octet])) for kind, octet, label in DNP3_FLAGS]
     text = text.replace(found(text, "qualities"), table(title, *rows))
     return text.replace(found(text, "origins"), table(("device flags", "quality"), *origins))
 
 
 def found(text: str, name: str) -> str:
-    """The table behind a mark."""
+    """Return the table that follows the marker `name`."""
     match = re.search(rf"<!-- {name} -->\n((?:\|.*\n)+)", text)
     assert match is not None
     return match[1]
@@ -144,19 +145,19 @@ def table(title: tuple[str, ...], *rows: tuple[str, ...]) -> str:
     )
 
 
-def test_the_tables_are_what_the_code_does() -> None:
+def test_tables_match_the_code() -> None:
     text = DOCUMENT.read_text()
     assert text == with_tables(text), "run `python -m tests.pipeline.plan.test_docs_bridges`"
 
 
-def test_the_example_is_sound(tmp_path: Path) -> None:
+def test_example_compiles(tmp_path: Path) -> None:
     [block] = re.findall(r"```yaml\n(.*?)```", DOCUMENT.read_text(), re.DOTALL)
     (tmp_path / "gateway.yaml").write_text(AROUND + block)
-    made = compile_site(load(tmp_path, kinds()))
-    assert (len(made.bridges.bridges), len(made.site.expose)) == (1, 1)
+    compiled = compile_site(load(tmp_path, kinds()))
+    assert (len(compiled.bridges.bridges), len(compiled.site.expose)) == (1, 1)
 
 
-def test_the_circle_shown_is_one(tmp_path: Path) -> None:
+def test_documented_cycle_error_matches_the_actual_error(tmp_path: Path) -> None:
     assert fault(tmp_path, "{from: a-1/x, to: b-1/x}", "{from: b-1/x, to: a-1/x}") in DOCUMENT.read_text()
 
 

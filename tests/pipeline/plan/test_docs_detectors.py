@@ -24,11 +24,11 @@ devices:
 """
 
 
-def test_the_example_is_a_configuration(tmp_path):
+def test_example_compiles_and_uses_every_detector(tmp_path):
     [example] = re.findall(r"```yaml plant\ndevices:\n(.*?)```", TEXT, re.DOTALL)
     (tmp_path / "gateway.yaml").write_text(SITE + example)
     plan = compile_site(load(tmp_path, kinds())).virtual
-    assert {one.detector.function for one in plan.points} == set(DETECTORS)
+    assert {point.detector.function for point in plan.points} == set(DETECTORS)
 
 
 def test_every_detector_is_explained():

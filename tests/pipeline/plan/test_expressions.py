@@ -1,4 +1,4 @@
-"""Expressions in a configuration: types, commands, and faults with their place."""
+"""Expressions in a configuration: types, commands, and errors with their location."""
 
 from __future__ import annotations
 
@@ -58,44 +58,50 @@ def test_the_point_has_the_type_of_the_result(tmp_path: Path, tag: str, kind: Va
             "type: int16, expr: vale / 2",
             "found the name 'vale' at character 1, expected one of value, prev, dt, now (did",
         ),
-        ("type: int16, expr: 10**10**10 + value", "which has no result"),
+        ("type: int16, expr: 10**10**10 + value", "which cannot be evaluated"),
         (
             "type: int16, expr: value > 5",
-            "an expression that gives true or false, expected a number, or another result:",
+            "an expression that returns a boolean, expected a number, or a different type under result:",
         ),
-        ("type: int16, expr: value / 2, result: int", "gives a number, expected a whole number, or another"),
+        (
+            "type: int16, expr: value / 2, result: int",
+            "returns a number, expected an integer, or a different type",
+        ),
         ("type: int16, convert: {from: psy, to: bar}", "found the unit 'psy', expected one of K, °C"),
         ("type: int16, convert: {from: psi, to: kWh}", "found 'kWh' for 'psi', expected one of Pa, hPa"),
         ("type: int16, convert: {from: psi, to: bar}, expr: value", "found convert and expr"),
         ("type: int16, convert: {from: psi, to: bar}, unit: psi", "psi with convert to bar"),
-        ("type: string, length: 2, convert: {from: psi, to: bar}", "found convert of a string"),
-        ("type: int16, expr: 1 + 1", "an expression without value, expected value in it"),
-        ("type: int16, result: int", "found result without expr, expected expr: beside it"),
+        ("type: string, length: 2, convert: {from: psi, to: bar}", "found convert on a tag of type string"),
+        (
+            "type: int16, expr: 1 + 1",
+            "an expression that does not use 'value', expected an expression that uses 'value'",
+        ),
+        ("type: int16, result: int", "found result without expr, expected expr: together with result"),
         (
             "type: int16, expr: value * value, write: {}",
-            "which cannot be reversed, expected expr: under write",
+            "which cannot be inverted, expected expr: under write",
         ),
         (
             "type: int16, expr: value - prev, write: {}",
-            "which cannot be reversed, expected expr: under write",
+            "which cannot be inverted, expected expr: under write",
         ),
         (
             "type: int16, expr: value * value, write: {expr: value ** 0.5}",
-            "gives a number, expected a whole number",
+            "returns a number, expected an integer",
         ),
         ("type: int16, expr: value * value, write: {expr: prev}", "found the name 'prev'"),
-        ("type: int16, write: {expr: value}", "found expr of write without expr"),
+        ("type: int16, write: {expr: value}", "found expr in write without expr on the tag"),
         ("type: int16, expr: value > 5, result: bool, range: [0, 1]", "range of a bool"),
     ],
 )
-def test_faults_have_their_place(tmp_path: Path, tag: str, found: str) -> None:
+def test_errors_are_reported_with_their_location(tmp_path: Path, tag: str, found: str) -> None:
     with pytest.raises(ConfigErrors) as caught:
         compiled(tmp_path, tag)
     assert "gateway.yaml:11:" in str(caught.value)
     assert found.removeprefix("10:41: ") in str(caught.value)
 
 
-def test_what_a_command_gives_the_device(tmp_path: Path) -> None:
+def test_command_value_is_converted_for_the_device(tmp_path: Path) -> None:
     writes = compiled(
         tmp_path, "type: int16, expr: value / 10 - 40, write: {min: -40, max: 4000}"
     ).expressions.writes
@@ -107,9 +113,9 @@ def test_what_a_command_gives_the_device(tmp_path: Path) -> None:
     assert (written, type(written)) == (12.0, float)
 
 
-def test_a_converted_tag_has_the_unit_it_is_converted_to_and_takes_commands_in_it(tmp_path: Path) -> None:
-    made = compiled(tmp_path, "type: int16, scale: 0.1, convert: {from: °F, to: °C}, write: {max: 100}")
-    [layout] = made.layouts
+def test_converted_tag_uses_the_target_unit_for_values_and_commands(tmp_path: Path) -> None:
+    result = compiled(tmp_path, "type: int16, scale: 0.1, convert: {from: °F, to: °C}, write: {max: 100}")
+    [layout] = result.layouts
     assert layout.points[layout.index["t"]].unit == "°C"
-    assert made.expressions.writes["p1/t"](100.0) == 212.0
-    assert made.expressions.tags["p1/t"].result(212.0, 0) == (100.0, 0)
+    assert result.expressions.writes["p1/t"](100.0) == 212.0
+    assert result.expressions.tags["p1/t"].result(212.0, 0) == (100.0, 0)

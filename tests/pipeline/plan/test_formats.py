@@ -1,4 +1,4 @@
-"""Faults that show when payloads are put together are found when the configuration is loaded."""
+"""Errors that would occur while building payloads are detected when the configuration is loaded."""
 
 from __future__ import annotations
 
@@ -41,11 +41,13 @@ publish:
         (
             "speed.max",
             "nest: true",
-            "the tags 'speed' and 'speed.max', which are a value and what it consists",
+            "the tags 'speed' and 'speed.max', where the second would be nested inside the first",
         ),
     ],
 )
-def test_names_that_clash_in_a_payload(tmp_path: Path, second: str, rule: str, found: str) -> None:
+def test_names_that_clash_in_a_payload_are_rejected(
+    tmp_path: Path, second: str, rule: str, found: str
+) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE.replace("SECOND", second).replace("RULE", rule))
     with pytest.raises(ConfigErrors) as caught:
         compile_site(load(tmp_path, kinds()))
@@ -54,7 +56,7 @@ def test_names_that_clash_in_a_payload(tmp_path: Path, second: str, rule: str, f
 
 
 @pytest.mark.parametrize("rule", ["format: influx", "format: cbor", "format: msgpack, nest: true"])
-def test_sound_rules(tmp_path: Path, rule: str) -> None:
+def test_valid_rules_compile(tmp_path: Path, rule: str) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE.replace("SECOND", "speed-max").replace("RULE", rule))
     compile_site(load(tmp_path, kinds()))
 
@@ -71,7 +73,9 @@ def test_sound_rules(tmp_path: Path, rule: str) -> None:
         ("rename: {tag: {speed: level}}", "the name 'level' for p1/speed and for p1/level"),
     ],
 )
-def test_faults_of_templates_and_names_have_their_place(tmp_path: Path, rule: str, found: str) -> None:
+def test_template_and_name_errors_are_reported_with_their_location(
+    tmp_path: Path, rule: str, found: str
+) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE.replace("SECOND", "level").replace("RULE", rule))
     with pytest.raises(ConfigErrors) as caught:
         compile_site(load(tmp_path, kinds()))
@@ -79,8 +83,8 @@ def test_faults_of_templates_and_names_have_their_place(tmp_path: Path, rule: st
     assert found in str(caught.value)
 
 
-def test_names_of_commands_that_clash_are_found_before_the_gateway_starts(tmp_path: Path) -> None:
-    """Also with a tag that takes none: the issuer could not tell them apart."""
+def test_clashing_command_names_are_rejected_at_load(tmp_path: Path) -> None:
+    """This applies even if one tag is read-only, because the issuer could not distinguish them."""
     text = SITE.replace("SECOND", "level").replace("RULE", "format: json")
     text = text.replace('{at: "hr:0", type: int16}', '{at: "hr:0", type: int16, write: {}}')
     text += 'commands: [{uplink: cloud, topic: "c/{device}/{tag}", rename: {tag: {speed: level}}}]\n'

@@ -1,4 +1,4 @@
-"""`gateway check` names what is open to anybody on the network, and only that."""
+"""`gateway check` warns about everything that is unprotected on the network, and nothing else."""
 
 from __future__ import annotations
 
@@ -42,18 +42,18 @@ def warned(tmp_path: Path, text: str) -> list[str]:
 
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "10.0.0.1"])
-def test_what_anybody_can_reach_is_named_with_its_place(tmp_path: Path, host: str) -> None:
+def test_unprotected_endpoints_are_reported_with_their_location(tmp_path: Path, host: str) -> None:
     lines = warned(tmp_path, SITE.replace("HOST", host).replace("BROKER", "broker.example"))
-    found = {line.split(":")[1]: line for line in lines}
-    assert sorted(found, key=int) == ["4", "6", "8", "9", "13", "19"]
-    assert f"the HTTP service on {host}:8080, where anybody reads" in found["4"]
-    assert "that anybody may write to, expected transport: tls, or allow:" in found["6"]
-    assert "expected transport: tls, or clients:" in found["9"]
-    assert "a password for mqtt://broker.example:1883 that everybody on the way can read" in found["13"]
-    assert "without TLS: anybody may take part" in found["19"]
+    by_line = {line.split(":")[1]: line for line in lines}
+    assert sorted(by_line, key=int) == ["4", "6", "8", "9", "13", "19"]
+    assert f"the HTTP service on {host}:8080, where anyone can read" in by_line["4"]
+    assert "that accepts writes from any client, expected transport: tls, or allow:" in by_line["6"]
+    assert "expected transport: tls, or clients:" in by_line["9"]
+    assert "a password that is sent unencrypted to mqtt://broker.example:1883" in by_line["13"]
+    assert "without TLS: anyone can act as a member" in by_line["19"]
 
 
-def test_what_is_guarded_or_local_is_not(tmp_path: Path) -> None:
+def test_protected_or_local_endpoints_cause_no_warning(tmp_path: Path) -> None:
     assert warned(tmp_path, SITE.replace("HOST", "127.0.0.1").replace("BROKER", "localhost")) == []
     guarded = SITE.replace('http: {listen: "HOST:8080"}', "").replace("BROKER", "localhost")
     guarded = guarded.replace("role: server", "role: server, allow: [10.0.0.5]", 1)

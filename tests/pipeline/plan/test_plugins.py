@@ -1,4 +1,4 @@
-"""A driver that is missing or broken is named with its package and the reason; everything else runs."""
+"""A missing or broken driver is reported with its package and the reason; everything else runs."""
 
 import os
 import shutil
@@ -84,17 +84,17 @@ NO_CLIENT, OLD, CRASHING, NO_PLUGIN = NoClient(), Old(), Crashing(), 5
     ("name", "reason"),
     [
         ("NO_CLIENT", "has no client()"),
-        ("OLD", "is for version 0 of the driver contract, expected 1: install the version of it that fits"),
-        ("CRASHING", "does not load: OSError: libfoo.so.3 is not there"),
+        ("OLD", "is for version 0 of the driver contract, expected 1: install a version that is compatible"),
+        ("CRASHING", "failed to load: OSError: libfoo.so.3 is not there"),
         ("NO_PLUGIN", "has int as its plugin, expected a DriverPlugin"),
-        ("NOWHERE", "does not load: AttributeError"),
+        ("NOWHERE", "failed to load: AttributeError"),
     ],
 )
-def test_a_broken_package_is_named_and_the_other_links_run(tmp_path: Path, name: str, reason: str) -> None:
+def test_a_broken_package_is_reported_and_the_other_links_run(tmp_path: Path, name: str, reason: str) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE % "foo")
     with installed(foo=f"{__name__}:{name}"):
         report = check(tmp_path, kinds())
-        (fault,) = plugin_faults()
+        (problem,) = plugin_faults()
     assert report.errors == ()
     assert report.site is not None
     assert (list(report.site.links), [*report.site.devices][:1]) == (["line", "scada"], ["pump"])
@@ -102,15 +102,18 @@ def test_a_broken_package_is_named_and_the_other_links_run(tmp_path: Path, name:
     line, *_ = report.left_out
     assert "gateway.yaml:6:19: found driver 'foo', which cannot be used: package of " in line
     assert reason in line
-    assert fault.startswith("driver foo cannot be used: package of ")
-    assert reason in fault
+    assert problem.startswith("driver foo cannot be used: package of ")
+    assert reason in problem
 
 
 @pytest.mark.parametrize(
     ("name", "reason"),
-    [("FAILING", "fails: AttributeError: "), ("EMPTY", "gives int, which lacks a part of CompiledLink")],
+    [
+        ("FAILING", "fails: AttributeError: "),
+        ("EMPTY", "returned int, which does not fully implement CompiledLink"),
+    ],
 )
-def test_a_package_that_cannot_plan_its_link_is_named(tmp_path: Path, name: str, reason: str) -> None:
+def test_a_package_that_cannot_plan_its_link_is_reported(tmp_path: Path, name: str, reason: str) -> None:
     text = "version: 1\ngateway: {name: gw1}\nlinks: {other: {driver: foo}}\n"
     (tmp_path / "gateway.yaml").write_text(text + "devices: {rtu: {link: other, tags: {level: {}}}}\n")
     with installed(foo=f"{__name__}:{name}"), pytest.raises(ConfigErrors) as caught:
@@ -120,14 +123,14 @@ def test_a_package_that_cannot_plan_its_link_is_named(tmp_path: Path, name: str,
     assert reason in error
 
 
-def test_a_package_does_not_take_the_place_of_the_gateways_own_driver() -> None:
+def test_a_package_cannot_override_a_built_in_driver() -> None:
     with installed(modbus=f"{__name__}:NO_CLIENT"):
         assert "modbus" in kinds().drivers
-        (fault,) = plugin_faults()
-    assert fault.endswith("is not used: the gateway has its own driver modbus")
+        (problem,) = plugin_faults()
+    assert problem.endswith("is ignored: the gateway has a built-in driver modbus")
 
 
-def test_what_comes_with_the_gateway_is_there() -> None:
+def test_built_in_drivers_and_document_types_are_available() -> None:
     assert set(SHIPPED_DRIVERS) == set(kinds().drivers)
     assert set(driver_names()) >= set(SHIPPED_DRIVERS)
     assert set(DocumentKinds()) == {"json", "hl7v2", "fhir", "dicom"}
@@ -150,4 +153,4 @@ def test_a_gateway_without_the_folder_of_a_driver_runs_the_others(tmp_path: Path
     )
     assert done.returncode == 0, done.stdout + done.stderr
     assert "driver dnp3 is missing: there is no folder drivers/dnp3" in done.stdout
-    assert "this link and its devices are left out" in done.stdout
+    assert "this link and its devices are skipped" in done.stdout

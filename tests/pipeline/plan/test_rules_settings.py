@@ -1,4 +1,4 @@
-"""What a rule's buffer means for the journal and for sending."""
+"""How a rule's buffer settings affect the journal and sending."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def site(tmp_path: Path, journal: str = "", buffer: str = "") -> Site:
     return load(tmp_path, kinds())
 
 
-def test_a_share_is_a_part_of_one(tmp_path: Path) -> None:
+def test_replay_share_is_parsed_as_a_fraction(tmp_path: Path) -> None:
     buffer = site(tmp_path, buffer=", replay: {live_first: true, share: 40%}").publish[0].model.buffer
     assert replay_of(buffer).live_first
     assert replay_of(buffer).share == pytest.approx(0.4)
@@ -55,19 +55,19 @@ def test_a_share_is_a_part_of_one(tmp_path: Path) -> None:
 
 
 def test_lanes_divide_the_journal_and_a_rule_stays_within_its_lane(tmp_path: Path) -> None:
-    plain = site(tmp_path)
-    buffer = plain.publish[0].model.buffer
-    total = plain.journal.max_bytes
-    assert lane_bytes(plain, Priority.ALARM) == total // 10
-    assert lane_bytes(plain, Priority.NORMAL) == total - total // 10
-    assert [buffer_bytes(plain, buffer, lane) for lane in LANES] == [total // 10, buffer.max_bytes]
+    default_site = site(tmp_path)
+    buffer = default_site.publish[0].model.buffer
+    total = default_site.journal.max_bytes
+    assert lane_bytes(default_site, Priority.ALARM) == total // 10
+    assert lane_bytes(default_site, Priority.NORMAL) == total - total // 10
+    assert [buffer_bytes(default_site, buffer, lane) for lane in LANES] == [total // 10, buffer.max_bytes]
     spilling = site(tmp_path, buffer=", durability: spill")
     assert is_spilling(spilling.publish[0].model.buffer)
     lanes = (Priority.ALARM, Priority.NORMAL, Priority.SPILLED)
     assert sum(lane_bytes(spilling, lane) for lane in lanes) <= total
 
 
-def test_thin_has_segments_that_can_be_made_thinner_and_spares_alarms(tmp_path: Path) -> None:
+def test_thin_uses_small_segments_and_does_not_apply_to_alarms(tmp_path: Path) -> None:
     thin = site(tmp_path, buffer=", full: thin")
     buffer = thin.publish[0].model.buffer
     assert [full_of(buffer, lane) for lane in LANES] == [OverflowPolicy.DROP_OLDEST, OverflowPolicy.THIN]
@@ -76,12 +76,12 @@ def test_thin_has_segments_that_can_be_made_thinner_and_spares_alarms(tmp_path: 
 
 
 @pytest.mark.parametrize("buffer", [", durability: spill", ", full: thin"])
-def test_history_records_itself_what_a_rule_need_not_keep(tmp_path: Path, buffer: str) -> None:
-    found = site(tmp_path, journal=", history: {}", buffer=buffer)
-    layouts = compile_site(found).layouts
-    assert [dict(stream.columns) for stream in history_streams(found, layouts)] == [{layouts[0]: (0,)}]
-    kept = site(tmp_path, journal=", history: {}")
-    assert not history_streams(kept, compile_site(kept).layouts)
+def test_history_gets_its_own_stream_if_a_rule_may_not_store_every_value(tmp_path: Path, buffer: str) -> None:
+    loaded = site(tmp_path, journal=", history: {}", buffer=buffer)
+    layouts = compile_site(loaded).layouts
+    assert [dict(stream.columns) for stream in history_streams(loaded, layouts)] == [{layouts[0]: (0,)}]
+    durable = site(tmp_path, journal=", history: {}")
+    assert not history_streams(durable, compile_site(durable).layouts)
 
 
 @pytest.mark.parametrize(
@@ -93,26 +93,26 @@ def test_history_records_itself_what_a_rule_need_not_keep(tmp_path: Path, buffer
         (((1, 6), (1, 9)), (1, 9), [((1, 4), (1, 6))]),
     ],
 )
-def test_after_a_restart_only_what_was_not_acknowledged_is_sent(
+def test_after_a_restart_only_unacknowledged_ranges_are_sent(
     ranges: tuple[Position, ...], end: Position, left: list[tuple[Position, Position]]
 ) -> None:
-    known = (ranges,) if ranges else ()
-    cursor: Any = SimpleNamespace(low=(1, 4), ranges=known)
+    acknowledged = (ranges,) if ranges else ()
+    cursor: Any = SimpleNamespace(low=(1, 4), ranges=acknowledged)
     assert missing(cursor, end) == left
 
 
-def test_the_journal_section_reaches_the_journal(tmp_path: Path) -> None:
+def test_journal_section_is_applied_to_the_journal_settings(tmp_path: Path) -> None:
     settings = _settings(site(tmp_path))
     assert (settings.commit_interval_ms, settings.compression) == (50, Compression.ZSTD)
     assert settings.group_bytes == site(tmp_path).journal.commit_bytes
     assert _settings(site(tmp_path, ", compression: none")).compression is Compression.NONE
 
 
-def test_alarms_may_be_kept_longer_and_within_less_than_the_others(tmp_path: Path) -> None:
+def test_alarms_can_have_their_own_retention_and_size_limit(tmp_path: Path) -> None:
     buffer = site(tmp_path, buffer=", alarms: {keep: 30d, max: 5MB}").publish[0].model.buffer
     day_ns = 86_400 * 10**9
     assert [keep_ns(buffer, lane) // day_ns for lane in LANES] == [30, 7]
-    found = site(tmp_path)
-    assert [buffer_bytes(found, buffer, lane) for lane in LANES] == [5_000_000, buffer.max_bytes]
-    one = site(tmp_path, buffer=", keep: 2d, alarms: {max: 5MB}").publish[0].model.buffer
-    assert [keep_ns(one, lane) // day_ns for lane in LANES] == [2, 2]
+    loaded = site(tmp_path)
+    assert [buffer_bytes(loaded, buffer, lane) for lane in LANES] == [5_000_000, buffer.max_bytes]
+    inherited = site(tmp_path, buffer=", keep: 2d, alarms: {max: 5MB}").publish[0].model.buffer
+    assert [keep_ns(inherited, lane) // day_ns for lane in LANES] == [2, 2]

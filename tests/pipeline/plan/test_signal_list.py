@@ -1,4 +1,4 @@
-"""`gateway points`: what the far end has to know of each tag."""
+"""`gateway points` lists what a remote peer needs to know about each tag."""
 
 from __future__ import annotations
 
@@ -38,9 +38,9 @@ expose:
 """
 
 
-def listed(tmp_path: Path, *words: str) -> bytes:
+def listed(tmp_path: Path, *args: str) -> bytes:
     (tmp_path / "gateway.yaml").write_text(SITE)
-    result = CliRunner().invoke(cli, ["points", str(tmp_path), *words])
+    result = CliRunner().invoke(cli, ["points", str(tmp_path), *args])
     assert result.exit_code == 0, result.output
     return result.stdout_bytes
 
@@ -48,14 +48,18 @@ def listed(tmp_path: Path, *words: str) -> bytes:
 def test_each_tag_has_its_source_and_its_address_on_each_server(tmp_path: Path) -> None:
     rows = list(csv.DictReader(listed(tmp_path).decode().splitlines()))
     assert [row["tag"] for row in rows] == ["pump/speed", "pump/speed", "pump/mode", "pump/starts"]
-    speed, again, mode, starts = rows
-    wanted = {
+    speed, speed_second, mode, starts = rows
+    expected = {
         "unit": "rpm", "low": "0.0", "high": "3000.0", "protocol": "modbus", "station": "7",
         "address": "hr:5", "scada address": "ai:12", "scada class": "2", "centre common address": "47",
         "centre address": "100",
     }  # fmt: skip
-    assert wanted.items() <= speed.items()
-    assert (again["centre common address"], again["centre address"], again["scada address"]) == (
+    assert expected.items() <= speed.items()
+    assert (
+        speed_second["centre common address"],
+        speed_second["centre address"],
+        speed_second["scada address"],
+    ) == (
         "48",
         "300",
         "",
@@ -68,11 +72,11 @@ def test_each_tag_has_its_source_and_its_address_on_each_server(tmp_path: Path) 
     assert (starts["scada address"], starts["scada class"]) == ("ctr:1", "3"), "what counts for its masters"
 
 
-def test_a_description_is_no_formula(tmp_path: Path) -> None:
+def test_a_description_is_not_exported_as_a_formula(tmp_path: Path) -> None:
     (row, *_) = csv.DictReader(listed(tmp_path).decode().splitlines())
     assert row["description"] == "'=Feed pump, speed"
     out = tmp_path / "points.xlsx"
     listed(tmp_path, "--format", "xlsx", "--out", str(out))
     heads, first, *_ = CalamineWorkbook.from_path(out).get_sheet_by_index(0).to_python()
-    said = dict(zip(heads, first, strict=True))
-    assert (said["description"], said["high"]) == ("=Feed pump, speed", 3000.0)
+    cells = dict(zip(heads, first, strict=True))
+    assert (cells["description"], cells["high"]) == ("=Feed pump, speed", 3000.0)

@@ -1,4 +1,4 @@
-"""A configuration that is not on disk yet: its faults, and what a reload would restart."""
+"""A dry run of a configuration that is not on disk yet: its errors, and what a reload would restart."""
 
 from __future__ import annotations
 
@@ -30,15 +30,17 @@ def home(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def tried(home: Path, **files: str | None) -> TrialResult:
+def tried(config_dir: Path, **files: str | None) -> TrialResult:
     instead = {
-        home / name.replace("__", "/").replace("_yaml", ".yaml"): None if text is None else text.encode()
+        config_dir / name.replace("__", "/").replace("_yaml", ".yaml"): None
+        if text is None
+        else text.encode()
         for name, text in files.items()
     }
-    return asyncio.run(try_out_apart(home, instead, state=home / "state")).below(home)
+    return asyncio.run(try_out_apart(config_dir, instead, state=config_dir / "state")).below(config_dir)
 
 
-def test_it_says_what_a_reload_would_interrupt(home: Path) -> None:
+def test_dry_run_reports_what_a_reload_would_interrupt(home: Path) -> None:
     same = tried(home, gateway_yaml=SITE + "# a comment\n").effect
     assert same == Effect()
     other = SITE.replace("10.0.0.1", "10.0.0.9").replace("mqtt://b", "mqtt://c").replace("  b:", "  c:")
@@ -47,16 +49,16 @@ def test_it_says_what_a_reload_would_interrupt(home: Path) -> None:
     )
 
 
-def test_files_that_are_new_or_gone_count(home: Path) -> None:
+def test_added_and_removed_files_are_taken_into_account(home: Path) -> None:
     new = OVEN.replace("oven", "press").replace("link: a", "link: b")
-    found = tried(home, devices__press_yaml=new, devices__oven_yaml=None).effect
-    assert found == Effect(restarts=("link a", "link b"), tags_new=1, tags_gone=1)
+    effect = tried(home, devices__press_yaml=new, devices__oven_yaml=None).effect
+    assert effect == Effect(restarts=("link a", "link b"), tags_new=1, tags_gone=1)
     assert not (home / "devices" / "press.yaml").exists()
 
 
 @pytest.mark.long
-def test_faults_name_files_as_people_know_them(home: Path) -> None:
-    (fault,) = tried(home, devices__oven_yaml=OVEN.replace("unit: 1", "unit: x")).errors
-    assert fault.startswith("devices/oven.yaml:1:33: found 'x', expected")
-    (fault,) = tried(home, gateway_yaml=None).errors
-    assert "gateway.yaml" in fault
+def test_errors_use_paths_relative_to_the_configuration(home: Path) -> None:
+    (error,) = tried(home, devices__oven_yaml=OVEN.replace("unit: 1", "unit: x")).errors
+    assert error.startswith("devices/oven.yaml:1:33: found 'x', expected")
+    (error,) = tried(home, gateway_yaml=None).errors
+    assert "gateway.yaml" in error

@@ -1,4 +1,4 @@
-"""A package adds an uplink. One that is broken is named with its package and the reason; the others run."""
+"""A package can add an uplink. A broken one is reported with its package and the reason; the others run."""
 
 from __future__ import annotations
 
@@ -42,21 +42,21 @@ publish:
 
 
 @contextmanager
-def installed(**found: str) -> Iterator[None]:
-    """KIND=OBJECT of the package for each, beside the gateway's own."""
-    entries = [EntryPoint(kind, f"{PACKAGE}:{name}", uplink_plugins.GROUP) for kind, name in found.items()]
+def installed(**plugins: str) -> Iterator[None]:
+    """Register an object of the test package for each KIND=OBJECT, alongside the built-in uplinks."""
+    entries = [EntryPoint(kind, f"{PACKAGE}:{name}", uplink_plugins.GROUP) for kind, name in plugins.items()]
 
-    def forget() -> None:
-        for one in vars(uplink_plugins).values():
-            if hasattr(one, "cache_clear"):
-                one.cache_clear()
+    def clear_caches() -> None:
+        for attribute in vars(uplink_plugins).values():
+            if hasattr(attribute, "cache_clear"):
+                attribute.cache_clear()
 
     with patch.object(uplink_plugins, "entry_points", lambda **_: entries):
-        forget()
+        clear_caches()
         try:
             yield
         finally:
-            forget()
+            clear_caches()
 
 
 def site(folder: Path, port: int = 1883, file: str = "out.jsonl") -> Path:
@@ -66,7 +66,7 @@ def site(folder: Path, port: int = 1883, file: str = "out.jsonl") -> Path:
 
 @asynccontextmanager
 async def running(folder: Path) -> AsyncIterator[Gateway]:
-    """The gateway of a configuration, for the length of a block."""
+    """Run the gateway of a configuration for the duration of the block."""
     gateway = Gateway(folder, state=folder / "state", clock=SystemClock())
     task = asyncio.create_task(gateway.run(load(folder, kinds())))
     try:
@@ -78,7 +78,7 @@ async def running(folder: Path) -> AsyncIterator[Gateway]:
         assert await task == 0
 
 
-def test_a_packages_uplink_gets_values_and_is_shown(tmp_path: Path) -> None:
+def test_plugin_uplink_gets_values_and_appears_in_the_status(tmp_path: Path) -> None:
     out = tmp_path / "out.jsonl"
 
     async def main() -> None:
@@ -87,17 +87,17 @@ def test_a_packages_uplink_gets_values_and_is_shown(tmp_path: Path) -> None:
             topic, payload = json.loads(out.read_text().splitlines()[0])
             assert topic == "plant/answer"
             assert json.loads(payload)["v"] == 42
-            one = next(one for one in gateway.status.status().uplinks if one.name == "other")
-            assert (one.kind, one.state, one.peer) == ("lines", "up", str(out))
-            assert one.acknowledged_total == len(out.read_text().splitlines())
-            assert one.backlog == 0
+            uplink = next(uplink for uplink in gateway.status.status().uplinks if uplink.name == "other")
+            assert (uplink.kind, uplink.state, uplink.peer) == ("lines", "up", str(out))
+            assert uplink.acknowledged_total == len(out.read_text().splitlines())
+            assert uplink.backlog == 0
 
     with installed(lines="PLUGIN"):
         site(tmp_path, dead_port())
         asyncio.run(main())
 
 
-def test_what_an_uplink_did_not_acknowledge_goes_to_the_one_after_it(tmp_path: Path) -> None:
+def test_unacknowledged_values_go_to_the_replacement_uplink(tmp_path: Path) -> None:
     out, later = tmp_path / "out.jsonl", tmp_path / "later.jsonl"
 
     async def main() -> None:
@@ -114,7 +114,7 @@ def test_what_an_uplink_did_not_acknowledge_goes_to_the_one_after_it(tmp_path: P
         asyncio.run(main())
 
 
-def test_one_that_cannot_be_made_is_shown_and_the_others_run(tmp_path: Path) -> None:
+def test_uplink_that_cannot_be_created_is_reported_and_the_others_run(tmp_path: Path) -> None:
     async def main() -> None:
         async with running(tmp_path) as gateway:
             broker, other = gateway.status.status().uplinks
@@ -127,13 +127,13 @@ def test_one_that_cannot_be_made_is_shown_and_the_others_run(tmp_path: Path) -> 
         asyncio.run(main())
 
 
-def test_one_that_raises_anywhere_stops_no_driver(tmp_path: Path) -> None:
+def test_uplink_that_raises_stops_no_driver(tmp_path: Path) -> None:
     async def main() -> None:
         async with running(tmp_path) as gateway:
             await until(lambda: "fails at wake" in gateway.status.status().uplinks[-1].reason)
-            said = gateway.status.status().uplinks[-1].reason
-            assert said == "its kind, lines, fails at wake: OSError: the library is gone"
-            await until(lambda: gateway.status.status().points.good == 1)  # values go on
+            reason = gateway.status.status().uplinks[-1].reason
+            assert reason == "its kind, lines, fails at wake: OSError: the library is gone"
+            await until(lambda: gateway.status.status().points.good == 1)  # values keep flowing
             assert not any(gateway._supervisor.crashes.values())
 
     with installed(lines="PLUGIN"):
@@ -145,18 +145,20 @@ def test_one_that_raises_anywhere_stops_no_driver(tmp_path: Path) -> None:
     ("name", "reason"),
     [
         ("NO_UPLINK", "has no uplink()"),
-        ("OLD", "is for version 0 of the uplink contract, expected 1: install the version of it that fits"),
-        ("CRASHING", "does not load: OSError: libfoo.so.3 is not there"),
+        ("OLD", "is for version 0 of the uplink contract, expected 1: install a version that is compatible"),
+        ("CRASHING", "failed to load: OSError: libfoo.so.3 is not there"),
         ("NO_PLUGIN", "has int as its plugin, expected an UplinkPlugin"),
-        ("NOWHERE", "does not load: AttributeError"),
+        ("NOWHERE", "failed to load: AttributeError"),
     ],
 )
-def test_a_broken_package_is_named_and_the_other_uplinks_run(tmp_path: Path, name: str, reason: str) -> None:
+def test_a_broken_package_is_reported_and_the_other_uplinks_run(
+    tmp_path: Path, name: str, reason: str
+) -> None:
     site(tmp_path)
     with installed(lines=name):
         report = check(tmp_path, kinds())
-        (fault,) = uplink_faults()
-        said = CliRunner().invoke(cli, ["check", str(tmp_path)])
+        (problem,) = uplink_faults()
+        result = CliRunner().invoke(cli, ["check", str(tmp_path)])
     assert report.errors == ()
     assert report.site is not None
     assert list(report.site.uplinks) == ["broker"]
@@ -164,17 +166,20 @@ def test_a_broken_package_is_named_and_the_other_uplinks_run(tmp_path: Path, nam
     (line,) = report.left_out
     assert "gateway.yaml:7:17: found kind 'lines', which cannot be used: package of " in line
     assert reason in line
-    assert fault.startswith("uplink lines cannot be used: package of ")
-    assert reason in fault
-    assert said.exit_code == 0
-    assert fault in said.output
+    assert problem.startswith("uplink lines cannot be used: package of ")
+    assert reason in problem
+    assert result.exit_code == 0
+    assert problem in result.output
 
 
 @pytest.mark.parametrize(
     ("name", "reason"),
-    [("FAILING", "fails: AttributeError: "), ("EMPTY", "gives int, which lacks a part of CompiledUplink")],
+    [
+        ("FAILING", "fails: AttributeError: "),
+        ("EMPTY", "returned int, which does not fully implement CompiledUplink"),
+    ],
 )
-def test_a_package_that_cannot_plan_its_uplink_is_named(tmp_path: Path, name: str, reason: str) -> None:
+def test_a_package_that_cannot_plan_its_uplink_is_reported(tmp_path: Path, name: str, reason: str) -> None:
     site(tmp_path)
     with installed(lines=name), pytest.raises(ConfigErrors) as caught:
         compile_site(load(tmp_path, kinds()))
@@ -183,11 +188,11 @@ def test_a_package_that_cannot_plan_its_uplink_is_named(tmp_path: Path, name: st
     assert reason in error
 
 
-def test_a_package_does_not_take_the_place_of_the_gateways_own_uplink() -> None:
+def test_a_package_cannot_override_a_built_in_uplink() -> None:
     with installed(mqtt="PLUGIN"):
-        (fault,) = uplink_faults()
+        (problem,) = uplink_faults()
         assert kinds().uplinks["mqtt"].__name__ == "MqttUplink"
-    assert fault.endswith("is not used: the gateway has its own uplink mqtt")
+    assert problem.endswith("is ignored: the gateway has a built-in uplink mqtt")
 
 
 def test_a_site_loads_only_the_uplinks_that_it_names() -> None:

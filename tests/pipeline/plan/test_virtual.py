@@ -1,4 +1,4 @@
-"""Tags calculated from others: what a configuration says of them, and what comes out of readings."""
+"""Calculated tags: their configuration, and the results that they produce from readings."""
 
 from __future__ import annotations
 
@@ -40,24 +40,24 @@ publish: [{uplink: cloud, topic: "x/{device}"}]
 """
 
 
-def test_one_batch_makes_each_tag_be_calculated_once_in_the_order_of_need(tmp_path: Path) -> None:
+def test_each_tag_is_calculated_once_per_batch_in_dependency_order(tmp_path: Path) -> None:
     plant = Plant(tmp_path, "double: {expr: power * 2}", "power: {expr: pump-1/u * pump-1/i, unit: W}")
     plant.read("pump-1", 230, 2, True)
     assert plant.shown("hall/power") == (460.0, 0)
     assert plant.shown("hall/double") == (920.0, 0)
     [record] = plant.records("hall")
     assert record.values == (920.0, 460.0)
-    assert record.seq == 2  # right behind what it is made of
+    assert record.seq == 2  # directly after its inputs
     plant.read("pump-1", 230, 2, False)
-    assert len(plant.records("hall")) == 1  # nothing new to say
+    assert len(plant.records("hall")) == 1  # the results are unchanged
 
 
-def test_tags_stand_beside_those_of_a_device_and_take_nothing_of_its_driver(tmp_path: Path) -> None:
+def test_calculated_tags_of_a_device_are_kept_out_of_its_driver_layout(tmp_path: Path) -> None:
     site = SITE.replace('      on: {at: "co:1", type: bool}', "      power: {expr: u * i, unit: W}").replace(
         "  hall:\n    tags:\n", ""
     )
-    made = compiled(tmp_path, site=site)
-    layouts = {layout.points[0].tag: layout for layout in made.layouts if layout.device == "pump-1"}
+    result = compiled(tmp_path, site=site)
+    layouts = {layout.points[0].tag: layout for layout in result.layouts if layout.device == "pump-1"}
     assert [point.tag for point in layouts["u"].points] == ["u", "i"]
     [power] = layouts["power"].points
     assert (power.name, power.type, power.unit) == ("pump-1/power", ValueType.FLOAT, "W")
@@ -65,11 +65,11 @@ def test_tags_stand_beside_those_of_a_device_and_take_nothing_of_its_driver(tmp_
     assert layouts["power"].attributes["link"] == "plc"
 
 
-def test_the_worst_of_the_inputs_is_the_quality_with_all_reasons(tmp_path: Path) -> None:
+def test_quality_is_the_worst_of_the_inputs_with_all_reasons(tmp_path: Path) -> None:
     plant = Plant(tmp_path, "sum: {expr: pump-1/u + pump-2/u}")
     plant.read("pump-1", 1, 1, True)
     assert plant.shown("hall/sum") == (None, BAD | NOT_YET_READ)
-    assert plant.records("hall") == []  # what was not read since start is no news
+    assert plant.records("hall") == []  # inputs that have not been read yet produce no record
     plant.read("pump-2", 2, 0, quality=UNCERTAIN | STALE)
     assert plant.shown("hall/sum") == (3.0, UNCERTAIN | STALE)
     plant.read("pump-1", None, None, None, quality=LOST)
@@ -80,7 +80,7 @@ def test_the_worst_of_the_inputs_is_the_quality_with_all_reasons(tmp_path: Path)
     assert [batch.values for batch in plant.records("hall")] == [(3.0,), (None,), (None,), (7.0,)]
 
 
-def test_sensors_of_one_thing_survive_one_that_fails(tmp_path: Path) -> None:
+def test_redundant_sensors_tolerate_one_failure(tmp_path: Path) -> None:
     plant = Plant(
         tmp_path,
         'middle: {expr: "median(pump-1/u, pump-1/i, pump-2/u)", tolerance: 5}',
@@ -99,7 +99,7 @@ def test_sensors_of_one_thing_survive_one_that_fails(tmp_path: Path) -> None:
     plant.read("pump-2", None, None, quality=LOST)
     assert plant.shown("hall/middle") == (7.0, UNCERTAIN | DISAGREE | COMM_LOST)
     assert plant.shown("hall/longer") == (None, LOST)
-    assert plant.shown("hall/most") == (None, LOST | DISAGREE)  # one yes, one no, and one that nobody knows
+    assert plant.shown("hall/most") == (None, LOST | DISAGREE)  # one true, one false and one unknown
     plant.read("pump-1", 1, 3, True)
     assert plant.shown("hall/middle") == (2.0, UNCERTAIN | COMM_LOST)
     assert plant.shown("hall/most") == (True, UNCERTAIN | COMM_LOST)
@@ -107,7 +107,7 @@ def test_sensors_of_one_thing_survive_one_that_fails(tmp_path: Path) -> None:
     assert plant.shown("hall/middle") == (None, LOST)
 
 
-def test_what_is_unusual_is_learned_and_known_after_a_reload_and_a_restart(tmp_path: Path) -> None:
+def test_detector_state_survives_a_reload_and_a_restart(tmp_path: Path) -> None:
     tags = [
         'strange: {expr: "outlier(pump-1/u / 10)", learn: 1h}',
         'all: {expr: "unusual(pump-1/u, pump-1/i)"}',
@@ -136,7 +136,7 @@ def test_what_is_unusual_is_learned_and_known_after_a_reload_and_a_restart(tmp_p
     assert read_for(1, 100) == (None, BAD | NOT_YET_READ)
 
 
-def test_a_detector_takes_over_a_new_deadband(tmp_path: Path) -> None:
+def test_a_detector_applies_a_new_deadband(tmp_path: Path) -> None:
     tag = "smooth: {expr: despike(pump-1/u), deadband: %d}"
     plant = Plant(tmp_path, tag % 100)
     for value in (50, 51, 50, 51, 50, 51, 50, 80):
@@ -147,7 +147,7 @@ def test_a_detector_takes_over_a_new_deadband(tmp_path: Path) -> None:
     assert plant.shown("hall/smooth") == (51.0, 0)
 
 
-def test_a_pattern_means_every_tag_it_matches_but_the_one_that_is_calculated(tmp_path: Path) -> None:
+def test_pattern_matches_every_tag_except_the_calculated_tag_itself(tmp_path: Path) -> None:
     plant = Plant(
         tmp_path,
         "u: {expr: sum(*/u)}",
@@ -161,13 +161,13 @@ def test_a_pattern_means_every_tag_it_matches_but_the_one_that_is_calculated(tmp
     assert values == [5.0, 2.5, 9.0, 1]
 
 
-def test_what_only_a_bridge_has_is_no_tag_of_a_pattern(tmp_path: Path) -> None:
+def test_pattern_does_not_match_tags_internal_to_a_bridge(tmp_path: Path) -> None:
     site = SITE.replace("devices:\n", "bridge: [{from: pump-1/u, to: pump-2/u, expr: value * 2}]\ndevices:\n")
     site = site.replace('u: {at: "hr:0", type: uint16}', 'u: {at: "hr:0", type: uint16, write: {}}')
     points = compiled(tmp_path, "u: {expr: sum(*/*u*)}", site=site).virtual.points
-    [hall] = [one for one in points if one.shown.point.device == "hall"]
+    [hall] = [point for point in points if point.shown.point.device == "hall"]
     assert len(points) == 2
-    assert [one.tag for one in hall.inputs] == ["pump-1/u", "pump-2/u"]
+    assert [source.tag for source in hall.inputs] == ["pump-1/u", "pump-2/u"]
 
 
 READINGS = st.lists(
@@ -182,19 +182,19 @@ READINGS = st.lists(
 
 @settings(max_examples=60, deadline=None)
 @given(READINGS)
-def test_many_at_once_are_what_each_is_alone(
+def test_calculating_many_tags_together_matches_each_alone(
     tmp_path_factory: pytest.TempPathFactory, readings: list[tuple[list[int], int, int]]
 ) -> None:
     registers = "".join(f'      r{i}: {{at: "hr:{i}", type: uint16}}\n' for i in range(10))
     site = f"{SITE[: SITE.index('  pump-1:')]}  m:\n    link: plc\n    unit: 1\n    tags:\n{registers}"
     tags = [f"p{i}: {{expr: m/r{i} / m/r{(i + 1) % 10}, range: [0, 2]}}" for i in range(10)]
     plant = Plant(tmp_path_factory.mktemp("site"), *tags, site=f"{site}  hall:\n    tags:\n")
-    for values, quality, place in readings:
-        qualities = [quality if column == place else 0 for column in range(10)]
-        given = [None if one & BAD else value for value, one in zip(values, qualities, strict=True)]
-        plant.read("m", *given, quality=tuple(qualities))
+    for values, quality, affected in readings:
+        qualities = [quality if column == affected else 0 for column in range(10)]
+        inputs = [None if flags & BAD else value for value, flags in zip(values, qualities, strict=True)]
+        plant.read("m", *inputs, quality=tuple(qualities))
         for i in range(10):
-            a, b, worse = given[i], given[(i + 1) % 10], worst(qualities[i], qualities[(i + 1) % 10])
+            a, b, worse = inputs[i], inputs[(i + 1) % 10], worst(qualities[i], qualities[(i + 1) % 10])
             expected: tuple[Value, int] = (None, worse)
             if a is not None and b is not None:
                 expected = (None, worst(worse, BAD | INVALID)) if not b else (a / b, worse)
@@ -203,7 +203,7 @@ def test_many_at_once_are_what_each_is_alone(
             assert plant.shown(f"hall/p{i}") == expected
 
 
-def test_what_has_no_result_is_bad_and_leaves_its_range_with_doubt(tmp_path: Path) -> None:
+def test_failed_evaluation_is_bad_and_out_of_range_is_uncertain(tmp_path: Path) -> None:
     plant = Plant(tmp_path, "r: {expr: pump-1/u / pump-1/i, range: [0, 100]}")
     plant.read("pump-1", 230, 0, True)
     assert plant.shown("hall/r") == (None, BAD | INVALID)
@@ -212,13 +212,13 @@ def test_what_has_no_result_is_bad_and_leaves_its_range_with_doubt(tmp_path: Pat
     assert plant.shown("hall/r")[1] & UNCERTAIN
 
 
-def test_the_time_is_the_newest_of_the_devices_where_each_gave_one(tmp_path: Path) -> None:
+def test_result_has_the_newest_device_time_if_all_inputs_have_one(tmp_path: Path) -> None:
     plant = Plant(tmp_path, "sum: {expr: pump-1/u + pump-2/u}")
-    doubt = UNCERTAIN | CLOCK_NOT_SYNCHRONISED
-    plant.read("pump-1", 1, 1, True, source_time_ns=(7 * S, 99 * S, None), time_quality=doubt)
+    unsynchronised = UNCERTAIN | CLOCK_NOT_SYNCHRONISED
+    plant.read("pump-1", 1, 1, True, source_time_ns=(7 * S, 99 * S, None), time_quality=unsynchronised)
     plant.read("pump-2", 2, 0, source_time_ns=5 * S)
     [first] = plant.records("hall")
-    assert (first.source_time_ns, first.time_quality) == ((7 * S,), (doubt,))
+    assert (first.source_time_ns, first.time_quality) == ((7 * S,), (unsynchronised,))
     plant.clock.now_ns += S
     plant.read("pump-2", 3, 0)
     second = plant.records("hall")[-1]
@@ -230,7 +230,7 @@ def test_the_time_is_the_newest_of_the_devices_where_each_gave_one(tmp_path: Pat
 def test_an_event_in_transit_is_not_dated_before_the_result_that_it_replaces(
     tmp_path, before_ns, is_the_devices
 ):
-    """Else a mean would take it for a late one, and hold the result before it until the next change."""
+    """Otherwise a mean would treat it as late, and hold the previous result until the next change."""
     plant = Plant(tmp_path, "sum: {expr: pump-1/u + pump-2/u}")
     plant.clock.now_ns += 100 * S
     now_ns = plant.clock.wall_ns()
@@ -243,7 +243,7 @@ def test_an_event_in_transit_is_not_dated_before_the_result_that_it_replaces(
     assert (last.values, last.source_time_ns) == ((4.0,), (now_ns - before_ns,) if is_the_devices else None)
 
 
-def test_a_counter_adds_up_and_remembers_over_a_reload(tmp_path: Path) -> None:
+def test_counter_accumulates_and_survives_a_reload(tmp_path: Path) -> None:
     tags = (
         "energy: {expr: prev + pump-1/u * dt, start: 100}",
         "rate: {expr: (pump-1/u - prev(pump-1/u)) / dt}",
@@ -265,15 +265,15 @@ def test_a_counter_adds_up_and_remembers_over_a_reload(tmp_path: Path) -> None:
     assert plant.shown("hall/more") == (21.0, 0)
     plant.reload(tags[0].replace("100", "7"), tags[1])
     plant.read("pump-1", 20, 1, True)
-    assert plant.shown("hall/energy") == (7.0, 0)  # another tag now
+    assert plant.shown("hall/energy") == (7.0, 0)  # the definition changed, so it restarts
 
 
-def test_an_event_stays_an_event_and_none_is_left_out(tmp_path: Path) -> None:
+def test_each_input_event_produces_a_result_event(tmp_path: Path) -> None:
     plant = Plant(tmp_path, "alarm: {expr: pump-1/on and pump-1/u > 5, result: bool}")
     plant.read("pump-1", 9, 0, False)
     plant.read("pump-1", True, False, True, 3, columns=(2, 2, 2, 1), kind=Kind.EVENT, cause=Cause.EVENT)
     of_hall = plant.records("hall")
-    assert [(one.kind, one.cause, one.values) for one in of_hall] == [
+    assert [(batch.kind, batch.cause, batch.values) for batch in of_hall] == [
         (Kind.SCAN, Cause.CYCLIC, (False,)),
         (Kind.EVENT, Cause.EVENT, (True,)),
         (Kind.EVENT, Cause.EVENT, (False,)),
@@ -283,7 +283,7 @@ def test_an_event_stays_an_event_and_none_is_left_out(tmp_path: Path) -> None:
     assert plant.records("hall")[-1].values == (False,)
 
 
-def test_a_scan_class_says_when_and_what_hangs_on_it_follows(tmp_path: Path) -> None:
+def test_scan_class_sets_the_calculation_time_and_dependent_tags_follow(tmp_path: Path) -> None:
     plant = Plant(tmp_path, "mean: {expr: pump-1/u, scan: slow}", "twice: {expr: mean * 2}")
     plant.read("pump-1", 3, 0, True)
     assert plant.records("hall") == []
@@ -297,7 +297,7 @@ def test_a_scan_class_says_when_and_what_hangs_on_it_follows(tmp_path: Path) -> 
     assert plant.shown("hall/twice") == (8.0, 0)
 
 
-def test_values_that_nobody_reads_any_more_make_stale_results(tmp_path: Path) -> None:
+def test_stale_inputs_make_stale_results(tmp_path: Path) -> None:
     plant = Plant(tmp_path, "sum: {expr: pump-1/u + 1}")
     plant.read("pump-1", 3, 0, True)
     plant.run_until(plant.clock.now_ns + 10 * S)
@@ -309,15 +309,17 @@ def test_values_that_nobody_reads_any_more_make_stale_results(tmp_path: Path) ->
     assert plant.shown("hall/sum") == (4.0, 0)
 
 
-def test_the_plan_of_the_disk_knows_how_often_they_are_calculated(tmp_path: Path) -> None:
+def test_disk_wear_plan_accounts_for_the_calculation_rate(tmp_path: Path) -> None:
     site = SITE.replace("devices:\n", UPLINK + "devices:\n")
-    made = compiled(tmp_path, "u: {expr: pump-1/u}", "slow: {expr: pump-1/u, scan: slow}", site=site)
+    result = compiled(tmp_path, "u: {expr: pump-1/u}", "slow: {expr: pump-1/u, scan: slow}", site=site)
     alone = compiled(tmp_path, "slow: {expr: pump-1/u, scan: slow}", site=site)
-    more, less = (wear(one, link_costs(one), share=1.0).disk_bytes_per_day for one in (made, alone))
+    more, less = (
+        wear(variant, link_costs(variant), share=1.0).disk_bytes_per_day for variant in (result, alone)
+    )
     assert more > less > 0
 
 
-def test_nothing_is_put_while_storage_pushes_back(tmp_path: Path) -> None:
+def test_nothing_is_put_under_storage_back_pressure(tmp_path: Path) -> None:
     plant = Plant(tmp_path, "u: {expr: pump-1/u, scan: fast}")
     plant.read("pump-1", 3, 0, True)
     plant.paper.blocked = True
@@ -337,40 +339,45 @@ def test_nothing_is_put_while_storage_pushes_back(tmp_path: Path) -> None:
         (("a: {expr: a + 1}",), "a cycle: hall/a needs hall/a"),
         (("a: {expr: pump-1/x + 1}",), "'pump-1/x' at character 1, expected device/tag, or a tag of hall"),
         (("a: {expr: stuck(pump-1/u)}",),
-         "the name 'stuck' at character 1, expected every: 15m or over: 1h beside expr"),
-        (("a: {expr: max(pump-1/u)}",), "of one tag over time: every: 15m or over: 1h beside expr"),
+         "the name 'stuck' at character 1, expected every: 15m or over: 1h next to expr"),
+        (("a: {expr: max(pump-1/u)}",), "to aggregate one tag over time, add every: 15m or over: 1h "
+        "next to expr"),
         (("a: {expr: pump-1/u/2}",), "the name 'pump-1/u/2' at character 1"),
         (("a: {expr: 2 * pump-1/u-1}",), "the name 'pump-1/u-1' at character 5"),
-        (("a: {expr: value / 2}",), "value is what a device gives, of a tag with an address"),
-        (("a: {expr: pump-1/on + 1}",), "true or false ('pump-1/on') at character 1, expected a number"),
-        (("a: {expr: pump-1/u > 1}",), "gives true or false, expected a number, or another result:"),
+        (("a: {expr: value / 2}",), "'value' is the device's value and exists only for a tag with "
+        "an address"),
+        (("a: {expr: pump-1/on + 1}",), "a boolean ('pump-1/on') at character 1, expected a number"),
+        (("a: {expr: pump-1/u > 1}",), "returns a boolean, expected a number, or a different type "
+        "under result:"),
         (("a: {expr: sum(pomp-*/u)}",), "'pomp-*/u', which matches 0 at character 5"),
-        (("a: {expr: pump-1/u, write: {}}",), "write of a tag that is calculated from others"),
+        (("a: {expr: pump-1/u, write: {}}",), "write on a calculated tag"),
         (("a: {expr: pump-1/u, start: 1}",), "start without prev in the expression"),
         (("a: {expr: prev + pump-1/u}",), "prev without start"),
         (("a: {expr: prev + pump-1/u, start: x}",), "found 'x', expected a number"),
-        (("a: {expr: pump-1/u, tolerance: 1}",), "tolerance of another expression"),
-        (("a: {expr: pump-1/u, learn: 7d}",), "learn of another expression"),
-        (("a: {expr: outlier(pump-1/u) + 1}",), "outlier within an expression at character 1"),
+        (("a: {expr: pump-1/u, tolerance: 1}",), "tolerance with an unsupported expression"),
+        (("a: {expr: pump-1/u, learn: 7d}",), "learn with an unsupported expression"),
+        (("a: {expr: outlier(pump-1/u) + 1}",), "outlier inside an expression at character 1"),
         (("a: {expr: unusual(pump-1/u)}",), "unusual with 1 argument at character 1, expected 2 to 64"),
-        (("a: {expr: outlier(pump-1/on)}",), "true or false ('pump-1/on') at character 9, expected a number"),
-        (("a: {expr: now}",), "an expression without a tag, expected a tag in it, or scan:"),
+        (("a: {expr: outlier(pump-1/on)}",), "a boolean ('pump-1/on') at character 9, expected a number"),
+        (("a: {expr: now}",), "an expression that uses no tags, expected at least one tag, or scan:"),
         (("a: {expr: now, scan: always}",), "always, which is continuous"),
         (("a: {expr: now, scan: fats}",), "no scan class 'fats'"),
         (("a: {expr: pump-1/u, at: 1}",), "neither link nor host in device hall"),
         (("a: {expr: pump-1/u, untit: kW}",), "unknown key 'untit'"),
-        (("a: {expr: pump-1/u + 10**10**10}",), "which has no result"),
+        (("a: {expr: pump-1/u + 10**10**10}",), "which cannot be evaluated"),
     ],
 )  # fmt: skip
-def test_faults_are_found_at_load_with_their_place(tmp_path: Path, tags: tuple[str, ...], found: str) -> None:
+def test_errors_are_reported_at_load_with_their_location(
+    tmp_path: Path, tags: tuple[str, ...], found: str
+) -> None:
     with pytest.raises(ConfigErrors) as caught:
         compiled(tmp_path, *tags)
-    [fault] = caught.value.errors
-    assert found in fault
-    assert ":23:" in fault or "in device hall" in fault
+    [error] = caught.value.errors
+    assert found in error
+    assert ":23:" in error or "in device hall" in error
 
 
-def test_what_people_substitute_is_at_once_in_the_tags_made_of_it(tmp_path: Path) -> None:
+def test_substitute_value_propagates_immediately_to_dependent_tags(tmp_path: Path) -> None:
     tags = [
         "sum: {expr: pump-1/u + pump-2/u}",
         "double: {expr: sum * 2}",
@@ -382,8 +389,8 @@ def test_what_people_substitute_is_at_once_in_the_tags_made_of_it(tmp_path: Path
     plant.read("pump-2", 10, 20, source_time_ns=9)
     before = len(plant.paper.records)
 
-    people = {"hall/sum": substituted(100), "hall/count": substituted(50)}
-    plant.hub.override(people)
+    overrides = {"hall/sum": substituted(100), "hall/count": substituted(50)}
+    plant.hub.override(overrides)
     assert plant.shown("hall/sum") == (100, UNCERTAIN | SUBSTITUTED)
     assert plant.shown("hall/double") == (200, UNCERTAIN | SUBSTITUTED)
     assert plant.shown("hall/more") == (201, UNCERTAIN | SUBSTITUTED)
@@ -394,15 +401,15 @@ def test_what_people_substitute_is_at_once_in_the_tags_made_of_it(tmp_path: Path
 
     plant.reload(*tags, "new: {expr: sum * 3}")
     assert [plant.shown(f"hall/{tag}")[0] for tag in ("sum", "double", "new", "count")] == [100, 200, 300, 50]
-    said = {value for _, _, batch in plant.paper.records[before:] for value in batch.values}
-    assert said <= {None, 100, 50, 200, 201, 300}, "what the devices' values would make is never shown"
+    published = {value for _, _, batch in plant.paper.records[before:] for value in batch.values}
+    assert published <= {None, 100, 50, 200, 201, 300}, "what the devices' values would make is never shown"
 
     plant.hub.override({})
     assert [plant.shown(f"hall/{tag}") for tag in ("sum", "double", "more")] == [(11, 0), (22, 0), (23, 0)]
     assert plant.shown("hall/count") == (6, 0)
 
 
-def test_a_tag_that_cannot_be_calculated_with_is_told_by_its_type(
+def test_input_of_an_unsupported_type_is_reported_with_its_type(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ModbusTag, "value_type", lambda _: ValueType.STRUCTURE)
@@ -422,5 +429,5 @@ def test_a_tag_that_cannot_be_calculated_with_is_told_by_its_type(
         ("median(a, b)", "float"),
     ],
 )
-def test_what_is_only_true_or_false_needs_no_result(expr: str, type_: str) -> None:
+def test_boolean_functions_need_no_explicit_result_type(expr: str, type_: str) -> None:
     assert VirtualTag(expr=expr).value_type().value == type_

@@ -20,7 +20,7 @@ def report(plant: Plant, value: int, column: int = 0) -> None:
 
 @pytest.mark.parametrize("expr", INTEGRALS)
 @pytest.mark.parametrize("is_reported", [True, False], ids=["bad", "stale"])
-def test_an_accumulator_leaves_out_an_outage(tmp_path: Path, expr: str, is_reported: bool) -> None:
+def test_an_accumulator_excludes_an_outage(tmp_path: Path, expr: str, is_reported: bool) -> None:
     plant = Plant(tmp_path, f"energy: {{expr: {expr}, start: 0}}")
     for _ in range(3):
         wait(plant, 1)
@@ -108,7 +108,7 @@ def test_despike_does_not_repeat_a_polled_value(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("usual", [0, 50])
-def test_an_outlier_of_a_quiet_station_is_shown_and_ends(tmp_path: Path, usual: int) -> None:
+def test_an_outlier_of_a_quiet_station_is_detected_and_clears(tmp_path: Path, usual: int) -> None:
     plant = station(tmp_path, usual, "odd: {expr: outlier(pump-1/u), learn: 1h}")
     wait(plant, 3700)
     assert plant.shown("hall/odd") == (0.0, 0)

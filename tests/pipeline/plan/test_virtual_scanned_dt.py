@@ -42,7 +42,7 @@ def test_an_accumulator_advances_at_scans_and_counts_events_between_them(tmp_pat
 @pytest.mark.parametrize("expr", INTEGRALS)
 @pytest.mark.parametrize("outage_s", [2, 32])
 @pytest.mark.parametrize("cause", [Cause.INTERROGATION, Cause.CYCLIC])
-def test_only_the_outage_is_left_out(tmp_path: Path, expr: str, outage_s: int, cause: Cause) -> None:
+def test_only_the_outage_is_excluded(tmp_path: Path, expr: str, outage_s: int, cause: Cause) -> None:
     plant = Plant(tmp_path, f"energy: {{expr: {expr}, start: 0, scan: slow}}", site=STATION)
     plant.read("pump-1", 10, 0, True, cause=cause, source_time_ns=plant.clock.wall_ns())
     run_to(plant, 0)

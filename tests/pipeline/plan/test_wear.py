@@ -1,4 +1,4 @@
-"""What the plan says of the disk: against a real journal, and as the configuration changes."""
+"""The plan's estimate of disk wear, compared with a real journal and for different configurations."""
 
 from __future__ import annotations
 
@@ -32,10 +32,10 @@ def cost(folder: Path, *, share: float = 1.0, **changes: Any) -> Wear:
 
 
 @pytest.mark.parametrize("compression", ["none", "zstd"])
-@pytest.mark.parametrize("records", [1, 50])  # in a commit
-def test_sizes_are_those_of_a_real_journal(tmp_path: Path, compression: str, records: int) -> None:
+@pytest.mark.parametrize("records", [1, 50])  # per commit
+def test_estimated_sizes_match_a_real_journal(tmp_path: Path, compression: str, records: int) -> None:
     scan, commit = ("1s", "100ms") if records == 1 else ("20ms", "1s")
-    made = cost(tmp_path, scan=scan, journal={"commit": commit, "compression": compression})
+    estimate = cost(tmp_path, scan=scan, journal={"commit": commit, "compression": compression})
     (layout,) = compile_site(load(tmp_path, kinds())).layouts
     chance = random.Random(7)
     journal = Journal(
@@ -61,33 +61,33 @@ def test_sizes_are_those_of_a_real_journal(tmp_path: Path, compression: str, rec
         journal.commit()
     written = journal.stats().lanes[0].size_bytes - before
     journal.close()
-    (stream,) = made.streams
+    (stream,) = estimate.streams
     assert stream.records_per_s == pytest.approx(1 if records == 1 else 50)
     assert stream.record_bytes == pytest.approx(written / 150, rel=0.2)
-    assert (made.packed < 0.8) == (compression == "zstd" and records == 50)
+    assert (estimate.packed < 0.8) == (compression == "zstd" and records == 50)
 
 
-def test_what_the_disk_writes_is_a_page_more_for_each_commit(tmp_path: Path) -> None:
-    made = cost(tmp_path, scan="50ms", journal={"commit": "200ms"})
-    assert made.commits_per_s == 5
-    assert made.disk_bytes_per_day - made.bytes_per_day == pytest.approx(5 * 4096 * DAY_S)
+def test_each_commit_adds_a_page_of_disk_writes(tmp_path: Path) -> None:
+    estimate = cost(tmp_path, scan="50ms", journal={"commit": "200ms"})
+    assert estimate.commits_per_s == 5
+    assert estimate.disk_bytes_per_day - estimate.bytes_per_day == pytest.approx(5 * 4096 * DAY_S)
     seldom = cost(tmp_path, scan="1h")
     assert 1 < seldom.commits_per_s < 1.01, "the cursors are saved each second"
 
 
-def test_policies_count(tmp_path: Path) -> None:
+def test_estimate_depends_on_the_report_policy(tmp_path: Path) -> None:
     usual = cost(tmp_path).streams[0]
     assert cost(tmp_path, report={"min": "4s"}).streams[0].records_per_s == pytest.approx(0.25)
     assert cost(tmp_path, share=0.1).streams[0].record_bytes < usual.record_bytes / 2
-    some = cost(tmp_path, share=0.01).streams[0]
-    assert some.records_per_s == pytest.approx(0.2), "a fifth of a value changes in a scan"
+    sparse = cost(tmp_path, share=0.01).streams[0]
+    assert sparse.records_per_s == pytest.approx(0.2), "a fifth of a value changes in a scan"
     scans = cost(tmp_path, share=0.01, report={"on": "scan"}).streams[0]
     assert scans.bytes_per_day == pytest.approx(usual.bytes_per_day, rel=0.05)
     beats = cost(tmp_path, share=0.01, report={"heartbeat": "10s"}).streams[0]
     assert beats.records_per_s == pytest.approx(0.3)
 
 
-def test_a_buffer_lasts_by_size_or_by_age(tmp_path: Path) -> None:
+def test_buffer_duration_is_limited_by_size_or_by_age(tmp_path: Path) -> None:
     by_size = cost(tmp_path, buffer={"max": "10MB", "keep": "365d"}).streams[0]
     assert by_size.lasts_s == pytest.approx(10e6 / (by_size.bytes_per_day / DAY_S))
     assert cost(tmp_path, buffer={"max": "10MB", "keep": "1h"}).streams[0].lasts_s == 3600
@@ -95,16 +95,16 @@ def test_a_buffer_lasts_by_size_or_by_age(tmp_path: Path) -> None:
     assert within.buffer_bytes == 8_750_000, "an eighth is for alarms"
 
 
-def test_reading_without_a_period_takes_what_its_requests_take(tmp_path: Path) -> None:
+def test_continuous_scan_rate_follows_from_the_request_time(tmp_path: Path) -> None:
     assert cost(tmp_path, scan="continuous").streams[0].records_per_s == pytest.approx(100, rel=0.01)
 
 
-def test_what_spills_does_not_wear_the_disk(tmp_path: Path) -> None:
-    made = cost(tmp_path, buffer={"durability": "spill", "max": "10MB", "keep": "365d"})
-    (stream,) = made.streams
+def test_spill_durability_causes_no_disk_wear(tmp_path: Path) -> None:
+    estimate = cost(tmp_path, buffer={"durability": "spill", "max": "10MB", "keep": "365d"})
+    (stream,) = estimate.streams
     assert stream.lane is Priority.SPILLED
     assert stream.lasts_s == pytest.approx(10e6 / (stream.bytes_per_day / DAY_S)), "while the uplink is away"
-    assert made.disk_bytes_per_day == 0
+    assert estimate.disk_bytes_per_day == 0
     text = " ".join(plan(tmp_path).split())
     assert "spilled: only written while the uplink is down" in text
     assert "over 100 years" in text
@@ -115,28 +115,28 @@ def plan(folder: Path, *options: str) -> str:
     return CliRunner().invoke(cli, ["plan", str(folder), *options], env=env, catch_exceptions=False).output
 
 
-def test_it_reads_well_in_80_columns(tmp_path: Path) -> None:
+def test_report_fits_in_80_columns(tmp_path: Path) -> None:
     text = plan(config(tmp_path, scan="100ms"), "--share", "5%", "--card", "64GB", "--endurance", "100TBW")
     assert max(map(len, text.splitlines())) <= 80, text
     row = next(line for line in text.splitlines() if line.startswith("0 plant/{device}"))
     assert row.split()[2:5] == ["normal", "1", "GB"]
     flat = " ".join(text.split())
-    assert " 5%: the journal grows by " in flat
-    assert "a 64 GB card to which 100 TB can be written. Writes" in flat
+    assert " 5%: journal growth " in flat
+    assert "a 64 GB card with a write endurance of 100 TB. Writes" in flat
     assert "warning" not in text
 
 
-def test_a_card_that_will_not_last_is_warned_of(tmp_path: Path) -> None:
+def test_plan_warns_about_a_short_card_life(tmp_path: Path) -> None:
     text = plan(config(tmp_path, scan="100ms"), "--endurance", "1TB")
     assert "warning: with 10% of the values changing the card lasts" in text
-    assert "a guess" not in text
-    assert "a guess of 1000 times its size" in " ".join(plan(tmp_path).split())
+    assert "estimated as" not in text
+    assert "estimated as 1000 times its size" in " ".join(plan(tmp_path).split())
 
 
 @pytest.mark.parametrize(
     "options", [("--share", "0%"), ("--share", "x"), ("--card", "big"), ("--endurance", "1")]
 )
-def test_options_that_say_nothing_are_refused(tmp_path: Path, options: tuple[str, str]) -> None:
+def test_invalid_options_are_rejected(tmp_path: Path, options: tuple[str, str]) -> None:
     result = CliRunner().invoke(cli, ["plan", str(config(tmp_path)), *options])
     assert result.exit_code == 2
     assert "expected" in result.output

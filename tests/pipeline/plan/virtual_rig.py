@@ -45,7 +45,10 @@ devices:
 
 
 class Plant(Rig):
-    """A hub with everything of a configuration: batches go in by device, records come out."""
+    """A hub built from a complete configuration.
+
+    Batches are put in by device name, and records are collected.
+    """
 
     def __init__(self, directory: Path, *tags: str, site: str = SITE, counts: Iterable[Count] = ()) -> None:
         self.directory = directory
@@ -54,7 +57,7 @@ class Plant(Rig):
         self.hub.derive(self.compiled.virtual, counts)
 
     def reload(self, *tags: str, site: str = SITE) -> None:
-        """As the gateway does: links that stay keep their layouts."""
+        """Reload as the gateway does: unchanged links keep their layouts."""
         (self.directory / "gateway.yaml").write_text(site + "".join(f"      {tag}\n" for tag in tags))
         before = self.compiled
         after = compile_site(load(self.directory, kinds()), layouts_known=before.virtual.layouts)
@@ -70,21 +73,21 @@ class Plant(Rig):
         return Stream(name="all", policy=ReportPolicy(), lane=Priority.NORMAL, columns=columns)
 
     def layout(self, device: str) -> Layout:
-        [found] = [layout for layout in self.compiled.layouts if layout.device == device]
-        return found
+        [match] = [layout for layout in self.compiled.layouts if layout.device == device]
+        return match
 
     def read(self, device: str, *values: Value, **more: Any) -> None:
-        """Columns are in the order of the configuration."""
+        """Put a batch of `values`, given in the order of the configuration."""
         layout, now_ns = self.layout(device), self.clock.now_ns
-        places = [layout.index[tag] for tag in self.compiled.site.devices[device].as_read().tags]
+        positions = [layout.index[tag] for tag in self.compiled.site.devices[device].as_read().tags]
         if "columns" in more:
-            more["columns"] = tuple(places[column] for column in more["columns"])
+            more["columns"] = tuple(positions[column] for column in more["columns"])
         else:
-            order = sorted(range(len(places)), key=places.__getitem__)
-            values = tuple(values[place] for place in order)
+            order = sorted(range(len(positions)), key=positions.__getitem__)
+            values = tuple(values[index] for index in order)
             more = {
-                key: tuple(one[place] for place in order) if isinstance(one, tuple) else one
-                for key, one in more.items()
+                key: tuple(option[index] for index in order) if isinstance(option, tuple) else option
+                for key, option in more.items()
             }
         columns: dict[str, Any] = {
             "layout": layout,
@@ -95,9 +98,9 @@ class Plant(Rig):
         self.hub.put(Batch(**(columns | more)))
 
     def shown(self, name: str) -> tuple[Value, int]:
-        found = self.hub.image.find(*name.split("/"))
-        assert found is not None
-        return found.value, found.quality
+        reading = self.hub.image.find(*name.split("/"))
+        assert reading is not None
+        return reading.value, reading.quality
 
     def records(self, device: str) -> list[Batch]:
         return [batch for _, _, batch in self.paper.records if batch.layout.device == device]

@@ -74,7 +74,7 @@ uplinks: {cloud: {kind: mqtt, url: "mqtt://b"}}
 
 
 class Surroundings(Part):
-    """A gateway whose parts say what the test wants; its clock moves when it is told to."""
+    """A fake gateway whose component states and clock are set by the test."""
 
     def __init__(self, site: Any) -> None:
         self.now_ns = 0
@@ -127,7 +127,7 @@ class Surroundings(Part):
         return self.is_clock_right
 
     def after(self, seconds: int) -> set[str]:
-        """What is an alarm then."""
+        """Advance the clock by `seconds` and return the active alarms."""
         for _ in range(seconds):
             self.now_ns += S
             self.own.each_second()

@@ -24,11 +24,11 @@ def test_a_growing_backlog_is_degraded_from_two_minutes_until_it_shrinks() -> No
     plant = Plant(uplink(progress=0, unit="batches"))
     assert work(plant, 110, pending=20, age_s=10) == {}
     assert work(plant, 10, pending=20, age_s=10) == {"uplink/cloud": "degraded"}
-    assert "falls behind" in plant.last.warnings[0]
+    assert "falling behind" in plant.last.warnings[0]
     assert work(plant, 120, pending=-1, age_s=10) == {}
 
 
-def test_a_burst_that_is_worked_off_is_healthy() -> None:
+def test_a_shrinking_backlog_after_a_burst_is_healthy() -> None:
     plant = Plant(uplink(progress=0, pending=10_000))
     assert work(plant, 600, pending=-10, age_s=10) == {}
 

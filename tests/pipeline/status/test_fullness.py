@@ -1,4 +1,4 @@
-"""The text about a full listener or table is true during a flood and after it."""
+"""The message about a full listener or table is accurate during and after a flood."""
 
 import pytest
 
@@ -26,7 +26,7 @@ def test_the_text_matches_the_current_count(connections: int, text: str) -> None
     assert fullness.reason(load, 1) == text
 
 
-def test_a_table_recovers_after_its_last_refusal() -> None:
+def test_a_table_recovers_after_its_last_rejection() -> None:
     watches = TableLoad(name="watch table", unit="watches", used=3, limit=2000, turned_away=1)
     fullness, load = Fullness(), ServerLoad(connections=1, limit=64, tables=(watches,))
     fullness.observe(load, 0)

@@ -1,4 +1,4 @@
-"""A clock that is set, and certificates that run out, are said in time."""
+"""Clock steps and expiring certificates are reported in time."""
 
 from __future__ import annotations
 
@@ -33,16 +33,17 @@ class Clock:
 
 
 class Watched:
-    """The clock and the certificates of a configuration, looked at each second."""
+    """The clock and certificates of a configuration, checked every second."""
 
     def __init__(self, site: Any = None) -> None:
         self.clock = Clock()
-        found = site or SimpleNamespace(links={}, uplinks={}, feature_sections={}, left_out=())
-        read: Callable[[Callable[[], None]], None] = lambda work: work()  # noqa: E731 - at once
-        self.part = ClockAndCertificates(lambda: found, clock=self.clock, read_files=read)  # type: ignore[arg-type]  # a stand-in
+        resolved_site = site or SimpleNamespace(links={}, uplinks={}, feature_sections={}, left_out=())
+        read: Callable[[Callable[[], None]], None] = lambda work: work()  # noqa: E731 - runs inline
+        # a stand-in
+        self.part = ClockAndCertificates(lambda: resolved_site, clock=self.clock, read_files=read)  # type: ignore[arg-type]
 
     def after(self, seconds: int) -> tuple[str, ...]:
-        """What is said after so long."""
+        """Advance by `seconds` and return the warnings."""
         for _ in range(seconds):
             self.clock.now_ns += S
             self.part.each_second()
@@ -51,7 +52,7 @@ class Watched:
         return health.warnings
 
 
-def test_a_clock_that_is_set_is_said_for_an_hour(caplog: pytest.LogCaptureFixture) -> None:
+def test_clock_step_is_reported_for_an_hour(caplog: pytest.LogCaptureFixture) -> None:
     site = Watched()
     site.after(5)
     site.clock.began_ns -= 7200 * S
@@ -60,7 +61,7 @@ def test_a_clock_that_is_set_is_said_for_an_hour(caplog: pytest.LogCaptureFixtur
     assert site.after(3600) == ()
 
 
-def test_a_certificate_is_named_before_it_runs_out(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_certificate_is_reported_before_it_expires(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     authority = Authority(tmp_path, "plant")
     names = {"soon": 5, "late": 400, "gone": -1}
     uplinks = []
@@ -76,9 +77,9 @@ def test_a_certificate_is_named_before_it_runs_out(tmp_path: Path, caplog: pytes
     text = f"version: 1\ngateway: {{name: gw}}\nlinks:\n{link}\nuplinks:\n" + "\n".join(uplinks) + "\n"
     (tmp_path / "gateway.yaml").write_text(text)
     site = Watched(load(tmp_path, kinds()))
-    gone, soon, der = site.after(1)
-    assert gone.startswith(f"uplink gone: the certificate {tmp_path}/gone.pem ran out on ")
-    assert soon.startswith(f"uplink soon: the certificate {tmp_path}/soon.pem runs out in 4 days")
-    assert der.startswith(f"link press: the certificate {tmp_path}/der.pem runs out in 19 days")
+    expired, soon, der = site.after(1)
+    assert expired.startswith(f"uplink gone: the certificate {tmp_path}/gone.pem expired on ")
+    assert soon.startswith(f"uplink soon: the certificate {tmp_path}/soon.pem expires in 4 days")
+    assert der.startswith(f"link press: the certificate {tmp_path}/der.pem expires in 19 days")
     site.after(10)
     assert len(caplog.records) == 3, "once each"

@@ -1,4 +1,6 @@
-"""Questions to a running gateway: in turns, not too many, not too long; what history records by itself."""
+"""History queries to a running gateway, their concurrency and time limits, and which values history records
+itself.
+"""
 
 from __future__ import annotations
 
@@ -36,41 +38,47 @@ def lived() -> Past:
 
 
 def question(past: Past, **more: object) -> Question:
-    begin = past.samples[0].time_ns
-    words: dict[str, object] = {"wanted": lambda *_: True, "from_ns": begin, "to_ns": begin + 60 * S}
-    return Question(**(words | more))  # type: ignore[arg-type]  # by name
+    origin_ns = past.samples[0].time_ns
+    defaults: dict[str, object] = {
+        "wanted": lambda *_: True,
+        "from_ns": origin_ns,
+        "to_ns": origin_ns + 60 * S,
+    }
+    return Question(**(defaults | more))  # type: ignore[arg-type]  # keywords
 
 
 def run(scenario: Callable[[HistoryService, Past], object]) -> None:
     async def main() -> None:
         past = lived()
-        desk = HistoryService(past.bench.journal, clock=past.clock)
+        service = HistoryService(past.bench.journal, clock=past.clock)
         try:
             async with asyncio.timeout(patience(20)):
-                await scenario(desk, past)  # type: ignore[misc]  # a coroutine
+                await scenario(service, past)  # type: ignore[misc]  # a coroutine
         finally:
-            desk.close()
+            service.close()
 
     asyncio.run(main())
 
 
-async def until(true: Callable[[], bool]) -> None:
-    """A thread works: look until it has."""
-    while not true():  # noqa: ASYNC110 - what changes tells nobody
+async def until(condition: Callable[[], bool]) -> None:
+    """Poll until `condition` returns True, while a worker thread runs."""
+    while not condition():  # noqa: ASYNC110 - there is no event to wait for
         await asyncio.sleep(0.001)
 
 
-async def answer(desk: HistoryService, asked: Question) -> Page | str:
+async def answer(service: HistoryService, query: Question) -> Page | str:
     done: asyncio.Future[Page | str] = asyncio.get_running_loop().create_future()
-    assert desk.ask(asked, done=done.set_result, failed=lambda code, why: done.set_result(f"{code}: {why}"))
+    assert service.ask(
+        query, done=done.set_result, failed=lambda code, why: done.set_result(f"{code}: {why}")
+    )
     return await done
 
 
-def test_a_question_is_answered_aside_with_all_that_was_accepted_before_it() -> None:
-    async def scenario(desk: HistoryService, past: Past) -> None:
+def test_query_runs_in_a_thread_and_includes_all_values_accepted_before_it() -> None:
+    async def scenario(service: HistoryService, past: Past) -> None:
         past.bench.append(layout=PUMP)  # accepted and not on disk yet
         asyncio.get_running_loop().call_later(0.01, past.bench.journal.commit)
-        page = await answer(desk, question(past))
+        page = await answer(service, question(past))
         assert isinstance(page, Page)
         values = [row.value for row in page.rows if isinstance(row, Sample) and row.point.tag == "t0"]
         assert values[:50] == [float(number) for number in range(50)]
@@ -80,62 +88,64 @@ def test_a_question_is_answered_aside_with_all_that_was_accepted_before_it() -> 
 
 
 @reaches("gateway.pipeline.status.history.AT_ONCE_MAX")
-def test_only_so_many_are_at_work_at_once() -> None:
-    async def scenario(desk: HistoryService, past: Past) -> None:
+def test_number_of_concurrent_queries_is_limited() -> None:
+    async def scenario(service: HistoryService, past: Past) -> None:
         pages: list[Page] = []
         for _ in range(AT_ONCE_MAX):
-            assert desk.ask(question(past), done=pages.append, failed=lambda *_: None)
-        assert desk.ask(question(past), done=pages.append, failed=lambda *_: None) is None
-        at_work = desk.levels()[0]
+            assert service.ask(question(past), done=pages.append, failed=lambda *_: None)
+        assert service.ask(question(past), done=pages.append, failed=lambda *_: None) is None
+        at_work = service.levels()[0]
         assert (at_work.depth, at_work.limit, at_work.lost) == (AT_ONCE_MAX, AT_ONCE_MAX, 1)
         await until(lambda: len(pages) == AT_ONCE_MAX)
-        assert isinstance(await answer(desk, question(past)), Page)
+        assert isinstance(await answer(service, question(past)), Page)
 
     run(scenario)
 
 
-def test_what_takes_too_long_ends_with_words(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_query_times_out_with_a_message(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(desk_module, "STEPS_AT_ONCE", 1)
 
-    async def scenario(desk: HistoryService, past: Past) -> None:
-        asked = asyncio.ensure_future(answer(desk, question(past)))
+    async def scenario(service: HistoryService, past: Past) -> None:
+        pending = asyncio.ensure_future(answer(service, question(past)))
         await asyncio.sleep(0)
         past.clock.now_ns += 31 * S
-        assert "503: not answered within 30 s" in str(await asked)
-        assert desk.levels()[0].depth == 0
+        assert "503: query timed out after 30 s" in str(await pending)
+        assert service.levels()[0].depth == 0
 
     run(scenario)
 
 
-def test_a_question_that_is_given_up_frees_its_place() -> None:
-    async def scenario(desk: HistoryService, past: Past) -> None:
-        said: list[object] = []
-        give_up = desk.ask(question(past), done=said.append, failed=lambda *why: said.append(why))
+def test_cancelled_query_frees_its_slot() -> None:
+    async def scenario(service: HistoryService, past: Past) -> None:
+        callbacks: list[object] = []
+        give_up = service.ask(
+            question(past), done=callbacks.append, failed=lambda *why: callbacks.append(why)
+        )
         assert give_up is not None
         give_up()
-        await until(lambda: desk.levels()[0].depth == 0)
-        assert said == []
+        await until(lambda: service.levels()[0].depth == 0)
+        assert callbacks == []
 
     run(scenario)
 
 
-def test_faults_are_said_in_words(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def scenario(desk: HistoryService, past: Past) -> None:
-        assert "400: after: found 'x'" in str(await answer(desk, question(past, after="x")))
-        assert "400: limit: found 0" in str(await answer(desk, question(past, limit=0)))
+def test_errors_are_reported_with_status_and_reason(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(service: HistoryService, past: Past) -> None:
+        assert "400: after: found 'x'" in str(await answer(service, question(past, after="x")))
+        assert "400: limit: found 0" in str(await answer(service, question(past, limit=0)))
 
         def broken(path: Path) -> None:
             raise OSError(5, "Input/output error", str(path))
 
         monkeypatch.setattr(past.disk, "open_read", broken)
-        said = str(await answer(desk, question(past)))
-        assert said.startswith("500: ")
-        assert "Input/output error" in said
+        error_text = str(await answer(service, question(past)))
+        assert error_text.startswith("500: ")
+        assert "Input/output error" in error_text
 
     run(scenario)
 
 
-# What is recorded
+# Recorded values
 
 SITE = """
 version: 1
@@ -160,9 +170,9 @@ publish:
 @pytest.mark.parametrize(
     ("history", "report", "own"),
     [
-        ("{}", "{}", {"flow", "trip"}),  # what is published is recorded already
+        ("{}", "{}", {"flow", "trip"}),  # published values are already recorded
         ("{}", "{on: scan}", {"flow", "trip"}),
-        ("{}", "{min: 10s}", {"speed", "flow", "trip"}),  # coarser than what history wants
+        ("{}", "{min: 10s}", {"speed", "flow", "trip"}),  # coarser than history requires
         ("{report: {min: 10s}}", "{min: 10s}", {"flow", "trip"}),
         ("{report: {on: scan}}", "{}", {"speed", "flow", "trip"}),
         ("{report: {heartbeat: 1m}}", "{}", {"speed", "flow", "trip"}),
@@ -177,27 +187,27 @@ def test_history_records_what_no_rule_records_as_finely(
     (tmp_path / "gateway.yaml").write_text(SITE % (history, report))
     compiled = compile_site(load(tmp_path, kinds()))
     streams = history_streams(compiled.site, compiled.layouts)
-    found = {
+    recorded = {
         (layout.points[column].tag, stream.lane)
         for stream in streams
         for layout, columns in stream.columns.items()
         for column in columns
     }
-    assert {tag for tag, _lane in found} == own
-    assert all((lane is Priority.ALARM) == (tag == "trip") for tag, lane in found)
+    assert {tag for tag, _lane in recorded} == own
+    assert all((lane is Priority.ALARM) == (tag == "trip") for tag, lane in recorded)
     assert {stream.name for stream in streams} == {STREAM}
     is_scan = "on: scan" in history
     assert all((stream.policy.on is ReportOn.SCAN) == is_scan for stream in streams)
 
 
-def test_the_plan_says_what_history_costs(tmp_path: Path) -> None:
+def test_plan_shows_the_cost_of_history(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE % ("{keep: 10d, max: 1GB}", "{}"))
     [line, more] = history_lines(compile_site(load(tmp_path, kinds())))
-    assert line.startswith("history: 3 of 3 points, kept 10d of running time within 1.0 GB")
-    assert more.endswith(" 1 as published, 2 for history alone, at most 2.0 values/s more")
+    assert line.startswith("history: 3 of 3 points, retained for 10d of running time, up to 1.0 GB")
+    assert more.endswith(" 1 recorded by publish rules, 2 for history only, at most 2.0 additional values/s")
     (tmp_path / "gateway.yaml").write_text(SITE % ('{match: "*/speed"}', "{}"))
     [_, more] = history_lines(compile_site(load(tmp_path, kinds())))
-    assert more.endswith("1 as published, none twice")
+    assert more.endswith("1 recorded by publish rules, none for history only")
 
 
 def test_without_the_section_nothing_is_recorded_for_history(tmp_path: Path) -> None:

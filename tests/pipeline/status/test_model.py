@@ -68,7 +68,7 @@ def test_time_in_standby_or_down_does_not_count_as_a_stall_afterwards(state: Sta
     assert plant.after(1) == {"uplink/cloud": "degraded"}
 
 
-def test_reconnecting_again_and_again_does_not_hide_a_stall() -> None:
+def test_repeated_reconnects_do_not_hide_a_stall() -> None:
     plant = Plant(uplink(pending=9))
     for _ in range(4):
         plant.change("cloud", state=State.DOWN)
@@ -88,7 +88,7 @@ def test_a_start_that_takes_too_long_is_down_and_a_retry_is_no_recovery() -> Non
     assert plant.last.warnings == ("uplink cloud is down: refused",)
 
 
-def test_a_stall_behind_a_failed_dependency_is_not_blamed() -> None:
+def test_a_stall_caused_by_a_failed_dependency_is_not_blamed() -> None:
     plant = Plant(
         Component(kind=Kind.SOURCE, name="in", pending=1, depends_on=("destination/out",)),
         Component(kind=Kind.DESTINATION, name="out", pending=1, depends_on=("uplink/cloud", "source/in")),
@@ -101,7 +101,7 @@ def test_a_stall_behind_a_failed_dependency_is_not_blamed() -> None:
     assert plant.after(1) == {"destination/out": "degraded"}
 
 
-def test_a_listener_is_full_at_its_limit_or_after_it_turned_a_connection_away() -> None:
+def test_a_listener_is_full_at_its_limit_or_after_it_rejected_a_connection() -> None:
     plant = Plant(Component(kind=Kind.SERVER, name="scada", listener=ListenerLoad(connections=2, limit=2)))
     assert plant.after(0) == {}, "a listener for a redundant pair is meant to be occupied"
     plant.change("scada", listener=ListenerLoad(connections=64, limit=64))
@@ -111,7 +111,7 @@ def test_a_listener_is_full_at_its_limit_or_after_it_turned_a_connection_away() 
     assert plant.after(1) == {}
 
 
-def test_a_part_without_components_is_one() -> None:
+def test_a_part_without_components_counts_as_one_component() -> None:
     plant = Plant()
     assert [verdict.facts.id for verdict in plant.last.verdicts] == ["service/part"]
     plant.texts = ServiceHealth(warnings=("a file is damaged",))

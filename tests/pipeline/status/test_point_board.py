@@ -1,4 +1,4 @@
-"""Counting by layouts says the same as counting by points."""
+"""Counting qualities by layout gives the same result as counting by point."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Clock:
 
 
 @given(data=st.data())
-def test_counts_are_those_of_the_points(data: st.DataObject) -> None:
+def test_counts_match_the_individual_points(data: st.DataObject) -> None:
     layouts = []
     for number in range(data.draw(st.integers(0, 3))):
         device = f"d{number}"
@@ -53,9 +53,10 @@ def test_counts_are_those_of_the_points(data: st.DataObject) -> None:
                 kind=Kind.SCAN if columns is None else Kind.EVENT, received_ns=read_ns, monotonic_ns=read_ns,
             )  # fmt: skip
             image.update(batch)
-    board = PointBoard({"fast": SimpleNamespace(every_ns=S)}, clock=Clock())  # type: ignore[dict-item]  # a stand-in
-    shown = board.points(0, image.views(), epoch=1)().points
-    levels = Counter(one.quality.partition("/")[0] for one in shown)
+    # a stand-in
+    board = PointBoard({"fast": SimpleNamespace(every_ns=S)}, clock=Clock())  # type: ignore[dict-item]
+    points = board.points(0, image.views(), epoch=1)().points
+    levels = Counter(point.quality.partition("/")[0] for point in points)
     counts = board.counts(image.views())
     assert (counts.good, counts.uncertain, counts.bad) == (levels["good"], levels["uncertain"], levels["bad"])
     assert counts.total == sum(map(len, layouts))

@@ -146,7 +146,7 @@ def test_a_journal_whose_disk_hangs_stalls_and_then_fails_liveness(
     asyncio.run(main())
 
 
-def test_a_task_that_keeps_crashing_is_named(tmp_path: Path) -> None:
+def test_a_task_that_keeps_crashing_is_reported(tmp_path: Path) -> None:
     async def crash() -> None:
         raise ZeroDivisionError
 

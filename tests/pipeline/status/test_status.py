@@ -1,4 +1,4 @@
-"""What the status says of values: never fresh what is not."""
+"""The status never shows an outdated value as fresh."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Clock:
 
 
 class Plant:
-    """One point read each second, one each hour."""
+    """One point that is read every second, and one that is read every hour."""
 
     def __init__(self) -> None:
         self.clock = Clock()
@@ -60,7 +60,7 @@ class Plant:
             self.image.update(batch)
 
     def shown(self, since: int = 0) -> dict[str, tuple[object, str]]:
-        return {one.name: (one.value, one.quality) for one in self.status.points(since)().points}
+        return {point.name: (point.value, point.quality) for point in self.status.points(since)().points}
 
 
 @pytest.fixture
@@ -71,7 +71,7 @@ def plant() -> Iterator[Plant]:
     root.handlers[:] = before
 
 
-def test_a_value_not_read_for_long_is_stale_by_the_measure_of_its_own_scan(plant: Plant) -> None:
+def test_value_becomes_stale_relative_to_its_own_scan_period(plant: Plant) -> None:
     assert plant.shown() == {"d/fast": (None, "bad/not-yet-read"), "d/slow": (None, "bad/not-yet-read")}
     plant.read(7)
     plant.clock.now_ns += 13 * S
@@ -91,8 +91,10 @@ def test_bad_stays_bad_however_old(plant: Plant) -> None:
     assert set(plant.shown().values()) == {(None, "bad/comm-lost")}
 
 
-def test_a_clock_that_is_set_a_day_ahead_adds_nothing_to_the_uptime(plant: Plant) -> None:
-    """influxdata/telegraf#7018: a Raspberry Pi learned the time after 30 s, and was up for a day and 30 s."""
+def test_forward_clock_step_does_not_affect_the_uptime(plant: Plant) -> None:
+    """influxdata/telegraf#7018: a Raspberry Pi synchronised its clock after 30 s, and reported an uptime of a
+    day and 30 s.
+    """
     plant.clock.now_ns += 30 * S
     plant.clock.boot_wall_ns += 86_400 * S
     plant.status._parts = lambda: {"journal": Wires()}  # type: ignore[assignment]  # every status has one
@@ -100,7 +102,7 @@ def test_a_clock_that_is_set_a_day_ahead_adds_nothing_to_the_uptime(plant: Plant
 
 
 class Box(Part):
-    """A part with something to say everywhere."""
+    """A part that contributes to every section of the status."""
 
     bound = Bound(noun="box", unit="things", what="`a` box", beyond="they fall", labels=("uplink",))
 
@@ -121,7 +123,7 @@ class Box(Part):
 
 
 class Wires(Part):
-    """Of which the status has a field."""
+    """A part that has its own field in the status."""
 
     def health(self) -> ServiceHealth:
         return ServiceHealth(warnings=("a wire is cut",), names_itself=True)
@@ -133,15 +135,15 @@ class Wires(Part):
         return ()
 
 
-def test_the_status_is_what_its_parts_say(plant: Plant) -> None:
+def test_status_combines_the_reports_of_its_parts(plant: Plant) -> None:
     parts = {"box": Box(), "links": Wires()}
     plant.status._parts = lambda: parts  # type: ignore[assignment]  # as a gateway with these
     health = plant.status.health()
     assert (health.ok, health.reasons) == (False, ("box: is full",))
     assert health.warnings == ("a wire is cut", "box: is old")
     assert plant.status.line() == "links 0 of 0 up, 1 box; box: is full; a wire is cut; box: is old"
-    found = {family.name: family.samples for family in plant.status.families()}
-    assert found["gateway_lid_opens_total"] == (Sample(3),)
-    assert found["gateway_box_things"] == (Sample(5, (("uplink", "u"),)), Sample(0, (("uplink", "v"),)))
-    assert [sample.value for sample in found["gateway_box_limit_things"]] == [7, 9]
-    assert [sample.value for sample in found["gateway_box_dropped_things_total"]] == [1, 2]
+    samples = {family.name: family.samples for family in plant.status.families()}
+    assert samples["gateway_lid_opens_total"] == (Sample(3),)
+    assert samples["gateway_box_things"] == (Sample(5, (("uplink", "u"),)), Sample(0, (("uplink", "v"),)))
+    assert [sample.value for sample in samples["gateway_box_limit_things"]] == [7, 9]
+    assert [sample.value for sample in samples["gateway_box_dropped_things_total"]] == [1, 2]

@@ -34,11 +34,11 @@ LAYOUT = Layout(
 
 
 def plan(rule: RuleSpec, layout: Layout = LAYOUT) -> Plan:
-    made = compile_rule(rule, layout, gateway="gw1", site="north")
-    assert made is not None
-    return made
+    compiled = compile_rule(rule, layout, gateway="gw1", site="north")
+    assert compiled is not None
+    return compiled
 
 
 def batch(*values: Value, **columns: Any) -> Batch:
-    given = {"layout": LAYOUT, "received_ns": RECEIVED, "epoch": 3, "seq": 41} | columns
-    return Batch(values=values, **given)
+    fields = {"layout": LAYOUT, "received_ns": RECEIVED, "epoch": 3, "seq": 41} | columns
+    return Batch(values=values, **fields)

@@ -1,4 +1,4 @@
-"""Bodies of documents: what is left out, lists, shapes, tables, and what is said of one that is wrong."""
+"""Document bodies: omitted values, lists, shapes, tables, and the errors for invalid bodies."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ GIVEN = {
 
 
 def made(body: Any, *, given: Any = None, **spec: Any) -> Any:
-    """What becomes of the body; None where nothing is written."""
-    one = DocumentSpec(type="json", outputs=(OutputSpec(topic="t", body=body),), **spec)
-    translator = compile_document_map(one, {"json": KIND}, gateway="gw", site="clinic")
+    """Translate `given` with `body` and return the decoded result, or None if nothing is written."""
+    document_spec = DocumentSpec(type="json", outputs=(OutputSpec(topic="t", body=body),), **spec)
+    translator = compile_document_map(document_spec, {"json": KIND}, gateway="gw", site="clinic")
     written = translator.forward(Document.of("json", json.dumps(given or GIVEN).encode()))
     return json.loads(written[0].document.data or b"") if written else None
 
@@ -57,11 +57,11 @@ def made(body: Any, *, given: Any = None, **spec: Any) -> Any:
         ({"a": "{name | lower | url}"}, {"a": "johnson"}),
     ],
 )
-def test_what_has_nothing_to_say_is_left_out(body: Any, expected: Any) -> None:
+def test_empty_values_are_omitted(body: Any, expected: Any) -> None:
     assert made(body) == expected
 
 
-def test_a_shape_stands_for_every_piece_of_a_list() -> None:
+def test_shape_is_applied_to_each_list_item() -> None:
     shapes = {
         "Person": {"number": "{#}", "called": "{.first}", "mails": "{.mail[*] | Mail}", "of": "{name}"},
         "Mail": {"$then": "{.to}"},
@@ -75,19 +75,19 @@ def test_a_shape_stands_for_every_piece_of_a_list() -> None:
     }
 
 
-def test_a_shape_that_is_a_list_becomes_a_part_of_the_list_around_it() -> None:
+def test_list_shape_is_spliced_into_the_enclosing_list() -> None:
     shapes = {"Both": ["{.first}", "{.last}"]}
     assert made({"a": ["{id}", "{people[*] | Both}"]}, shapes=shapes) == {"a": ["7", "Ann", "Bo", "Doe"]}
 
 
-def test_an_object_takes_over_what_another_one_has() -> None:
+def test_include_merges_another_object() -> None:
     shapes = {"Base": {"id": "{id}", "list": ["{codes[0]}"]}}
     assert made({"$include": "Base", "id": "own"}, shapes=shapes) == {"id": "own", "list": ["a"]}
     body = {"$include": "{. | Base}", "list": ["{name}"], "id": "own"}
     assert made(body, shapes=shapes) == {"id": "own", "list": ["Johnson", "a"]}
 
 
-def test_a_table_translates_codes_and_refuses_others() -> None:
+def test_a_table_translates_codes_and_rejects_others() -> None:
     tables: Any = {
         "known": {"a": "alpha", "b": {"deep": True}, "x*": "<{*}>"},
         "all": {"a": None, "*": "other"},
@@ -99,23 +99,26 @@ def test_a_table_translates_codes_and_refuses_others() -> None:
         "all": ["other", "other"],
         "same": ["a", "b"],
     }
-    with pytest.raises(ValueError, match=r"^name: expected one of a, b$"):  # and not what it found
+    # the message must not contain the value
+    with pytest.raises(ValueError, match=r"^name: expected one of a, b$"):
         made({"a": "{name | same}"}, tables=tables)
 
 
 def test_numbers_keep_their_digits() -> None:
-    one = DocumentSpec(type="json", outputs=(OutputSpec(topic="t", body={"v": "{value | number}"}),))
-    translator = compile_document_map(one, {"json": KIND}, gateway="gw", site="s")
+    document_spec = DocumentSpec(
+        type="json", outputs=(OutputSpec(topic="t", body={"v": "{value | number}"}),)
+    )
+    translator = compile_document_map(document_spec, {"json": KIND}, gateway="gw", site="s")
     (written,) = translator.forward(Document.of("json", json.dumps(GIVEN).encode()))
     assert written.document.data == b'{"v":4.10}'
 
 
-def test_numbers_of_things_are_the_same_each_time_and_links_only_within_a_document() -> None:
+def test_identities_are_stable_and_links_are_unique_to_a_document() -> None:
     body = {"uuid": "{people[*] | Numbered}", "link": {"$link": "{id}"}}
     shapes = {"Numbered": {"$identity": "person {name}"}}
     first, other = (made(body, shapes=shapes, given={**GIVEN, "more": more}) for more in (1, 2))
     assert first["uuid"] == other["uuid"]
-    assert len(set(first["uuid"])) == 3  # equal texts of different pieces are told apart
+    assert len(set(first["uuid"])) == 3  # equal strings from different items get different IDs
     assert first["link"] != other["link"]
     assert first == made(body, shapes=shapes, given={**GIVEN, "more": 1})
     assert made({"a": "{people[*] | Numbered}"}, shapes={"Numbered": {"$uuid": "person {name}"}}) == {
@@ -125,34 +128,36 @@ def test_numbers_of_things_are_the_same_each_time_and_links_only_within_a_docume
     assert first["uuid"][0][23] == "5"
 
 
-def test_a_link_alone_is_no_reason_to_write_an_object() -> None:
+def test_object_with_only_a_link_is_omitted() -> None:
     body = {"a": "{id}", "entry": {"to": {"$link": "x"}, "content": {"b": "{absent}"}}}
     assert made(body) == {"a": "7"}
     reference = {"a": "{id}", "entry": {"to": {"$link": "{absent}"}, "kind": "fixed"}}
     assert made(reference) == {"a": "7"}
 
 
-def test_a_map_can_refuse() -> None:
+def test_a_map_can_reject_a_document() -> None:
     body = {"a": {"$first": ["{absent}", {"$refuse": "absent: expected a number"}]}}
     with pytest.raises(ValueError, match=r"^absent: expected a number$"):
         made(body)
 
 
-def test_a_document_says_when_it_came() -> None:
+def test_received_time_is_available_to_a_map() -> None:
     outputs = (
         OutputSpec(topic="t", body={"a": "{id}", "t": "{received}"}),
         OutputSpec(topic="t", sets=(SetSpec(at="t", text="{received}"),)),
     )
-    one = compile_document_map(
+    translator = compile_document_map(
         DocumentSpec(type="json", outputs=outputs), {"json": KIND}, gateway="g", site=""
     )
     data = json.dumps(GIVEN).encode()
-    told = [made.document.data for made in one.forward(Document.of("json", data, received_ns=10**18))]
-    assert told == [b'{"a":"7","t":"2001-09-09T01:46:40.000Z"}', b'{"t":"2001-09-09T01:46:40.000Z"}']
-    assert one.forward(Document.of("json", data))[0].document.data == b'{"a":"7"}'
+    payloads = [
+        output.document.data for output in translator.forward(Document.of("json", data, received_ns=10**18))
+    ]
+    assert payloads == [b'{"a":"7","t":"2001-09-09T01:46:40.000Z"}', b'{"t":"2001-09-09T01:46:40.000Z"}']
+    assert translator.forward(Document.of("json", data))[0].document.data == b'{"a":"7"}'
 
 
-def test_fields_stand_where_places_do() -> None:
+def test_fields_can_be_used_like_field_paths() -> None:
     fields = (FieldSpec(name="when", at="at", form=Form.TIME), FieldSpec(name="who", at="name"))
     body = {"a": "{who | lower}", "t": "{when}"}
     assert made(body, fields=fields, given={**GIVEN, "at": "2026-01-31"}) == {
@@ -173,25 +178,25 @@ ENDLESS = {
     ("body", "said"),
     [
         ({"a": "{name | nmber}"}, "no shape, table or conversion 'nmber'"),
-        ({"a": "{na me}"}, "expected a place such as"),
+        ({"a": "{na me}"}, "expected a field path such as"),
         ({"a": {"$frist": ["{name}"]}}, r"did you mean '\$first'"),
         ({"a": {"$first": ["{name}"], "b": 1}}, r"expected \$first alone"),
-        ({"a": "all {codes[*]}"}, r"found \[\*\] within a text"),
-        ({"a": "{name | Loop}"}, "the shape Loop within itself"),
-        ({"$include": "Twice"}, "the shape Twice within itself"),
-        ({"a": {"$include": "Here"}}, "within itself"),
-        ({"a": {"$with": 5, "b": "{id}"}}, "found 5, expected a place, as a text"),
-        ({"a": {"$when": {5: "x"}, "b": "{id}"}}, "found 5, expected a place, as a text"),
+        ({"a": "all {codes[*]}"}, r"found \[\*\] inside a string"),
+        ({"a": "{name | Loop}"}, "the shape Loop referring to itself"),
+        ({"$include": "Twice"}, "the shape Twice including itself"),
+        ({"a": {"$include": "Here"}}, "including itself"),
+        ({"a": {"$with": 5, "b": "{id}"}}, "found 5, expected a field path as a string"),
+        ({"a": {"$when": {5: "x"}, "b": "{id}"}}, "found 5, expected a field path as a string"),
         ({"$include": "Nobody"}, "no object 'Nobody'"),
         (["{name}"], "expected an object"),
     ],
 )
-def test_what_is_wrong_is_found_before_there_is_a_document(body: Any, said: str) -> None:
+def test_invalid_body_is_rejected_at_compile_time(body: Any, said: str) -> None:
     with pytest.raises(RuleError, match=said):
         made(body, shapes=ENDLESS)
 
 
-def test_a_shape_may_be_included_again_further_within() -> None:
+def test_a_shape_may_be_included_again_in_a_nested_object() -> None:
     common = {"Common": {"id": "{id}"}}
     body = {"$include": "Common", "inner": {"$include": "Common", "more": {"$include": "Common"}}}
     assert made(body, shapes=common) == {"id": "7", "inner": {"id": "7", "more": {"id": "7"}}}

@@ -1,4 +1,4 @@
-"""Commands: what a message means, and that what we publish we also understand."""
+"""Parsing command messages, and that every published value can be parsed as a command."""
 
 from __future__ import annotations
 
@@ -45,11 +45,11 @@ def test_a_bare_value_is_a_command() -> None:
     assert MAP.filters == ("plant/north/+/+/set",)
 
 
-def test_an_object_names_id_and_time() -> None:
-    found = parse("on", b'{"id":"a-1","v":true,"t":1700000000123,"ttl":2.5}')
-    assert isinstance(found, ParsedCommand)
-    assert (found.id, found.value) == ("a-1", True)
-    assert (found.issued_ns, found.ttl_ns) == (1_700_000_000_123_000_000, 2_500_000_000)
+def test_an_object_can_carry_id_and_time() -> None:
+    parsed = parse("on", b'{"id":"a-1","v":true,"t":1700000000123,"ttl":2.5}')
+    assert isinstance(parsed, ParsedCommand)
+    assert (parsed.id, parsed.value) == ("a-1", True)
+    assert (parsed.issued_ns, parsed.ttl_ns) == (1_700_000_000_123_000_000, 2_500_000_000)
 
 
 FLAGS = Point(
@@ -64,7 +64,7 @@ FLAGS = Point(
 @pytest.mark.parametrize(
     ("text", "value"), [("hot", 1), ("low, oil, hot", 9), ("bit 7, hot", 129), ("", 0), ("hot, hot", 1)]
 )
-def test_texts_of_bits_are_a_number(text: str, value: int) -> None:
+def test_flag_labels_are_converted_to_a_number(text: str, value: int) -> None:
     flags = msgspec.structs.replace(FLAGS, flags=FLAGS.flags[:2])
     assert value_from_json(flags, text) == value
     assert not text or value_from_text(flags, text.encode()) == value
@@ -72,8 +72,8 @@ def test_texts_of_bits_are_a_number(text: str, value: int) -> None:
 
 
 @pytest.mark.parametrize("text", ["cold", "hot,", "hot low", "bit 64", "low, oil"])
-def test_texts_that_are_none_or_mean_several_bits_are_refused(text: str) -> None:
-    with pytest.raises(Refused, match=r"expected texts of bits \('hot', 'low, oil', 'low'\) joined by"):
+def test_unknown_or_ambiguous_flag_labels_are_rejected(text: str) -> None:
+    with pytest.raises(Refused, match=r"expected flag labels \('hot', 'low, oil', 'low'\) joined by"):
         value_from_json(FLAGS, text)
 
 
@@ -81,15 +81,15 @@ def test_texts_that_are_none_or_mean_several_bits_are_refused(text: str) -> None
     st.dictionaries(st.integers(0, 63), st.text(min_size=1, max_size=4), max_size=5),
     st.integers(0, 2**64 - 1),
 )
-def test_what_flags_say_is_the_number_they_were_or_refused(texts: dict[int, str], value: int) -> None:
+def test_flag_labels_round_trip_or_are_rejected(texts: dict[int, str], value: int) -> None:
     point = msgspec.structs.replace(FLAGS, flags=tuple(texts.items()) or ((0, "hot"),))
-    said = label_of(point, value)
-    assert said is not None
+    label = label_of(point, value)
+    assert label is not None
     try:
-        assert value_from_json(point, said) == value
+        assert value_from_json(point, label) == value
     except Refused:
         assert len({*texts.values()}) < len(texts) or any(
-            "," in one or "bit" in one for one in texts.values()
+            "," in text or "bit" in text for text in texts.values()
         )
 
 
@@ -117,10 +117,10 @@ def test_what_flags_say_is_the_number_they_were_or_refused(texts: dict[int, str]
     ],
 )
 def test_values_of_each_type(tag: str, payload: bytes, value: Value) -> None:
-    found = parse(tag, payload)
-    assert isinstance(found, ParsedCommand)
-    assert found.value == value
-    assert type(found.value) is type(value)
+    parsed = parse(tag, payload)
+    assert isinstance(parsed, ParsedCommand)
+    assert parsed.value == value
+    assert type(parsed.value) is type(value)
 
 
 @pytest.mark.parametrize(
@@ -128,16 +128,16 @@ def test_values_of_each_type(tag: str, payload: bytes, value: Value) -> None:
     [
         ("on", b"2", "found 2, expected true or false (or 1 or 0)"),
         ("on", b'"true"', "found 'true', expected true or false"),
-        ("level", b"5.5", "found 5.5, expected a whole number"),
-        ("level", b"true", "found true, expected a whole number"),
+        ("level", b"5.5", "found 5.5, expected an integer"),
+        ("level", b"true", "found true, expected an integer"),
         ("level", b"18446744073709551616", "expected -9223372036854775808 to 18446744073709551615"),
-        ("level", b"1e999", "found inf, expected a whole number"),
+        ("level", b"1e999", "found inf, expected an integer"),
         ("level", b"9" * 400, "expected -9223372036854775808 to 18446744073709551615"),
-        ("level", b"9" * 5000, "found a number too long to read"),
+        ("level", b"9" * 5000, "found a number with too many digits"),
         ("sp", b"NaN", "found NaN, which is not JSON"),
         ("sp", b"-Infinity", "found -Infinity, which is not JSON"),
-        ("sp", b"1e999", "beyond what 64-bit floating point holds"),
-        ("sp", b"9" * 400, "beyond what 64-bit floating point holds"),
+        ("sp", b"1e999", "outside the 64-bit floating-point range"),
+        ("sp", b"9" * 400, "outside the 64-bit floating-point range"),
         ("sp", b"true", "found true, expected a number"),
         ("sp", b"null", "found null, expected a number"),
         ("sp", b'"20"', "found '20', expected a number"),
@@ -153,7 +153,7 @@ def test_values_of_each_type(tag: str, payload: bytes, value: Value) -> None:
         ("sp", b'{"v":1,"id":""}', "found id ''"),
         ("sp", b'{"v":1,"t":-1}', "found t -1, expected milliseconds"),
         ("sp", b'{"v":1,"t":true}', "found t true"),
-        ("sp", b'{"v":1,"ttl":0}', "found ttl 0, expected seconds above 0 up to 86400"),
+        ("sp", b'{"v":1,"ttl":0}', "found ttl 0, expected more than 0 and at most 86400 seconds"),
         ("sp", b"[" * 60_000, "nested too deeply"),
         ("sp", b" " * 70_000, "found 70000 bytes, expected at most 65536"),
         ("name", b'"\\ud800"', "half a surrogate pair"),
@@ -161,34 +161,36 @@ def test_values_of_each_type(tag: str, payload: bytes, value: Value) -> None:
         (
             "mode",
             b'"aut"',
-            "expected one of 'off', 'auto', 'both', 'both', or a whole number (did you mean 'auto'?)",
+            "expected one of 'off', 'auto', 'both', 'both', or an integer (did you mean 'auto'?)",
         ),
         ("mode", b'"both"', "found 'both', which means 2 and 3, expected the number"),
     ],
 )
-def test_what_is_no_command_says_what_was_found_and_expected(tag: str, payload: bytes, reason: str) -> None:
-    found = parse(tag, payload)
-    assert isinstance(found, Refusal), found
-    assert reason in found.reason
-    assert found.reason.startswith(f"p1/{tag}: ")
-    assert found.reply_topic == f"plant/north/p1/{tag}/ack".encode()
+def test_invalid_command_error_says_what_was_found_and_expected(
+    tag: str, payload: bytes, reason: str
+) -> None:
+    parsed = parse(tag, payload)
+    assert isinstance(parsed, Refusal), parsed
+    assert reason in parsed.reason
+    assert parsed.reason.startswith(f"p1/{tag}: ")
+    assert parsed.reply_topic == f"plant/north/p1/{tag}/ack".encode()
 
 
-def test_a_refusal_keeps_the_id_so_that_it_can_be_answered() -> None:
-    found = parse("level", b'{"id":"a-1","v":5.5}')
-    assert isinstance(found, Refusal)
-    assert found.id == "a-1"
+def test_rejection_keeps_the_id_for_the_reply() -> None:
+    parsed = parse("level", b'{"id":"a-1","v":5.5}')
+    assert isinstance(parsed, Refusal)
+    assert parsed.id == "a-1"
 
 
-def test_an_unknown_tag_of_ours_is_answered_and_another_gateways_device_is_not() -> None:
-    ours = MAP.backward(b"plant/north/p1/levle/set", b"1")
-    assert isinstance(ours, Refusal)
-    assert ours.reply_topic == b"plant/north/p1/levle/ack"
-    assert "did you mean 'level'?" in ours.reason
+def test_unknown_tag_gets_a_reply_but_another_gateways_device_does_not() -> None:
+    unknown_tag = MAP.backward(b"plant/north/p1/levle/set", b"1")
+    assert isinstance(unknown_tag, Refusal)
+    assert unknown_tag.reply_topic == b"plant/north/p1/levle/ack"
+    assert "did you mean 'level'?" in unknown_tag.reason
     for topic in (b"plant/north/p2/sp/set", b"elsewhere", b"\xff\xfe"):
-        theirs = MAP.backward(topic, b"1")
-        assert isinstance(theirs, Refusal)
-        assert theirs.reply_topic is None
+        foreign = MAP.backward(topic, b"1")
+        assert isinstance(foreign, Refusal)
+        assert foreign.reply_topic is None
 
 
 @pytest.mark.parametrize(
@@ -203,44 +205,44 @@ def test_an_unknown_tag_of_ours_is_answered_and_another_gateways_device_is_not()
     ],
 )
 def test_raw_payloads(tag: str, payload: bytes, value: Value) -> None:
-    found = parse(tag, payload, RAW_MAP)
-    assert isinstance(found, ParsedCommand)
-    assert found.value == value
+    parsed = parse(tag, payload, RAW_MAP)
+    assert isinstance(parsed, ParsedCommand)
+    assert parsed.value == value
 
 
 @pytest.mark.parametrize(
     ("tag", "payload"), [("sp", b""), ("name", b""), ("sp", b"x"), ("sp", b"\xff"), ("on", b"[]")]
 )
-def test_raw_payloads_that_are_no_value(tag: str, payload: bytes) -> None:
+def test_invalid_raw_payloads_are_rejected(tag: str, payload: bytes) -> None:
     assert isinstance(parse(tag, payload, RAW_MAP), Refusal)
 
 
-def test_a_number_stays_the_number_where_texts_are_numbers_too() -> None:
-    """`raw` publishes the number, so "1" is 1, also where the text "1" stands for 0."""
+def test_number_takes_precedence_over_a_numeric_label() -> None:
+    """`raw` publishes the number, so "1" means 1, even if the label "1" stands for 0."""
     tap = Point(device="p1", tag="tap", type=ValueType.INT, labels=((0, "1"), (1, "2"), (2, "high")))
     assert [value_from_text(tap, text) for text in (b"0", b"1", b"2", b"high")] == [0, 1, 2, 2]
 
 
-def test_faulty_rules() -> None:
+def test_invalid_rules_are_rejected() -> None:
     assert [p.path for p in check_command_rule(CommandSpec(topic="p/{device}/set"))] == [("topic",)]
     assert [p.path for p in check_command_rule(CommandSpec(topic="p/{tag}", reply="p/{tga}"))] == [("reply",)]
     other = Layout(device="p2", scan="", points=[Point(device="p2", tag="sp", type=ValueType.INT)])
     with pytest.raises(RuleError, match="'c/sp' for p1/sp and for p2/sp"):
         command_map(CommandSpec(topic="c/{tag}"), LAYOUT, other)
-    with pytest.raises(RuleError, match="'c/p1/on', a command topic itself"):
+    with pytest.raises(RuleError, match="'c/p1/on', which is also a command topic"):
         command_map(CommandSpec(topic="c/{device}/{tag}", reply="c/{device}/{tag}"))
 
 
-def test_one_device_in_two_scan_classes_knows_all_its_tags() -> None:
+def test_device_in_two_scan_classes_accepts_all_its_tags() -> None:
     slow = Layout(device="p1", scan="slow", points=[Point(device="p1", tag="hours", type=ValueType.INT)])
-    both = command_map(SPEC, LAYOUT, slow)
-    found = both.backward(b"plant/north/p1/huors/set", b"1")
-    assert isinstance(found, Refusal)
-    assert "did you mean 'hours'?" in found.reason
-    assert len(both) == len(TAGS) + 1
+    commands = command_map(SPEC, LAYOUT, slow)
+    parsed = commands.backward(b"plant/north/p1/huors/set", b"1")
+    assert isinstance(parsed, Refusal)
+    assert "did you mean 'hours'?" in parsed.reason
+    assert len(commands) == len(TAGS) + 1
 
 
-def test_replies_are_the_same_each_time() -> None:
+def test_replies_are_deterministic() -> None:
     done = CommandResult(id="a", outcome=Outcome.VERIFIED, value=20.5)
     assert build_reply(done, now_ns=5_999_999) == b'{"id":"a","outcome":"verified","v":20.5,"t":5}'
     no = CommandResult(id="", outcome=Outcome.REJECTED, reason="read-only")
@@ -262,14 +264,14 @@ JSON = st.recursive(
     st.sampled_from(sorted(TAGS)), st.binary(max_size=40) | JSON.map(lambda found: json.dumps(found).encode())
 )
 @example("level", b"\xef\xbb\xbf5")
-def test_any_bytes_are_a_command_or_a_reason(tag: str, payload: bytes) -> None:
+def test_any_bytes_give_a_command_or_a_rejection(tag: str, payload: bytes) -> None:
     for using in MAPS.values():
-        found = parse(tag, payload, using)
-        if isinstance(found, Refusal):
-            assert found.reason
-            assert len(found.reason) < 700
+        parsed = parse(tag, payload, using)
+        if isinstance(parsed, Refusal):
+            assert parsed.reason
+            assert len(parsed.reason) < 700
         else:
-            assert found.value is not None
+            assert parsed.value is not None
 
 
 VALUES: dict[ValueType, st.SearchStrategy[Any]] = {
@@ -282,10 +284,10 @@ VALUES: dict[ValueType, st.SearchStrategy[Any]] = {
 
 
 @given(st.data(), st.sampled_from(sorted(TAGS)), st.sampled_from(sorted({Format.RAW, *OBJECTS}, key=str)))
-def test_what_is_published_is_understood_as_a_command(data: st.DataObject, tag: str, form: Format) -> None:
+def test_published_value_parses_as_a_command(data: st.DataObject, tag: str, form: Format) -> None:
     value = data.draw(VALUES[TAGS[tag]])
     if form is Format.RAW and value in ("", b""):
-        return  # `raw` has no word for an empty text: nothing is what it says of a bad value
+        return  # `raw` cannot represent an empty string: an empty payload means a bad value
     rule = RuleSpec(topic="{device}/{tag}", match=(f"p1/{tag}",), format=form)
     plan = compile_rule(rule, LAYOUT, gateway="gw1", site="north")
     assert plan is not None
@@ -294,47 +296,47 @@ def test_what_is_published_is_understood_as_a_command(data: st.DataObject, tag: 
     if form is Format.JSON:
         payload = json.dumps({"v": json.loads(payload)["v"]}, ensure_ascii=data.draw(st.booleans())).encode()
     elif form in OBJECTS:
-        said = {"v": READERS[form](payload)["v"]}
-        payload = cbor2.dumps(said) if form is Format.CBOR else msgpack.packb(said)
-    found = parse(tag, payload, MAPS[form])
-    assert isinstance(found, ParsedCommand), found
-    assert repr(found.value) == repr(value)
+        fields = {"v": READERS[form](payload)["v"]}
+        payload = cbor2.dumps(fields) if form is Format.CBOR else msgpack.packb(fields)
+    parsed = parse(tag, payload, MAPS[form])
+    assert isinstance(parsed, ParsedCommand), parsed
+    assert repr(parsed.value) == repr(value)
 
 
 @pytest.mark.parametrize(
     ("form", "payload", "reason"),
     [
         (Format.MSGPACK, "c1", "not MessagePack"),
-        (Format.MSGPACK, "82a17601a17602", "a name twice"),
+        (Format.MSGPACK, "82a17601a17602", "a duplicate key"),
         (Format.MSGPACK, "8101c0", "found 1, expected one of id, v, t, ttl"),
-        (Format.MSGPACK, "cb7ff8000000000000", "expected a whole number"),
+        (Format.MSGPACK, "cb7ff8000000000000", "expected an integer"),
         (Format.MSGPACK, "0101", "not MessagePack"),
         (Format.CBOR, "a2617601617602", "not CBOR"),
-        (Format.CBOR, "0101", "bytes behind"),
+        (Format.CBOR, "0101", "extra bytes after"),
         (Format.CBOR, "c24101", "not CBOR"),
-        (Format.CBOR, "f7", "of the kind UndefinedType"),
+        (Format.CBOR, "f7", "of type UndefinedType"),
         (Format.CBOR, "81" * 100 + "01", "not CBOR"),
         (Format.CBOR, "d81c81d81d00", "not CBOR"),
-        (Format.CBOR, "f97e00", "expected a whole number"),
+        (Format.CBOR, "f97e00", "expected an integer"),
         (Format.CBOR, "c4821b00000000ffffffff01", "expected a finite number"),
-        (Format.CBOR, "44deadbeef", "found 4 bytes, expected a whole number"),
+        (Format.CBOR, "44deadbeef", "found 4 bytes, expected an integer"),
     ],
 )
-def test_binary_payloads_that_are_no_command(form: Format, payload: str, reason: str) -> None:
-    found = parse("level", bytes.fromhex(payload), MAPS[form])
-    assert isinstance(found, Refusal)
-    assert reason in found.reason
+def test_invalid_binary_payloads_are_rejected(form: Format, payload: str, reason: str) -> None:
+    parsed = parse("level", bytes.fromhex(payload), MAPS[form])
+    assert isinstance(parsed, Refusal)
+    assert reason in parsed.reason
 
 
-def test_binary_commands_have_the_names_of_json() -> None:
-    said = {"id": "a-17", "v": 1500.5, "t": 1_700_000_000_123, "ttl": 5}
-    for form, payload in ((Format.CBOR, cbor2.dumps(said)), (Format.MSGPACK, msgpack.packb(said))):
-        found = parse("sp", payload, MAPS[form])
-        assert isinstance(found, ParsedCommand)
-        assert (found.id, found.value, found.ttl_ns) == ("a-17", 1500.5, 5_000_000_000)
-        assert found.issued_ns == 1_700_000_000_123_000_000
+def test_binary_commands_use_the_same_keys_as_json() -> None:
+    fields = {"id": "a-17", "v": 1500.5, "t": 1_700_000_000_123, "ttl": 5}
+    for form, payload in ((Format.CBOR, cbor2.dumps(fields)), (Format.MSGPACK, msgpack.packb(fields))):
+        parsed = parse("sp", payload, MAPS[form])
+        assert isinstance(parsed, ParsedCommand)
+        assert (parsed.id, parsed.value, parsed.ttl_ns) == ("a-17", 1500.5, 5_000_000_000)
+        assert parsed.issued_ns == 1_700_000_000_123_000_000
 
 
-def test_a_format_without_commands_is_refused() -> None:
+def test_a_format_without_commands_is_rejected() -> None:
     [problem] = check_command_rule(CommandSpec(topic="{device}/{tag}", format=Format.INFLUX))
     assert "commands in influx" in problem.found

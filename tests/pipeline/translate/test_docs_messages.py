@@ -1,4 +1,4 @@
-"""Every example in docs/publishing.md and docs/commands.md is what the gateway does."""
+"""Every example in docs/publishing.md and docs/commands.md matches the gateway's behaviour."""
 
 from __future__ import annotations
 
@@ -49,7 +49,8 @@ SETPOINTS = Layout(device="pump-07", scan="slow", points=[point("sp", ValueType.
 
 
 def batch(**columns: object) -> Batch:
-    return Batch(**({"layout": LAYOUT, "received_ns": RECEIVED, "epoch": 3, "seq": 41} | columns))  # type: ignore[arg-type]  # columns by name
+    # columns by name
+    return Batch(**({"layout": LAYOUT, "received_ns": RECEIVED, "epoch": 3, "seq": 41} | columns))  # type: ignore[arg-type]
 
 
 BATCHES = {
@@ -93,16 +94,18 @@ def published(written: dict[str, object], name: str) -> list[str]:
 def commanded(written: dict[str, object], lines: list[str]) -> list[str]:
     spec = CommandSpec(topic=str(written["topic"]), reply=str(written["reply"]))
     commands = compile_command_rule(spec, [LAYOUT, SETPOINTS], gateway="gw1", site="north")
-    said: list[str] = []
+    transcript: list[str] = []
     for line in lines[::2]:
         topic, _, payload = line.partition(" ")
-        found = commands.backward(topic.encode(), payload.encode())
-        told = f"= {found.tag} {found.value!r}" if isinstance(found, ParsedCommand) else f"! {found.reason}"
-        said += [line, f"  {told}"]
-    return said
+        parsed = commands.backward(topic.encode(), payload.encode())
+        outcome = (
+            f"= {parsed.tag} {parsed.value!r}" if isinstance(parsed, ParsedCommand) else f"! {parsed.reason}"
+        )
+        transcript += [line, f"  {outcome}"]
+    return transcript
 
 
-def test_every_example_is_what_happens() -> None:
+def test_every_example_matches_the_actual_output() -> None:
     written: dict[str, object] = {}
     seen: list[str] = []
     for block in BLOCK.finditer(TEXT):
@@ -125,18 +128,18 @@ def test_every_example_is_what_happens() -> None:
 def test_every_source_and_outcome_is_explained() -> None:
     from gateway.pipeline.translate.payload import Source
 
-    for word in (*Source, *Outcome):
-        assert f"`{word.value}`" in TEXT
+    for member in (*Source, *Outcome):
+        assert f"`{member.value}`" in TEXT
 
 
-def test_examples_of_a_configuration_are_sound(tmp_path: Path) -> None:
+def test_configuration_examples_are_valid(tmp_path: Path) -> None:
     around = {
         "version": "version: 1\ngateway: {name: gw1}\n",
         "links": "links: {plc1: {driver: modbus, host: 10.0.0.11}}\n",
         "uplinks": 'uplinks: {cloud: {kind: mqtt, url: "mqtt://broker.example"}}\n',
         "devices": "devices: {pump-07: {link: plc1, unit: 1, tags: {on: {at: 'co:0', write: {}}}}}\n",
     }
-    examples = [found["rule"] for found in BLOCK.finditer(TEXT) if "publish:" in (found["rule"] or "")]
+    examples = [match["rule"] for match in BLOCK.finditer(TEXT) if "publish:" in (match["rule"] or "")]
     assert examples
     for example in examples:
         left_out = "".join(text for key, text in around.items() if f"\n{key}:" not in f"\n{example}")

@@ -25,7 +25,7 @@ devices:
 """
 
 
-def test_the_example_is_a_configuration(tmp_path: Path) -> None:
+def test_example_compiles(tmp_path: Path) -> None:
     [example] = re.findall(r"```yaml\n(.*?)```", TEXT, re.DOTALL)
     (tmp_path / "gateway.yaml").write_text(SITE + textwrap.indent(example, "    "))
     compiled = compile_site(load(tmp_path, kinds()))
@@ -33,12 +33,12 @@ def test_the_example_is_a_configuration(tmp_path: Path) -> None:
     assert set(compiled.expressions.writes) == {"p1/sp", "p1/area"}
 
 
-def test_the_example_of_tags_made_of_others_is_what_the_text_says(tmp_path: Path) -> None:
+def test_calculated_tags_example_compiles_in_dependency_order(tmp_path: Path) -> None:
     [example] = re.findall(r"```yaml plant\n(.*?)```", TEXT, re.DOTALL)
     head = SITE[: SITE.index("devices:")] + "scan: {slow: 10s}\n"
     (tmp_path / "gateway.yaml").write_text(head + example)
     plan = compile_site(load(tmp_path, kinds())).virtual
-    order = [one.shown.point.name for one in plan.points]
+    order = [point.shown.point.name for point in plan.points]
     assert len(order) == example.count("expr:")
     assert order.index("feeder-1/power") < order.index("plant/power") < order.index("plant/energy")
 

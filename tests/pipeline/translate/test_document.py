@@ -1,4 +1,6 @@
-"""Documents through the engine: what a map may say, what is refused, and that nothing of them gets out."""
+"""The document engine: what a map can express, what is rejected, and that no document content leaks into
+errors.
+"""
 
 from __future__ import annotations
 
@@ -21,12 +23,12 @@ from tests.declared_limits import reaches
 SECRET = "Johnson"
 
 
-def test_a_topic_with_the_site_needs_none() -> None:
+def test_topic_with_a_site_placeholder_works_without_a_site() -> None:
     spec = DocumentSpec(
         type="json", fields=(FieldSpec(name="a", at="a"),), outputs=(OutputSpec(topic="x/{site}"),)
     )
-    one = compile_document_map(spec, {"json": KIND}, gateway="gw", site="")
-    assert [made.topic for made in one.forward(Document.of("json", b'{"a": 1}'))] == [b"x/site"]
+    compiled = compile_document_map(spec, {"json": KIND}, gateway="gw", site="")
+    assert [output.topic for output in compiled.forward(Document.of("json", b'{"a": 1}'))] == [b"x/site"]
 
 
 def translator(*outputs: OutputSpec, **changes: Any) -> DocumentTranslator:
@@ -49,13 +51,15 @@ def message(*results: dict[str, Any], name: Any = SECRET) -> Document:
     return Document.of("json", json.dumps({"patient": {"name": name}, "results": results}).encode())
 
 
-def made(found: DocumentTranslator, one: Document) -> list[tuple[str, str]]:
-    return [(topic.decode(), (out.data or b"").decode()) for topic, out in found.forward(one)]
+def made(compiled: DocumentTranslator, source: Document) -> list[tuple[str, str]]:
+    return [(topic.decode(), (out.data or b"").decode()) for topic, out in compiled.forward(source)]
 
 
-def test_each_part_is_a_message_with_its_own_fields_and_those_of_the_whole() -> None:
-    one = message({"code": "A", "type": "number", "value": 1.5}, {"code": "B", "type": "text", "value": "x"})
-    assert made(translator(), one) == [
+def test_each_part_becomes_a_message_with_its_own_and_the_shared_fields() -> None:
+    source = message(
+        {"code": "A", "type": "number", "value": 1.5}, {"code": "B", "type": "text", "value": "x"}
+    )
+    assert made(translator(), source) == [
         ("lab/alpha", '{"name":"Johnson","code":"alpha","v":1.5}'),
         ("lab/beta", '{"name":"Johnson","code":"beta","text":"x"}'),
     ]
@@ -64,11 +68,11 @@ def test_each_part_is_a_message_with_its_own_fields_and_those_of_the_whole() -> 
 def test_numbers_keep_every_digit() -> None:
     raw = b'{"patient":{},"results":[{"code":"A","type":"number","value":0.10}]}'
     assert made(translator(), Document.of("json", raw)) == [("lab/alpha", '{"code":"alpha","v":0.10}')]
-    told = message({"code": "A", "type": "number", "value": "12345678901234567890.10"}, name=None)
-    assert made(translator(), told)[0][1] == '{"name":null,"code":"alpha","v":12345678901234567890.10}'
+    source = message({"code": "A", "type": "number", "value": "12345678901234567890.10"}, name=None)
+    assert made(translator(), source)[0][1] == '{"name":null,"code":"alpha","v":12345678901234567890.10}'
 
 
-def test_what_lacks_its_field_is_left_out_and_the_first_of_several_counts() -> None:
+def test_entry_without_its_field_is_omitted_and_the_first_available_wins() -> None:
     output = OutputSpec(
         topic="{gateway}/{site}/{code}",
         sets=(
@@ -80,36 +84,37 @@ def test_what_lacks_its_field_is_left_out_and_the_first_of_several_counts() -> N
             SetSpec(at="is_new", text=True),
         ),
     )
-    one = message(
+    source = message(
         {"code": "A", "type": "text", "value": "x"}, {"code": "A", "type": "number", "value": 1}, name=None
     )
-    assert made(translator(output), one) == [
+    assert made(translator(output), source) == [
         ("gw/north/alpha", '{"kind":"result","list":[{"who":"!"}],"value":"x","is_new":true}'),
         ("gw/north/alpha", '{"kind":"result","list":[{"who":"!"}],"unit":"V","value":1,"is_new":true}'),
     ]
 
 
-def test_a_map_is_for_some_documents_only() -> None:
-    found = translator(when=(("patient.name", ("Doe",)),))
-    assert found.forward(message({"code": "A"})) == []
-    assert len(found.forward(message({"code": "A"}, name="Doe"))) == 1
+def test_when_restricts_a_map_to_matching_documents() -> None:
+    compiled = translator(when=(("patient.name", ("Doe",)),))
+    assert compiled.forward(message({"code": "A"})) == []
+    assert len(compiled.forward(message({"code": "A"}, name="Doe"))) == 1
 
 
-def test_what_must_stand_somewhere_may_be_a_beginning() -> None:
-    found = translator(when=(("results.quality", ("good*", "*", "")),))
+def test_when_can_match_a_prefix() -> None:
+    compiled = translator(when=(("results.quality", ("good*", "*", "")),))
     qualities = ["good", "good/substituted", "*", "uncertain/stale", "bad", None]
     several = [
-        {"code": "A", "type": "text", "value": number, "quality": one} for number, one in enumerate(qualities)
+        {"code": "A", "type": "text", "value": number, "quality": quality}
+        for number, quality in enumerate(qualities)
     ]
-    assert [json.loads(text)["text"] for _, text in made(found, message(*several))] == [0, 1, 2, 5]
+    assert [json.loads(text)["text"] for _, text in made(compiled, message(*several))] == [0, 1, 2, 5]
 
 
-def test_a_map_may_be_only_for_documents_with_one_of_some_fields() -> None:
-    found = translator(one_of=("v", "text"))
+def test_map_can_require_at_least_one_of_several_fields() -> None:
+    compiled = translator(one_of=("v", "text"))
     empty, other = {"code": "A", "type": "none"}, {"code": "A", "type": "number", "value": None}
-    assert found.forward(message(empty, other)) == []
-    assert not found.takes(message(empty, other).data)
-    assert found.takes(message(empty, {"code": "B", "type": "text", "value": "x"}).data)
+    assert compiled.forward(message(empty, other)) == []
+    assert not compiled.takes(message(empty, other).data)
+    assert compiled.takes(message(empty, {"code": "B", "type": "text", "value": "x"}).data)
     with pytest.raises(RuleError, match="found no field 'texts', expected one of name, code, v, text"):
         translator(one_of=("texts",))
 
@@ -120,34 +125,34 @@ def test_a_map_may_be_only_for_documents_with_one_of_some_fields() -> None:
         (message({"code": SECRET}), "results.code: expected one of A, B"),
         (message({"code": "A", "type": "number", "value": SECRET}), "results.value: expected a number"),
         (message({"code": "A"}, name={"family": SECRET}), "patient.name: expected a value, not an object"),
-        (Document.of("json", SECRET.encode()), "found no JSON, expected a JSON object"),
-        (Document.of("json", b'"Johnson"'), "found other JSON, expected an object"),
+        (Document.of("json", SECRET.encode()), "found invalid JSON, expected a JSON object"),
+        (Document.of("json", b'"Johnson"'), "found another JSON type, expected an object"),
         (Document.of("json", b'{"results": "Johnson"}'), "results: expected a list"),
-        (Document.of("json", b'{"a":' * 5000), "found no JSON"),
+        (Document.of("json", b'{"a":' * 5000), "found invalid JSON"),
     ],
 )
-def test_a_refusal_names_the_place_and_nothing_of_the_document(one: Document, said: str) -> None:
+def test_rejection_names_the_field_path_but_no_document_content(one: Document, said: str) -> None:
     with pytest.raises(ValueError, match=said) as error:
         translator().forward(one)
     assert SECRET not in str(error.value)
 
 
-def test_a_topic_that_cannot_be_is_refused_without_showing_it() -> None:
-    found = translator(OutputSpec(topic="lab/{name}"))
-    with pytest.raises(ValueError, match="texts that can stand in a topic: name") as error:
-        found.forward(message({"code": "A"}, name=f"{SECRET}/#"))
+def test_invalid_topic_is_rejected_without_revealing_it() -> None:
+    compiled = translator(OutputSpec(topic="lab/{name}"))
+    with pytest.raises(ValueError, match="values that are valid in a topic: name") as error:
+        compiled.forward(message({"code": "A"}, name=f"{SECRET}/#"))
     assert SECRET not in str(error.value)
     assert error.value.__suppress_context__
 
 
-def test_a_document_is_never_shown() -> None:
-    one = message({"code": "A"})
-    assert SECRET not in repr(one) + str(one) + repr([one]) + f"{translator().forward(one)!r}"
-    assert one.digest[:12] in repr(one)
+def test_repr_never_shows_document_content() -> None:
+    source = message({"code": "A"})
+    assert SECRET not in repr(source) + str(source) + repr([source]) + f"{translator().forward(source)!r}"
+    assert source.digest[:12] in repr(source)
 
 
 @reaches("gateway.pipeline.translate.document.MESSAGES_MAX")
-def test_what_is_too_large_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oversized_document_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(ValueError, match="bytes, expected"):
         translator().forward(Document(type="json", digest="", size_bytes=DOCUMENT_BYTES_MAX + 1, data=b"{}"))
     with pytest.raises(ValueError, match="in memory"):
@@ -165,7 +170,7 @@ def setting(*sets: SetSpec) -> tuple[OutputSpec]:
     ("outputs", "changes", "said"),
     [
         ((), {"type": "hl7v3"}, "type: found documents of type 'hl7v3', expected json"),
-        ((), {"fields": (FieldSpec(name="a", at="b..c"),)}, "fields.a: found 'b..c', expected a place"),
+        ((), {"fields": (FieldSpec(name="a", at="b..c"),)}, "fields.a: found 'b..c', expected a field path"),
         ((OutputSpec(topic="a/{nam}"),), {}, "did you mean 'name'"),
         ((OutputSpec(topic="a/+"),), {}, "an MQTT topic name"),
         (setting(SetSpec(at="x", text="{nam}")), {}, "write.0.set.x: found no field 'nam'"),
@@ -174,7 +179,7 @@ def setting(*sets: SetSpec) -> tuple[OutputSpec]:
         (setting(SetSpec(at="x[0]", text="1"), SetSpec(at="x.y", text="1")), {}, "x as a list and"),
     ],
 )  # fmt: skip
-def test_a_wrong_map_is_refused_with_its_place(outputs: Any, changes: Any, said: str) -> None:
+def test_invalid_map_is_rejected_with_its_location(outputs: Any, changes: Any, said: str) -> None:
     with pytest.raises(RuleError) as error:
         translator(*outputs, **changes)
     assert said in str(error.value)
@@ -185,19 +190,19 @@ LEAVES = st.none() | st.booleans() | st.text(max_size=9) | st.integers(-(2**53),
 
 
 @given(st.dictionaries(NAMES, LEAVES, max_size=6))
-def test_what_is_written_at_a_place_of_json_is_read_there(values: dict[str, Any]) -> None:
+def test_value_written_to_a_json_path_is_read_back(values: dict[str, Any]) -> None:
     try:
         write = KIND.write(list(values))
-    except ValueError:  # a value and an object at one place
+    except ValueError:  # a value and an object at the same path
         return
     (part,) = KIND.parts(write(list(values.values())), "")
     for path, value in values.items():
-        if "[1]" not in path and "[2]" not in path:  # lists have no holes: the next one moves up
+        if "[1]" not in path and "[2]" not in path:  # lists have no gaps: later items move up
             assert KIND.select(path)(part) == value
 
 
 @given(st.binary(max_size=80))
-def test_any_bytes_are_json_or_refused(data: bytes) -> None:
+def test_any_bytes_are_parsed_as_json_or_rejected(data: bytes) -> None:
     try:
         parts = KIND.parts(data, "")
     except ValueError:

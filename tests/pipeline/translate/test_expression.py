@@ -1,4 +1,4 @@
-"""Expressions: what they may say, that nothing escapes or hangs, and that lines are turned around exactly."""
+"""Expressions: the allowed syntax, that none escapes or hangs, and that linear ones are inverted exactly."""
 
 from __future__ import annotations
 
@@ -43,30 +43,30 @@ from tests.declared_limits import reaches
         ("  value  # as it is", Kind.FLOAT, 1.0, 1.0),
     ],
 )
-def test_what_can_be_said(source: str, kind: Kind, value: Any, result: Any) -> None:
-    made = compile_expression(source, value=kind)
-    assert made.names == ("value",)
-    found = made.call(value)
-    assert found == result
-    assert {Kind.BOOL: bool, Kind.STRING: str}.get(made.kind, type(found)) is type(found)
+def test_valid_expressions_give_the_expected_result(source: str, kind: Kind, value: Any, result: Any) -> None:
+    expression = compile_expression(source, value=kind)
+    assert expression.names == ("value",)
+    actual = expression.call(value)
+    assert actual == result
+    assert {Kind.BOOL: bool, Kind.STRING: str}.get(expression.kind, type(actual)) is type(actual)
 
 
 @reaches("gateway.pipeline.translate.expression.DEPTH_MAX")
 @pytest.mark.parametrize(
     ("source", "position", "found"),
     [
-        ("10**10**10", 1, "no result"),
-        ("value + 10**10**10", 9, "no result"),
-        ("value + 1/0", 9, "no result"),
+        ("10**10**10", 1, "cannot be evaluated"),
+        ("value + 10**10**10", 9, "cannot be evaluated"),
+        ("value + 1/0", 9, "cannot be evaluated"),
         ("value.real", 1, "'value.real'"),
         ("2 * value[0]", 5, "'value[0]'"),
         ("(lambda: 1)()", 1, "'(lambda: 1)()'"),
         ("[value]", 1, "'[value]'"),
         ("[0 for x in value]", 1, "'[0 for x in value]'"),
-        ("value if value else 1", 10, "a whole number"),
-        ("'a' * 10**9", 1, "a text"),
-        ("value + 'a'", 9, "a text"),
-        ("value < 'a'", 1, "in an order"),
+        ("value if value else 1", 10, "an integer"),
+        ("'a' * 10**9", 1, "a string"),
+        ("value + 'a'", 9, "a string"),
+        ("value < 'a'", 1, "an ordering comparison"),
         ("value << 64", 10, "'64'"),
         ("value << value", 10, "'value'"),
         ("round(value, True)", 14, "'True'"),
@@ -87,7 +87,7 @@ def test_what_can_be_said(source: str, kind: Kind, value: Any, result: Any) -> N
         ("value + 1e999", 9, "'1e999'"),
         ("1 + value / 0", 5, "'value / 0', a division by 0"),
         ("value + 99999999999999999999", 9, "'99999999999999999999'"),
-        ("'é' == value", 1, "a text compared with a whole number"),
+        ("'é' == value", 1, "a string compared with an integer"),
         ("(0 if 'é' == 'é' else 1) + x", 28, "the name 'x'"),
         ("1" * 1001, 1001, "1001 characters"),
         ("value\0", 6, "a NUL"),
@@ -95,11 +95,11 @@ def test_what_can_be_said(source: str, kind: Kind, value: Any, result: Any) -> N
         ("(" * 150 + "1" + ")" * 150, 1, ""),
         ("+".join(["value"] * 160), 1, "nesting"),
         ("clamp(value, 1)", 1, "clamp with 2"),
-        (" and ".join(["1<2"] * 110), 1, "too many parts"),
+        (" and ".join(["1<2"] * 110), 1, "too many operators and operands"),
     ],
 )
-def test_what_cannot_be_said_is_refused_with_its_place(source: str, position: int, found: str) -> None:
-    if found == "":  # brackets leave nothing in the tree
+def test_invalid_expression_is_rejected_with_its_position(source: str, position: int, found: str) -> None:
+    if found == "":  # parentheses do not appear in the syntax tree
         compile_expression(source, value=Kind.INT)
         return
     with pytest.raises(ExpressionError) as caught:
@@ -109,7 +109,7 @@ def test_what_cannot_be_said_is_refused_with_its_place(source: str, position: in
         assert caught.value.position == position
 
 
-def test_near_names_are_offered() -> None:
+def test_similar_names_are_suggested() -> None:
     for source, near in (("vlaue", "value"), ("sqr(value)", "sqrt")):
         with pytest.raises(ExpressionError, match=f"did you mean '{near}'"):
             compile_expression(source, value=Kind.FLOAT)
@@ -120,15 +120,15 @@ def test_near_names_are_offered() -> None:
                "2.0 ** (value + 2000)", "(value - 8) ** 0.5", "sqrt(value - 1)",
                "floor(value * 1e300 * 1e300 + 1e308 * (value + 10))"]
 )  # fmt: skip
-def test_what_has_no_result_says_so_when_it_is_asked(source: str) -> None:
-    made = compile_expression(source, value=Kind.FLOAT)
+def test_undefined_result_raises_or_is_not_finite(source: str) -> None:
+    expression = compile_expression(source, value=Kind.FLOAT)
     try:
-        assert not math.isfinite(made.call(0.0))
+        assert not math.isfinite(expression.call(0.0))
     except (ArithmeticError, ValueError):
         pass
 
 
-# --- whatever the source ----------------------------------------------------
+# --- arbitrary sources ------------------------------------------------------
 
 ATOMS = st.sampled_from(
     ["value", "prev", "dt", "now", "1", "0", "2.5", "-3", "1e308", "18446744073709551616", "True", "'a'",
@@ -169,26 +169,26 @@ RESULTS: dict[Kind, tuple[type, ...]] = {
 @example("(((value*value)*value)*value)", Kind.INT)
 @example("int(1e308)*int(1e308)*int(1e308)", Kind.INT)
 def test_no_source_hangs_escapes_or_gives_another_kind(source: str, kind: Kind) -> None:
-    refused: ExpressionError | None = None
+    rejection: ExpressionError | None = None
     try:
-        made = compile_expression(source, value=kind)
+        expression = compile_expression(source, value=kind)
     except ExpressionError as error:
-        refused = error
-    if refused is not None:
-        assert 1 <= refused.position <= len(source) + 1
-        assert len(refused.found) < 300
+        rejection = error
+    if rejection is not None:
+        assert 1 <= rejection.position <= len(source) + 1
+        assert len(rejection.found) < 300
         return
     for value in SAMPLES[kind]:
         given_values = {"value": value, "prev": SAMPLES[kind][0], "dt": 0.25, "now": 1.7e9}
         try:
-            result = made.call(*(given_values[name] for name in made.names))
+            result = expression.call(*(given_values[name] for name in expression.names))
         except (ArithmeticError, ValueError):
             continue
-        assert isinstance(result, RESULTS[made.kind])
+        assert isinstance(result, RESULTS[expression.kind])
         assert not isinstance(result, int) or result.bit_length() < 200_000
 
 
-def test_the_largest_source_is_bounded_work() -> None:
+def test_largest_source_takes_bounded_work() -> None:
     for source in (
         "+".join(["value"] * 38),
         "*".join(f"({'*'.join(['value'] * 6)})" for _ in range(16)),
@@ -199,7 +199,7 @@ def test_the_largest_source_is_bounded_work() -> None:
         compile_expression(source, value=Kind.INT).call(2**64 - 1)
 
 
-# --- turned around ----------------------------------------------------------
+# --- inversion --------------------------------------------------------------
 
 NUMBERS = st.decimals(min_value=-1000, max_value=1000, places=3).filter(bool).map(lambda found: f"({found})")
 
@@ -219,37 +219,37 @@ def lines(draw: st.DrawFn) -> str:
 
 
 @given(lines(), st.integers(-(2**31), 2**31))
-def test_a_line_is_turned_around(source: str, raw: int) -> None:
-    made = compile_expression(source, value=Kind.INT)
-    back = invert(made, into=ValueType.INT)
+def test_linear_expression_is_inverted(source: str, raw: int) -> None:
+    expression = compile_expression(source, value=Kind.INT)
+    back = invert(expression, into=ValueType.INT)
     assert back is not None
-    assert back(made.call(raw)) == raw
+    assert back(expression.call(raw)) == raw
 
 
 @given(st.floats(-1e9, 1e9))
-def test_floats_come_back_within_their_resolution(raw: float) -> None:
-    made = compile_expression("(value - 32) / 1.8", value=Kind.FLOAT)
-    back = invert(made, into=ValueType.FLOAT)
+def test_inverted_floats_round_trip_within_their_resolution(raw: float) -> None:
+    expression = compile_expression("(value - 32) / 1.8", value=Kind.FLOAT)
+    back = invert(expression, into=ValueType.FLOAT)
     assert back is not None
-    found = back(made.call(raw))
-    assert isinstance(found, float)
-    assert math.isclose(found, raw, rel_tol=1e-12, abs_tol=1e-12)
+    actual = back(expression.call(raw))
+    assert isinstance(actual, float)
+    assert math.isclose(actual, raw, rel_tol=1e-12, abs_tol=1e-12)
 
 
-def test_a_tenth_is_a_tenth_when_it_is_turned_around() -> None:
-    made = compile_expression("value * 0.1", value=Kind.FLOAT)
-    back = invert(made, into=ValueType.FLOAT)
+def test_decimal_factor_is_inverted_exactly() -> None:
+    expression = compile_expression("value * 0.1", value=Kind.FLOAT)
+    back = invert(expression, into=ValueType.FLOAT)
     assert back is not None
     assert back(0.3) == float(Fraction(0.3) * 10)
 
 
 @pytest.mark.parametrize("source", ["not value", "not (not value)", "value"])
-def test_truth_values_are_turned_around(source: str) -> None:
-    made = compile_expression(source, value=Kind.BOOL)
-    back = invert(made, into=ValueType.BOOL)
+def test_boolean_expression_is_inverted(source: str) -> None:
+    expression = compile_expression(source, value=Kind.BOOL)
+    back = invert(expression, into=ValueType.BOOL)
     assert back is not None
     for raw in (True, False):
-        assert back(made.call(raw)) is raw
+        assert back(expression.call(raw)) is raw
 
 
 @pytest.mark.parametrize(
@@ -257,5 +257,5 @@ def test_truth_values_are_turned_around(source: str) -> None:
     ["value * value", "value ** 2", "abs(value)", "round(value)", "value // 2", "value * 0", "value - prev",
      "1 / value", "value if value > 0 else 0", "value + now", "value - value", "value % 10", "min(value, 5)"],
 )  # fmt: skip
-def test_what_is_no_line_has_no_inverse(source: str) -> None:
+def test_non_linear_expression_has_no_inverse(source: str) -> None:
     assert invert(compile_expression(source, value=Kind.FLOAT), into=ValueType.FLOAT) is None

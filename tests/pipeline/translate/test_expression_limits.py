@@ -1,4 +1,4 @@
-"""Expressions above their size limits are refused."""
+"""Expressions above their size limits are rejected."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from tests.declared_limits import reaches
 
 
 @reaches("gateway.pipeline.translate.expression.SOURCE_CHARACTERS_MAX")
-def test_a_long_expression_is_refused() -> None:
+def test_a_long_expression_is_rejected() -> None:
     with pytest.raises(ExpressionError, match=f"at most {SOURCE_CHARACTERS_MAX}"):
         compile_expression("value" + " " * SOURCE_CHARACTERS_MAX + "+ 1", value=Kind.INT)
 
 
 @reaches("gateway.pipeline.translate.expression.NODES_MAX")
-def test_an_expression_with_too_many_parts_is_refused() -> None:
-    with pytest.raises(ExpressionError, match="too many parts"):
+def test_an_expression_with_too_many_nodes_is_rejected() -> None:
+    with pytest.raises(ExpressionError, match="too many operators and operands"):
         compile_expression("+".join(["(" + "+".join("1" * 15) + ")"] * (NODES_MAX // 20)), value=Kind.INT)

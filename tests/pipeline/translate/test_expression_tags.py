@@ -1,4 +1,4 @@
-"""Expressions over tags: names as they stand in the configuration; and sources by the ten thousand."""
+"""Expressions over tags: resolving tag names as they are configured, and ten thousand random sources."""
 
 from __future__ import annotations
 
@@ -55,51 +55,53 @@ def over(source: str, **more: Any) -> Calculation:
         ("a + a + a", ["h/a"], (2.0,), 6.0),
     ],
 )
-def test_what_names_mean(source: str, inputs: list[str], values: tuple[Any, ...], result: object) -> None:
-    made = over(source)
-    assert [f"prev {one.tag}" if one.is_before else one.tag for one in made.inputs] == inputs
-    assert made.expression.call(*values) == result
-    assert made.expression.source == source
+def test_names_resolve_to_the_expected_inputs(
+    source: str, inputs: list[str], values: tuple[Any, ...], result: object
+) -> None:
+    calculation = over(source)
+    assert [f"prev {item.tag}" if item.is_before else item.tag for item in calculation.inputs] == inputs
+    assert calculation.expression.call(*values) == result
+    assert calculation.expression.source == source
 
 
 @pytest.mark.parametrize(
     ("source", "fault"),
     [
-        ("a-1", "the name 'a-1' at character 1, expected spaces around what is calculated: 'a - 1'"),
-        ("2 * 1/a", "the name '1/a' at character 5, expected spaces around what is calculated: '1 / a'"),
+        ("a-1", "the name 'a-1' at character 1, expected spaces around the operators: 'a - 1'"),
+        ("2 * 1/a", "the name '1/a' at character 5, expected spaces around the operators: '1 / a'"),
         (
             "a + pomp-1/power",
             "at character 5, expected device/tag, or a tag of h (did you mean 'pump-1/power'?)",
         ),
-        ("pump-1/power + s", "a text ('h/s') at character 16, expected a number"),
+        ("pump-1/power + s", "a string ('h/s') at character 16, expected a number"),
         ("pump-1/power + pump-2/power +", "invalid syntax at character 30"),
-        ("pump-1/power + prev(s)", "a text ('prev(h/s)') at character 16"),
+        ("pump-1/power + prev(s)", "a string ('prev(h/s)') at character 16"),
         ("a.real", "the name 'a.real'"),
         ("(a).real", "the name 'real' at character 5"),
         ("_0_ + a", "the name '0_' at character 2"),
         ("f'{a}'", "the name 'f'"),
         ("sum(a*b/c)", "'a*b/c', which matches 0 at character 5"),
-        ("mean(*/*)", "true or false ('h/on') at character"),
-        ("value", "value is what a device gives"),
+        ("mean(*/*)", "a boolean ('h/on') at character"),
+        ("value", "'value' is the device's value"),
     ],
 )
-def test_what_is_meant_otherwise_is_said(source: str, fault: str) -> None:
+def test_misused_names_are_reported_with_a_hint(source: str, fault: str) -> None:
     with pytest.raises(ExpressionError) as caught:
         over(source)
     assert fault in str(caught.value)
 
 
-def test_a_pattern_leaves_out_the_tag_itself_and_may_match_many() -> None:
+def test_a_pattern_excludes_the_tag_itself_and_may_match_many() -> None:
     many = {f"d/t{number}": Kind.FLOAT for number in range(1000)}
-    made = compile_over_tags("sum(d/*)", device="d", kinds=many, result=Kind.FLOAT, tag="d/t7")
-    assert len(made.inputs) == 999 > NODES_MAX
-    assert Input("d/t7") not in made.inputs
-    assert made.expression.call(*[1.0] * 999) == 999
+    calculation = compile_over_tags("sum(d/*)", device="d", kinds=many, result=Kind.FLOAT, tag="d/t7")
+    assert len(calculation.inputs) == 999 > NODES_MAX
+    assert Input("d/t7") not in calculation.inputs
+    assert calculation.expression.call(*[1.0] * 999) == 999
     with pytest.raises(ExpressionError, match="which matches 1001"):
         compile_over_tags("sum(d/*)", device="e", kinds=many | {"d/x": Kind.FLOAT}, result=Kind.FLOAT)
 
 
-# --- by the ten thousand ------------------------------------------------------------------------------------
+# --- random sources -----------------------------------------------------------------------------------------
 
 SOURCES_EACH = 500
 SOUND = ["value", "prev", "dt", "now", "1", "0", "2.5", "1e308", "a", "on", "18446744073709551616", "prev(a)"]
@@ -120,7 +122,7 @@ def atom(chance: random.Random) -> str:
 
 
 def source_of(chance: random.Random) -> str:
-    """Anything between what people write and what they should not."""
+    """Return a random source that mixes valid and forbidden syntax."""
     parts = [atom(chance)]
     for _ in range(chance.randrange(5)):
         kind = chance.randrange(4)
@@ -138,20 +140,20 @@ def source_of(chance: random.Random) -> str:
 @given(st.integers(0, 2**32))
 def test_ten_thousand_sources_never_hang_and_never_escape(seed: int) -> None:
     chance = random.Random(seed)
-    places: list[tuple[int, int]] = []
+    positions: list[tuple[int, int]] = []
     for _ in range(SOURCES_EACH):
         source = source_of(chance)
         try:
             if chance.random() < 0.5:
-                made = compile_expression(source, value=Kind.FLOAT)
+                expression = compile_expression(source, value=Kind.FLOAT)
             else:
-                made = over(source).expression
+                expression = over(source).expression
         except ExpressionError as error:
-            places.append((error.position, len(source) + 1))
+            positions.append((error.position, len(source) + 1))
             continue
-        code = made.call.__code__
-        assert set(code.co_names) <= {*FUNCTIONS, "pow"}  # all that it can reach
+        code = expression.call.__code__
+        assert set(code.co_names) <= {*FUNCTIONS, "pow"}  # the only names that it can reach
         assert not any(hasattr(constant, "co_code") for constant in code.co_consts)
-        assert made.call.__globals__["__builtins__"] == {}
-    assert all(1 <= place <= end for place, end in places)
-    assert 0 < len(places) < SOURCES_EACH
+        assert expression.call.__globals__["__builtins__"] == {}
+    assert all(1 <= position <= end for position, end in positions)
+    assert 0 < len(positions) < SOURCES_EACH

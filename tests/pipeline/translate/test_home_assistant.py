@@ -1,4 +1,4 @@
-"""Home Assistant: what it is told, and that its templates make of our payloads what was read, and back."""
+"""Home Assistant: the discovery messages, and that their templates convert states and commands correctly."""
 
 from __future__ import annotations
 
@@ -40,28 +40,28 @@ LAYOUT = Layout(device="p 7", scan="", points=POINTS.values())
 
 
 def entity(tag: str, *, is_written: bool = False, form: Format = Format.JSON, **changes: Any) -> Entity:
-    given: dict[str, Any] = {
+    defaults: dict[str, Any] = {
         "point": POINTS[tag],
         "attributes": {"area": "Hall 1", "template": "acme"},
         "state_topic": f"p 7/{tag}",
         "form": form,
         "command_topic": f"p 7/{tag}/set" if is_written else "",
     }
-    return Entity(**(given | changes))
+    return Entity(**(defaults | changes))
 
 
-def told(one: Entity) -> tuple[str, dict[str, Any]]:
-    found = discovery(HOME, one)
-    assert found is not None
-    topic, payload = found
+def told(subject: Entity) -> tuple[str, dict[str, Any]]:
+    message = discovery(HOME, subject)
+    assert message is not None
+    topic, payload = message
     return topic, json.loads(payload)
 
 
-def test_a_sensor_has_all_that_its_page_lists_and_we_know() -> None:
+def test_sensor_discovery_has_all_expected_fields() -> None:
     node, device = identifier("gw1"), identifier("p 7")
-    topic, said = told(entity("temp", quality_field="q"))
+    topic, config = told(entity("temp", quality_field="q"))
     assert topic == f"homeassistant/sensor/{node}/{identifier('p 7/temp')}/config"
-    assert said == {
+    assert config == {
         "name": "temp",
         "unique_id": f"{node}_{identifier('p 7/temp')}",
         "state_topic": "p 7/temp",
@@ -80,11 +80,11 @@ def test_a_sensor_has_all_that_its_page_lists_and_we_know() -> None:
     }  # fmt: skip
 
 
-def test_ids_have_the_letters_that_discovery_allows_and_are_never_the_same() -> None:
+def test_ids_use_only_allowed_characters_and_are_unique() -> None:
     names = ["a b", "a_b", "a/b", "ä", "ö", "A", "a", "x" * 200]
-    made = [identifier(name) for name in names]
-    assert len({*made}) == len(names)
-    assert all(re.fullmatch(r"[a-zA-Z0-9_-]+", one) for one in made)
+    identifiers = [identifier(name) for name in names]
+    assert len({*identifiers}) == len(names)
+    assert all(re.fullmatch(r"[a-zA-Z0-9_-]+", text) for text in identifiers)
 
 
 @pytest.mark.parametrize(
@@ -95,7 +95,7 @@ def test_ids_have_the_letters_that_discovery_allows_and_are_never_the_same() -> 
         ("name", False, "sensor"), ("name", True, "sensor"),
     ],
 )  # fmt: skip
-def test_components(tag: str, is_written: bool, component: str) -> None:
+def test_component_depends_on_type_and_writability(tag: str, is_written: bool, component: str) -> None:
     assert told(entity(tag, is_written=is_written))[0].split("/")[1] == component
 
 
@@ -105,29 +105,29 @@ def test_classes_follow_units() -> None:
     assert discovery(HOME, entity("blob")) is None
 
 
-def test_a_counter_may_begin_anew_each_night() -> None:
-    """Of `total` each midnight would count as energy given back."""
+def test_counter_is_total_increasing_so_that_it_may_reset() -> None:
+    """With `total`, each reset at midnight would count as exported energy."""
     assert told(entity("meter"))[1]["state_class"] == "total_increasing"
     net = Point(device="p 7", tag="net", type=ValueType.FLOAT, unit="kWh", low=-1e6, high=1e6)
     assert told(entity("meter", point=net))[1]["state_class"] == "total"
     assert told(entity("meter", state_class="total"))[1]["state_class"] == "total"
     litres = Point(device="p 7", tag="used", type=ValueType.INT, unit="L")
-    said = told(entity("meter", point=litres, device_class="water"))[1]
-    assert (said["device_class"], said["state_class"]) == ("water", "total_increasing")
+    config = told(entity("meter", point=litres, device_class="water"))[1]
+    assert (config["device_class"], config["state_class"]) == ("water", "total_increasing")
 
 
-def test_what_a_tag_is_called_for_people_is_its_name() -> None:
+def test_tag_description_becomes_the_entity_name() -> None:
     described = msgspec.structs.replace(POINTS["rpm"], attributes=(("description", "Feed pump, speed"),))
-    topic, said = told(entity("rpm", point=described))
-    assert said["name"] == "Feed pump, speed"
+    topic, config = told(entity("rpm", point=described))
+    assert config["name"] == "Feed pump, speed"
     assert topic == told(entity("rpm"))[0]
 
 
-def test_a_number_has_bounds_always() -> None:
-    said = told(entity("rpm", is_written=True, low=0.0, high=3000.0))[1]
-    assert (said["min"], said["max"], said["step"]) == (0, 3000, 1)
-    said = told(entity("temp", is_written=True))[1]
-    assert (said["min"], said["max"], said["step"]) == (-NUMBER_MAX, NUMBER_MAX, 0.001)
+def test_a_number_always_has_bounds() -> None:
+    config = told(entity("rpm", is_written=True, low=0.0, high=3000.0))[1]
+    assert (config["min"], config["max"], config["step"]) == (0, 3000, 1)
+    config = told(entity("temp", is_written=True))[1]
+    assert (config["min"], config["max"], config["step"]) == (-NUMBER_MAX, NUMBER_MAX, 0.001)
 
 
 def translator(form: Format) -> Translator:
@@ -143,32 +143,32 @@ def translator(form: Format) -> Translator:
 
 
 def rendered(template: str, payload: bytes) -> str:
-    """As Home Assistant does: `value` is the text, `value_json` what it says."""
+    """Render a template as Home Assistant does: `value` is the text and `value_json` its parsed form."""
     text = payload.decode()
     try:
-        said = json.loads(text)
+        decoded = json.loads(text)
     except ValueError:
-        said = None
-    return jinja2.Environment(autoescape=False).from_string(template).render(value=text, value_json=said)
+        decoded = None
+    return jinja2.Environment(autoescape=False).from_string(template).render(value=text, value_json=decoded)
 
 
 def shown(tag: str, value: Value, form: Format, *, is_written: bool, quality: int = 0) -> str:
-    """The state of the entity after a message."""
-    said = told(entity(tag, is_written=is_written, form=form))[1]
+    """Return the state of the entity after a message."""
+    config = told(entity(tag, is_written=is_written, form=form))[1]
     batch = Batch(
         layout=LAYOUT, values=(value,), columns=(LAYOUT.index[tag],), received_ns=0, quality=quality
     )
     [(_, payload)] = translator(form).forward(batch)
-    state = rendered(said["value_template"], payload)
+    state = rendered(config["value_template"], payload)
     if tag == "on":
         on, off = ("state_on", "state_off") if is_written else ("payload_on", "payload_off")
-        return {said[on]: "ON", said[off]: "OFF"}.get(state, state)
+        return {config[on]: "ON", config[off]: "OFF"}.get(state, state)
     return state
 
 
 @pytest.mark.parametrize("form", [Format.JSON, Format.RAW])
 @pytest.mark.parametrize("is_written", [True, False])
-def test_states_are_what_was_read(form: Format, is_written: bool) -> None:
+def test_states_match_the_values_read(form: Format, is_written: bool) -> None:
     for tag, value, state in (
         ("temp", 20.25, "20.25"), ("temp", 0.0, "0.0"), ("rpm", 0, "0"), ("on", True, "ON"),
         ("on", False, "OFF"),
@@ -180,18 +180,18 @@ def test_states_are_what_was_read(form: Format, is_written: bool) -> None:
 
 
 @pytest.mark.parametrize("form", [Format.JSON, Format.RAW])
-def test_what_is_chosen_there_is_commanded_here(form: Format) -> None:
-    made = translator(form)
+def test_commands_from_home_assistant_are_parsed(form: Format) -> None:
+    compiled = translator(form)
 
     def sent(tag: str, payload: str) -> Value:
-        found = made.backward(f"p 7/{tag}/set".encode(), payload.encode())
-        assert isinstance(found, ParsedCommand), found
-        return found.value
+        parsed = compiled.backward(f"p 7/{tag}/set".encode(), payload.encode())
+        assert isinstance(parsed, ParsedCommand), parsed
+        return parsed.value
 
     switch = told(entity("on", is_written=True, form=form))[1]
     assert (sent("on", switch["payload_on"]), sent("on", switch["payload_off"])) == (True, False)
     select = told(entity("mode", is_written=True, form=form))[1]
     assert select["options"] == ["off", 'au"to']
     chosen = [rendered(select["command_template"], option.encode()) for option in select["options"]]
-    assert [sent("mode", one) for one in chosen] == [0, 1]
-    assert (sent("rpm", "1500.0"), sent("temp", "20.5")) == (1500, 20.5)  # a number is written as it is
+    assert [sent("mode", payload) for payload in chosen] == [0, 1]
+    assert (sent("rpm", "1500.0"), sent("temp", "20.5")) == (1500, 20.5)  # a number is sent unchanged

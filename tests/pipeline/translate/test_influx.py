@@ -1,4 +1,4 @@
-"""Line protocol, read back by a parser that nobody here wrote (line-protocol-parser)."""
+"""InfluxDB line protocol, verified with an independent parser (line-protocol-parser)."""
 
 from __future__ import annotations
 
@@ -45,9 +45,9 @@ MIXED = layout_of(speed=ValueType.FLOAT, mode=ValueType.INT, on=ValueType.BOOL, 
 
 def plan(layout: Layout = LAYOUT, **rule: Any) -> Plan:
     given_rule = {"topic": "{device}", "fields": INFLUX_FIELDS, "time": TimeUnit.NS} | rule
-    made = compile_rule(RuleSpec(format=Format.INFLUX, **given_rule), layout, gateway="gw1", site="north")
-    assert made is not None
-    return made
+    compiled = compile_rule(RuleSpec(format=Format.INFLUX, **given_rule), layout, gateway="gw1", site="north")
+    assert compiled is not None
+    return compiled
 
 
 def batch(*values: Value, layout: Layout = LAYOUT, **columns: Any) -> Batch:
@@ -56,8 +56,8 @@ def batch(*values: Value, layout: Layout = LAYOUT, **columns: Any) -> Batch:
     )
 
 
-def text(made: Plan, given_batch: Batch, **how: bool) -> str:
-    return "\n".join(payload.decode() for _, payload in made.messages(given_batch, **how))
+def text(compiled: Plan, given_batch: Batch, **options: bool) -> str:
+    return "\n".join(payload.decode() for _, payload in compiled.messages(given_batch, **options))
 
 
 def test_a_good_scan_is_one_line() -> None:
@@ -68,36 +68,38 @@ def test_a_good_scan_is_one_line() -> None:
     )
 
 
-def test_an_array_or_a_structure_is_its_json() -> None:
+def test_an_array_or_a_structure_is_written_as_json() -> None:
     layout = layout_of(motor=ValueType.STRUCTURE)
-    said = text(plan(layout), batch({"speed": 1.5, "phases": [1, 2]}, layout=layout))
-    assert said.startswith('pump-07 motor="{\\"speed\\":1.5,\\"phases\\":[1,2]}",')
+    line = text(plan(layout), batch({"speed": 1.5, "phases": [1, 2]}, layout=layout))
+    assert line.startswith('pump-07 motor="{\\"speed\\":1.5,\\"phases\\":[1,2]}",')
 
 
-def test_a_bad_value_is_left_out_and_its_quality_said() -> None:
-    said = 'pump-07 speed=1480.5,on=true,mode_q="bad/comm-lost",ts="gateway" 1700000000123456789'
+def test_bad_value_is_omitted_and_its_quality_is_written() -> None:
+    expected = 'pump-07 speed=1480.5,on=true,mode_q="bad/comm-lost",ts="gateway" 1700000000123456789'
     for value in (None, 7):
-        assert text(plan(), batch(1480.5, value, True, quality=(0, LOST, 0))) == said
+        assert text(plan(), batch(1480.5, value, True, quality=(0, LOST, 0))) == expected
     assert 'speed_q="bad/invalid"' in text(plan(), batch(math.nan, 1, True))
     assert 'mode_q="bad/overflow"' in text(plan(), batch(1.0, INTEGER_MAX + 1, True))
     assert f"mode={INTEGER_MAX}i" in text(plan(), batch(1.0, INTEGER_MAX, True))
 
 
-def test_without_a_quality_field_a_line_of_bad_values_is_none() -> None:
-    made = plan(fields=(("v", "value"),))
-    assert made.messages(batch(None, None, None, quality=LOST)) == []
-    assert text(made, batch(None, 1, None, quality=(LOST, 0, LOST))) == "pump-07 mode=1i 1700000000123456789"
+def test_without_a_quality_field_a_line_of_only_bad_values_is_omitted() -> None:
+    compiled = plan(fields=(("v", "value"),))
+    assert compiled.messages(batch(None, None, None, quality=LOST)) == []
+    assert (
+        text(compiled, batch(None, 1, None, quality=(LOST, 0, LOST))) == "pump-07 mode=1i 1700000000123456789"
+    )
 
 
-def test_a_line_for_each_value() -> None:
-    made = plan(
+def test_per_tag_topic_gives_a_line_for_each_value() -> None:
+    compiled = plan(
         topic="{device}/{tag}",
         measurement="{area}",
         tags=(("dev", "device"), ("tag", "tag"), ("unit", "unit"), ("q", "quality")),
         fields=(("v", "value"), ("quality", "quality")),
         time=TimeUnit.MS,
     )
-    assert made.messages(batch(1480.5, None, True, quality=(0, LOST, 0)))[:2] == [
+    assert compiled.messages(batch(1480.5, None, True, quality=(0, LOST, 0)))[:2] == [
         (
             b"pump-07/speed",
             "hall\\ 1\\,a=b,dev=pump-07,tag=speed,unit=°C,q=good "
@@ -111,11 +113,11 @@ def test_a_line_for_each_value() -> None:
     ]
 
 
-def test_times_that_differ_are_lines_of_their_own_in_one_message() -> None:
-    told = batch(
+def test_different_times_give_separate_lines_in_one_message() -> None:
+    mixed_times = batch(
         1.0, 2, True, source_time_ns=(5, None, 5), time_quality=(0, UNCERTAIN | CLOCK_NOT_SYNCHRONISED, 0)
     )
-    assert text(plan(), told).splitlines() == [
+    assert text(plan(), mixed_times).splitlines() == [
         'pump-07 speed=1.0,on=true,ts="device" 5',
         'pump-07 mode=2i,ts="gateway-unsynchronised" 1700000000123456789',
     ]
@@ -125,10 +127,10 @@ def test_times_that_differ_are_lines_of_their_own_in_one_message() -> None:
     ]  # fmt: skip
 
 
-def test_counts_of_what_is_missing_and_of_replays() -> None:
-    made = plan(fields=(("v", "value"), ("m", "missing"), ("h", "historical"), ("n", "seq")))
-    said = text(made, batch(1.0, 2, True, missing=(0, 3, 0)), historical=True)
-    assert said == "pump-07 speed=1.0,mode=2i,on=true,mode_m=3i,h=true,n=41i 1700000000123456789"
+def test_missing_count_and_historical_flag_are_written() -> None:
+    compiled = plan(fields=(("v", "value"), ("m", "missing"), ("h", "historical"), ("n", "seq")))
+    line = text(compiled, batch(1.0, 2, True, missing=(0, 3, 0)), historical=True)
+    assert line == "pump-07 speed=1.0,mode=2i,on=true,mode_m=3i,h=true,n=41i 1700000000123456789"
 
 
 @pytest.mark.parametrize(
@@ -148,19 +150,19 @@ def test_counts_of_what_is_missing_and_of_replays() -> None:
         ({"measurement": "a\\"}, "measurement"),
     ],
 )
-def test_faulty_rules_say_where(rule: dict[str, Any], path: str) -> None:
+def test_invalid_rule_is_reported_with_its_path(rule: dict[str, Any], path: str) -> None:
     with pytest.raises(RuleError) as caught:
         plan(**rule)
     assert path in {".".join(map(str, problem.path)) for problem in caught.value.problems}
 
 
-def test_a_tag_whose_field_another_one_takes_is_found() -> None:
+def test_field_name_clash_is_rejected() -> None:
     with pytest.raises(RuleError, match="'speed_q'"):
         plan(layout_of(speed=ValueType.FLOAT, speed_q=ValueType.INT))
 
 
 VALUES: dict[str, st.SearchStrategy[Any]] = {
-    "speed": st.floats(allow_subnormal=False) | st.integers(-(2**53), 2**53),  # the parser refuses subnormals
+    "speed": st.floats(allow_subnormal=False) | st.integers(-(2**53), 2**53),  # the parser rejects subnormals
     "mode": st.integers(-(2**63), 2**64 - 1),
     "on": st.booleans(),
     "name": st.text(st.sampled_from('\\" ,=ab'), max_size=6)
@@ -172,7 +174,7 @@ QUALITIES = st.sampled_from([0, 0, LOST, UNCERTAIN, BAD | INVALID])
 
 @settings(max_examples=300, deadline=None)
 @given(st.data(), st.booleans(), st.sampled_from([LAYOUT, MIXED]))
-def test_what_is_written_is_read_by_a_foreign_parser(
+def test_output_is_read_back_by_an_independent_parser(
     data: st.DataObject, per_tag: bool, layout: Layout
 ) -> None:
     columns = data.draw(
@@ -184,33 +186,33 @@ def test_what_is_written_is_read_by_a_foreign_parser(
         st.just(0) | st.lists(QUALITIES, min_size=len(values), max_size=len(values)).map(tuple)
     )
     given_batch = batch(*values, layout=layout, columns=columns, quality=quality)
-    made = plan(layout, topic="{device}/{tag}" if per_tag else "{device}")
-    messages = made.messages(given_batch)
-    assert messages == made.messages(given_batch)
-    said: dict[str, Any] = {}
+    compiled = plan(layout, topic="{device}/{tag}" if per_tag else "{device}")
+    messages = compiled.messages(given_batch)
+    assert messages == compiled.messages(given_batch)
+    fields: dict[str, Any] = {}
     for topic, payload in messages:
         [line] = payload.decode().split("\n")
-        found = parse_line(line)
-        assert found["time"] == RECEIVED
-        assert found["fields"].pop("ts") == "gateway"
+        parsed = parse_line(line)
+        assert parsed["time"] == RECEIVED
+        assert parsed["fields"].pop("ts") == "gateway"
         if per_tag:
             tag = topic.decode().partition("/")[2]
-            said[f"{tag}_q"] = found["fields"]["q"]
-            if "v" in found["fields"]:
-                said[tag] = found["fields"]["v"]
+            fields[f"{tag}_q"] = parsed["fields"]["q"]
+            if "v" in parsed["fields"]:
+                fields[tag] = parsed["fields"]["v"]
         else:
-            said |= found["fields"]
+            fields |= parsed["fields"]
     expected: dict[str, Any] = {}
-    for point, value, doubt, _ in given_batch.rows():
-        shown, doubt = honest(value, doubt)
-        if isinstance(shown, int) and shown > INTEGER_MAX:
-            shown, doubt = None, worst(doubt, BAD | OVERFLOW)
-        if isinstance(shown, bytes):
-            shown = base64.b64encode(shown).decode()
-        if shown is not None:
-            expected[point.tag] = float(shown) if point.type is ValueType.FLOAT else shown
-        if doubt or per_tag:
-            expected[f"{point.tag}_q"] = describe(doubt)
-    assert {name: repr(one) for name, one in said.items()} == {
-        name: repr(one) for name, one in expected.items()
+    for point, value, flags, _ in given_batch.rows():
+        published, flags = honest(value, flags)
+        if isinstance(published, int) and published > INTEGER_MAX:
+            published, flags = None, worst(flags, BAD | OVERFLOW)
+        if isinstance(published, bytes):
+            published = base64.b64encode(published).decode()
+        if published is not None:
+            expected[point.tag] = float(published) if point.type is ValueType.FLOAT else published
+        if flags or per_tag:
+            expected[f"{point.tag}_q"] = describe(flags)
+    assert {name: repr(item) for name, item in fields.items()} == {
+        name: repr(item) for name, item in expected.items()
     }

@@ -60,17 +60,17 @@ def test_large_documents_are_decoded_in_slices(monkeypatch: pytest.MonkeyPatch) 
     assert resource.write_json(resource.read_json(data)) == data
     assert json_document.KIND.look(data).root == decode(data)
     assert max(sizes) <= SLICE_BYTES + 2
-    for wrong, reason in (
-        (data[:-1], "no JSON"),
+    for invalid, reason in (
+        (data[:-1], "invalid JSON"),
         (data[:-1] + b',"a":1}', "twice"),
         (b"[" * 10**6, "levels"),
     ):
         with pytest.raises(resource.UnreadableResource, match=reason):
-            resource.read_json(wrong)
+            resource.read_json(invalid)
 
 
 @reaches("gateway.pipeline.translate.json_document.CONTAINERS_MAX")
-def test_too_many_containers_are_refused_but_can_be_split() -> None:
+def test_too_many_containers_are_rejected_but_can_be_split() -> None:
     data = b'{"a":[' + b"[]," * json_document.CONTAINERS_MAX + b"1]}"
     with pytest.raises(DocumentTooLarge, match="objects and lists"):
         json_document.KIND.look(data)
@@ -78,7 +78,7 @@ def test_too_many_containers_are_refused_but_can_be_split() -> None:
 
 
 @reaches("gateway.api.request.VALUES_MAX")
-def test_the_api_refuses_too_many_values_before_it_decodes_them() -> None:
+def test_the_api_rejects_too_many_values_before_it_decodes_them() -> None:
     async def handle(request: Request) -> Answer:
         return answer(len(request.json(list[Any])))
 

@@ -26,7 +26,7 @@ LAYOUT = Layout(
         (["bay-*/*"], ()),
         (["*/speed"], (0,)),
         (["*/speed*"], (0, 1)),
-        (["*/speed.*"], (1,)),  # a dot is a dot
+        (["*/speed.*"], (1,)),  # a dot is not a wildcard
         (["*/speedXmax"], ()),
         (["*/mode", "*/speed"], (0, 2)),
         (["*/*", "!*/speed"], (1, 2)),
@@ -36,7 +36,7 @@ LAYOUT = Layout(
         (["p/*"], ()),
     ],
 )
-def test_select(patterns: list[str], expected: tuple[int, ...] | None) -> None:
+def test_select_returns_the_matching_columns(patterns: list[str], expected: tuple[int, ...] | None) -> None:
     assert select(LAYOUT, Match(patterns)) == expected
 
 
@@ -46,14 +46,14 @@ def test_a_star_stays_within_its_part() -> None:
 
 
 @pytest.mark.parametrize("pattern", ["", "speed", "/", "a/", "/b", "a/b/c", "!x", "!"])
-def test_a_faulty_pattern_says_where(pattern: str) -> None:
+def test_invalid_pattern_is_reported_with_its_path(pattern: str) -> None:
     problems = check_match(["*/*", pattern])
     assert [problem.path for problem in problems] == [("match", 1)]
     with pytest.raises(RuleError, match=r"match\.1"):
         Match(["*/*", pattern])
 
 
-def test_a_list_of_excludes_alone_is_a_fault() -> None:
+def test_a_list_with_only_excludes_is_an_error() -> None:
     assert [problem.path for problem in check_match(["!a/b"])] == [("match",)]
     assert [problem.path for problem in check_match([])] == [("match",)]
 
@@ -62,7 +62,9 @@ NAMES = st.text(st.characters(exclude_characters="*!/\0", exclude_categories=["C
 
 
 @given(NAMES, NAMES, NAMES, NAMES)
-def test_a_name_without_a_star_means_itself(device: str, tag: str, other_device: str, other_tag: str) -> None:
+def test_a_name_without_a_star_matches_only_itself(
+    device: str, tag: str, other_device: str, other_tag: str
+) -> None:
     covers = Match([f"{device}/{tag}"]).covers
     assert covers(device, tag)
     assert covers(other_device, other_tag) == ((other_device, other_tag) == (device, tag))

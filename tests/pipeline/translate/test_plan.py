@@ -1,4 +1,4 @@
-"""Payloads: golden cases, and properties that no batch can break."""
+"""Payloads: golden cases, and properties that hold for every batch."""
 
 from __future__ import annotations
 
@@ -44,27 +44,29 @@ def test_a_good_scan_is_one_object_with_times_and_numbers_once() -> None:
     ]
 
 
-def test_a_bad_value_is_null_and_its_quality_is_said_even_where_an_old_value_is_there() -> None:
+def test_bad_value_is_null_with_its_quality_even_if_an_old_value_exists() -> None:
     for value in (None, 1, 0):
-        made = plan(RuleSpec(topic=DEVICE)).messages(batch(1480.5, value, 20.25, quality=(0, LOST, 0)))
-        assert made[0][1] == (
+        messages = plan(RuleSpec(topic=DEVICE)).messages(batch(1480.5, value, 20.25, quality=(0, LOST, 0)))
+        assert messages[0][1] == (
             b'{"v":{"speed":1480.5,"mode":null,"temp":20.25},"q":{"mode":"bad/comm-lost"},'
             b'"t":1700000000123,"ts":"gateway","e":3,"n":41}'
         )
 
 
-def test_one_quality_for_all_is_said_for_each() -> None:
-    made = plan(RuleSpec(topic=DEVICE)).messages(batch(None, None, None, quality=LOST))
-    said = json.loads(made[0][1])
-    assert said["v"] == {"speed": None, "mode": None, "temp": None}
-    assert said["q"] == dict.fromkeys(said["v"], "bad/comm-lost")
+def test_quality_of_a_whole_batch_is_written_for_each_tag() -> None:
+    messages = plan(RuleSpec(topic=DEVICE)).messages(batch(None, None, None, quality=LOST))
+    decoded = json.loads(messages[0][1])
+    assert decoded["v"] == {"speed": None, "mode": None, "temp": None}
+    assert decoded["q"] == dict.fromkeys(decoded["v"], "bad/comm-lost")
 
 
-def test_an_uncertain_value_is_shown_with_its_doubt() -> None:
-    made = plan(RuleSpec(topic=DEVICE)).messages(batch(1.0, 1, 2.0, quality=(UNCERTAIN | SUBSTITUTED, 0, 0)))
-    said = json.loads(made[0][1])
-    assert said["v"]["speed"] == 1.0
-    assert said["q"] == {"speed": "uncertain/substituted"}
+def test_uncertain_value_is_published_with_its_quality() -> None:
+    messages = plan(RuleSpec(topic=DEVICE)).messages(
+        batch(1.0, 1, 2.0, quality=(UNCERTAIN | SUBSTITUTED, 0, 0))
+    )
+    decoded = json.loads(messages[0][1])
+    assert decoded["v"]["speed"] == 1.0
+    assert decoded["q"] == {"speed": "uncertain/substituted"}
 
 
 @pytest.mark.parametrize("topic", [DEVICE, TAG])
@@ -72,66 +74,70 @@ def test_an_uncertain_value_is_shown_with_its_doubt() -> None:
     ("value", "quality"),
     [(math.nan, BAD | INVALID), (math.inf, BAD | OVERFLOW), (-math.inf, BAD | OVERFLOW), (None, BAD)],
 )
-def test_what_json_cannot_say_is_null_and_bad(topic: str, value: Value, quality: int) -> None:
-    made = plan(RuleSpec(topic=topic)).messages(batch(1.0, value, 2.0))
-    said = [json.loads(payload) for _, payload in made]
+def test_values_that_json_cannot_represent_are_null_and_bad(topic: str, value: Value, quality: int) -> None:
+    messages = plan(RuleSpec(topic=topic)).messages(batch(1.0, value, 2.0))
+    decoded = [json.loads(payload) for _, payload in messages]
     if topic == DEVICE:
-        assert said[0]["v"]["mode"] is None
-        assert said[0]["q"] == {"mode": describe(quality)}
+        assert decoded[0]["v"]["mode"] is None
+        assert decoded[0]["q"] == {"mode": describe(quality)}
     else:
-        assert [one["v"] for one in said] == [1.0, None, 2.0]
-        assert [one["q"] for one in said] == ["good", describe(quality), "good"]
+        assert [message["v"] for message in decoded] == [1.0, None, 2.0]
+        assert [message["q"] for message in decoded] == ["good", describe(quality), "good"]
 
 
 def test_a_text_that_contains_null_is_still_good() -> None:
-    made = plan(RuleSpec(topic=DEVICE)).messages(batch("null", 1, 2.0))
-    said = json.loads(made[0][1])
-    assert said["v"]["speed"] == "null"
-    assert "q" not in said
+    messages = plan(RuleSpec(topic=DEVICE)).messages(batch("null", 1, 2.0))
+    decoded = json.loads(messages[0][1])
+    assert decoded["v"]["speed"] == "null"
+    assert "q" not in decoded
 
 
-def test_changed_columns_alone_are_sent() -> None:
-    made = plan(RuleSpec(topic=DEVICE)).messages(batch(20.5, 1481.0, columns=(2, 0)))
-    assert made[0][1].startswith(b'{"v":{"temp":20.5,"speed":1481.0},"t":')
+def test_only_changed_columns_are_sent() -> None:
+    messages = plan(RuleSpec(topic=DEVICE)).messages(batch(20.5, 1481.0, columns=(2, 0)))
+    assert messages[0][1].startswith(b'{"v":{"temp":20.5,"speed":1481.0},"t":')
 
 
-def test_a_rule_takes_its_columns_and_nothing_else() -> None:
-    some = plan(RuleSpec(topic=DEVICE, match=("*/*", "!*/mode")))
-    assert json.loads(some.messages(batch(1.0, 1, 2.0))[0][1])["v"] == {"speed": 1.0, "temp": 2.0}
-    assert json.loads(some.messages(batch(1, 2.0, columns=(1, 2)))[0][1])["v"] == {"temp": 2.0}
-    assert some.messages(batch(1, columns=(1,))) == []
-    bad = some.messages(batch(None, None, 3.0, quality=(LOST, LOST, 0)))
+def test_rule_publishes_only_its_matching_columns() -> None:
+    compiled = plan(RuleSpec(topic=DEVICE, match=("*/*", "!*/mode")))
+    assert json.loads(compiled.messages(batch(1.0, 1, 2.0))[0][1])["v"] == {"speed": 1.0, "temp": 2.0}
+    assert json.loads(compiled.messages(batch(1, 2.0, columns=(1, 2)))[0][1])["v"] == {"temp": 2.0}
+    assert compiled.messages(batch(1, columns=(1,))) == []
+    bad = compiled.messages(batch(None, None, 3.0, quality=(LOST, LOST, 0)))
     assert json.loads(bad[0][1])["q"] == {"speed": "bad/comm-lost"}
     assert compile_rule(RuleSpec(topic=DEVICE, match=("x/*",)), LAYOUT, gateway="g", site="s") is None
 
 
 def test_one_tag_of_a_layout_is_still_an_object() -> None:
-    one = plan(RuleSpec(topic=DEVICE, match=("*/temp",)))
-    assert json.loads(one.messages(batch(1.0, 1, 2.0))[0][1])["v"] == {"temp": 2.0}
+    compiled = plan(RuleSpec(topic=DEVICE, match=("*/temp",)))
+    assert json.loads(compiled.messages(batch(1.0, 1, 2.0))[0][1])["v"] == {"temp": 2.0}
 
 
-def test_a_device_time_is_named_as_such_and_ours_too() -> None:
-    made = plan(RuleSpec(topic=DEVICE)).messages(batch(1.0, 1, 2.0, source_time_ns=5_000_000))
-    assert json.loads(made[0][1])["t"] == 5
-    assert json.loads(made[0][1])["ts"] == "device"
+def test_device_time_is_labelled_with_its_origin() -> None:
+    messages = plan(RuleSpec(topic=DEVICE)).messages(batch(1.0, 1, 2.0, source_time_ns=5_000_000))
+    assert json.loads(messages[0][1])["t"] == 5
+    assert json.loads(messages[0][1])["ts"] == "device"
 
 
-def test_different_times_are_said_by_tag() -> None:
-    made = plan(RuleSpec(topic=DEVICE)).messages(
+def test_different_times_are_written_per_tag() -> None:
+    messages = plan(RuleSpec(topic=DEVICE)).messages(
         batch(1.0, 1, 2.0, source_time_ns=(5_000_000, None, 7_000_000))
     )
-    said = json.loads(made[0][1])
-    assert said["t"] == {"speed": 5, "mode": RECEIVED // 1_000_000, "temp": 7}
-    assert said["ts"] == {"speed": "device", "mode": "gateway", "temp": "device"}
+    decoded = json.loads(messages[0][1])
+    assert decoded["t"] == {"speed": 5, "mode": RECEIVED // 1_000_000, "temp": 7}
+    assert decoded["ts"] == {"speed": "device", "mode": "gateway", "temp": "device"}
     same = plan(RuleSpec(topic=DEVICE)).messages(batch(1.0, 1, 2.0, source_time_ns=(5_000_000,) * 3))
     assert json.loads(same[0][1])["t"] == 5
 
 
-def test_repeated_points_of_an_event_burst_are_several_messages_in_order_told_apart() -> None:
+def test_repeated_points_of_a_burst_become_numbered_messages_in_order() -> None:
     burst = batch(1.0, 2.0, 9.0, 3.0, columns=(0, 0, 2, 0), kind=Kind.EVENT, cause=Cause.EVENT)
-    said = [json.loads(payload) for _, payload in plan(RuleSpec(topic=DEVICE)).messages(burst)]
-    assert [one["v"] for one in said] == [{"speed": 1.0}, {"speed": 2.0, "temp": 9.0}, {"speed": 3.0}]
-    assert [one.get("p", 0) for one in said] == [0, 1, 2]
+    decoded = [json.loads(payload) for _, payload in plan(RuleSpec(topic=DEVICE)).messages(burst)]
+    assert [message["v"] for message in decoded] == [
+        {"speed": 1.0},
+        {"speed": 2.0, "temp": 9.0},
+        {"speed": 3.0},
+    ]
+    assert [message.get("p", 0) for message in decoded] == [0, 1, 2]
     tagged = plan(RuleSpec(topic=TAG)).messages(burst)
     assert [(topic.rsplit(b"/")[-1], json.loads(payload)["v"]) for topic, payload in tagged] == [
         (b"speed", 1.0),
@@ -142,7 +148,7 @@ def test_repeated_points_of_an_event_burst_are_several_messages_in_order_told_ap
     assert [json.loads(payload).get("p", 0) for _, payload in tagged] == [0, 1, 0, 2]
 
 
-def test_part_is_added_where_seq_is_asked_for() -> None:
+def test_part_is_added_if_seq_is_requested() -> None:
     rule = RuleSpec(topic=TAG, fields=(("v", "value"), ("n", "seq")))
     burst = batch(1.0, 2.0, columns=(0, 0), kind=Kind.EVENT)
     assert [payload for _, payload in plan(rule).messages(burst)] == [
@@ -168,7 +174,7 @@ def test_every_source_per_tag() -> None:
     for left_out in ("", "label"):
         fields = tuple((source, source) for source in sources if source != left_out)
         rule = RuleSpec(topic=TAG, fields=(*fields, ("h", "historical")), time=TimeUnit.RFC3339)
-        said = json.loads(plan(rule).messages(batch(1480.5, 1, 20.0))[0][1])
+        decoded = json.loads(plan(rule).messages(batch(1480.5, 1, 20.0))[0][1])
         expected = {
             "value": 1480.5,
             "quality": "good",
@@ -188,10 +194,10 @@ def test_every_source_per_tag() -> None:
             "cause": "cyclic",
         }
         expected.pop(left_out, None)
-        assert said == expected
-        assert list(said) == list(expected)
+        assert decoded == expected
+        assert list(decoded) == list(expected)
         replayed = plan(rule).messages(batch(1480.5, 1, 20.0), historical=True)
-        assert json.loads(replayed[0][1]) == said | {"h": True}
+        assert json.loads(replayed[0][1]) == decoded | {"h": True}
 
 
 def test_every_source_per_device() -> None:
@@ -212,36 +218,40 @@ def test_every_source_per_device() -> None:
 
 def test_labels_are_only_what_the_map_declares() -> None:
     rule = RuleSpec(topic=TAG, match=("*/mode",), fields=(("v", "value"), ("l", "label")))
-    said = [plan(rule).messages(batch(0.0, value, 0.0))[0][1] for value in (0, 1, 7)]
-    assert said == [b'{"v":0,"l":"off"}', b'{"v":1,"l":"auto"}', b'{"v":7,"l":null}']
+    payloads = [plan(rule).messages(batch(0.0, value, 0.0))[0][1] for value in (0, 1, 7)]
+    assert payloads == [b'{"v":0,"l":"off"}', b'{"v":1,"l":"auto"}', b'{"v":7,"l":null}']
     assert plan(rule).messages(batch(0.0, 1, 0.0, quality=LOST))[0][1] == b'{"v":null,"l":null}'
 
 
-def test_a_doubtful_device_clock_is_said() -> None:
+def test_unsynchronised_device_clock_is_in_the_time_quality() -> None:
     fields = (("v", "value"), ("tq", "time_quality"))
-    doubt = UNCERTAIN | (1 << 7)
-    made = plan(RuleSpec(topic=DEVICE, fields=fields)).messages(batch(1.0, 1, 2.0, time_quality=doubt))
-    assert json.loads(made[0][1])["tq"]["speed"] == "uncertain/clock-not-synchronised"
-    tagged = plan(RuleSpec(topic=TAG, fields=fields)).messages(batch(1.0, 1, 2.0, time_quality=doubt))
+    unsynchronised = UNCERTAIN | (1 << 7)
+    messages = plan(RuleSpec(topic=DEVICE, fields=fields)).messages(
+        batch(1.0, 1, 2.0, time_quality=unsynchronised)
+    )
+    assert json.loads(messages[0][1])["tq"]["speed"] == "uncertain/clock-not-synchronised"
+    tagged = plan(RuleSpec(topic=TAG, fields=fields)).messages(
+        batch(1.0, 1, 2.0, time_quality=unsynchronised)
+    )
     assert json.loads(tagged[0][1])["tq"] == "uncertain/clock-not-synchronised"
 
 
-def test_raw_is_the_text_of_the_value_and_nothing_where_it_is_bad() -> None:
+def test_raw_is_the_text_of_the_value_or_empty_if_bad() -> None:
     rule = RuleSpec(topic=TAG, format=Format.RAW)
-    made = plan(rule).messages(batch(True, "off", 0.1))
-    assert [payload for _, payload in made] == [b"true", b"off", b"0.1"]
-    made = plan(rule).messages(batch(0.0, b"\x00\xff", math.nan, quality=(LOST, 0, 0)))
-    assert [payload for _, payload in made] == [b"", b"\x00\xff", b""]
+    messages = plan(rule).messages(batch(True, "off", 0.1))
+    assert [payload for _, payload in messages] == [b"true", b"off", b"0.1"]
+    messages = plan(rule).messages(batch(0.0, b"\x00\xff", math.nan, quality=(LOST, 0, 0)))
+    assert [payload for _, payload in messages] == [b"", b"\x00\xff", b""]
 
 
 def test_names_with_percent_signs_and_quotes_survive() -> None:
     layout = Layout(device="50%", scan="", points=points('lev"el%d', "a\\b", device="50%"))
     rule = RuleSpec(topic="p/{device}", fields=(("v%", "value"), ("d", "device"), ("q", "quality")))
-    made = plan(rule, layout).messages(Batch(layout=layout, values=(1, 2), received_ns=0))
-    assert json.loads(made[0][1]) == {"v%": {'lev"el%d': 1, "a\\b": 2}, "d": "50%"}
+    messages = plan(rule, layout).messages(Batch(layout=layout, values=(1, 2), received_ns=0))
+    assert json.loads(messages[0][1]) == {"v%": {'lev"el%d': 1, "a\\b": 2}, "d": "50%"}
     rule = RuleSpec(topic="p/{device}/{tag}", fields=(("v%", "value"), ("g", "tag")))
-    made = plan(rule, layout).messages(Batch(layout=layout, values=(1, 2), received_ns=0))
-    assert json.loads(made[0][1]) == {"v%": 1, "g": 'lev"el%d'}
+    messages = plan(rule, layout).messages(Batch(layout=layout, values=(1, 2), received_ns=0))
+    assert json.loads(messages[0][1]) == {"v%": 1, "g": 'lev"el%d'}
 
 
 @pytest.mark.parametrize(
@@ -259,7 +269,7 @@ def test_rfc3339_loses_nothing(time_ns: int, text: str | None) -> None:
     assert rfc3339(time_ns) == text
 
 
-# --- faults -----------------------------------------------------------------
+# --- errors -----------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -268,41 +278,47 @@ def test_rfc3339_loses_nothing(time_ns: int, text: str | None) -> None:
         (RuleSpec(topic="p/{devise}/{tag}"), "topic: found unknown placeholder {devise}, expected one of"),
         (RuleSpec(topic="p//{tag}"), "topic: found 'p//{tag}': it has an empty level"),
         (RuleSpec(topic="p/#/{tag}"), "the wildcard '#'"),
-        (RuleSpec(topic="p/{tag"), "'{' alone at character 3"),
+        (RuleSpec(topic="p/{tag"), "an unmatched '{' at character 3"),
         (RuleSpec(topic=TAG, match=("pump",)), "match.0: found 'pump', expected device/tag"),
-        (RuleSpec(topic=TAG, match=("!a/*",)), "match: found no pattern that takes anything in"),
+        (RuleSpec(topic=TAG, match=("!a/*",)), "match: found no include pattern"),
         (RuleSpec(topic=TAG, fields=(("v", "valeu"),)), "fields.v: found unknown source 'valeu'"),
-        (RuleSpec(topic=TAG, fields=(("v", "value"), ("v", "seq"))), "fields.v: found the name twice"),
-        (RuleSpec(topic=TAG, fields=(("n", "epoch"),)), "found no field that shows the value"),
-        (RuleSpec(topic=DEVICE, fields=(("v", "value"), ("g", "tag"))), "tag in a payload of many tags"),
+        (
+            RuleSpec(topic=TAG, fields=(("v", "value"), ("v", "seq"))),
+            "fields.v: found a duplicate field name",
+        ),
+        (RuleSpec(topic=TAG, fields=(("n", "epoch"),)), "found no field that contains the value"),
+        (RuleSpec(topic=DEVICE, fields=(("v", "value"), ("g", "tag"))), "tag in a payload with several tags"),
         (RuleSpec(topic=DEVICE, format=Format.RAW), "raw with a topic that has no {tag}"),
-        (RuleSpec(topic=TAG, fields=(("p", "value"), ("n", "seq"))), "fields.p: found the name that 'part'"),
+        (
+            RuleSpec(topic=TAG, fields=(("p", "value"), ("n", "seq"))),
+            "fields.p: found the name that is reserved for 'part'",
+        ),
         (RuleSpec(topic="p/{template}/{tag}"), "{template}, which pump-07/speed does not have"),
     ],
 )
-def test_a_faulty_rule_says_where(rule: RuleSpec, found: str) -> None:
+def test_invalid_rule_is_reported_with_its_path(rule: RuleSpec, found: str) -> None:
     with pytest.raises(RuleError) as error:
         compile_rule(rule, LAYOUT, gateway="gw1", site="north")
     assert any(found in str(problem) for problem in error.value.problems), str(error.value)
     assert all(isinstance(problem, Problem) for problem in error.value.problems)
 
 
-def test_near_names_are_offered() -> None:
-    said = "; ".join(map(str, check_rule(RuleSpec(topic="p/{devise}/{tag}", fields=(("v", "valeu"),)))))
-    assert "did you mean 'device'?" in said
-    assert "did you mean 'value'?" in said
+def test_similar_names_are_suggested() -> None:
+    problems = "; ".join(map(str, check_rule(RuleSpec(topic="p/{devise}/{tag}", fields=(("v", "valeu"),)))))
+    assert "did you mean 'device'?" in problems
+    assert "did you mean 'value'?" in problems
 
 
 @pytest.mark.parametrize("name", ["a+b", "a#", "a\0", "a/b", "a\nb", "\x85", ""])
-def test_a_name_that_mqtt_forbids_is_refused(name: str) -> None:
+def test_a_name_that_mqtt_forbids_is_rejected(name: str) -> None:
     layout = Layout(device="d", scan="", points=points(name, device="d"))
     with pytest.raises(RuleError):
         compile_rule(RuleSpec(topic="p/{device}/{tag}"), layout, gateway="g", site="s")
 
 
-def test_a_topic_above_the_limit_is_refused() -> None:
+def test_a_topic_above_the_limit_is_rejected() -> None:
     layout = Layout(device="d", scan="", points=points("x" * 65_533, "y" * 65_534, device="d"))
-    with pytest.raises(RuleError, match=r"65536 bytes, 65535 are allowed"):
+    with pytest.raises(RuleError, match=r"65536 bytes, and the limit is 65535"):
         compile_rule(RuleSpec(topic="p/{tag}"), layout, gateway="g", site="s")
     assert compile_rule(RuleSpec(topic="p/{tag}", match=("d/x*",)), layout, gateway="g", site="s")
 
@@ -349,18 +365,18 @@ def batches(draw: st.DrawFn) -> Batch:
 
 
 def as_json(value: Value) -> Any:
-    """A value as JSON gives it back."""
+    """Return a value as it is after a round trip through JSON."""
     import base64
 
     return base64.b64encode(value).decode() if isinstance(value, bytes) else value
 
 
-def no_constant(word: str) -> Any:
-    raise AssertionError(f"{word} in a payload")
+def no_constant(constant: str) -> Any:
+    raise AssertionError(f"{constant} in a payload")
 
 
 def read(form: Format, payload: bytes) -> Any:
-    """A payload as a library that nobody here wrote reads it."""
+    """Decode a payload with an independent library."""
     if form is Format.JSON:
         return json.loads(payload, parse_constant=no_constant)
     return (msgpack.unpackb if form is Format.MSGPACK else cbor2.loads)(payload)
@@ -376,31 +392,31 @@ def read(form: Format, payload: bytes) -> Any:
 def test_no_row_is_lost_invented_or_changed(
     given_batch: Batch, unit: TimeUnit, match: tuple[str, ...], form: Format
 ) -> None:
-    def told(value: Value) -> Any:
+    def as_decoded(value: Value) -> Any:
         return as_json(value) if form is Format.JSON else value
 
     expected = []
     for point, value, quality, time in given_batch.rows():
         if point.tag != "mode" or len(match) == 1:
-            shown, doubt = honest(value, quality)
+            published, flags = honest(value, quality)
             expected.append(
-                (point.tag, told(shown), describe(doubt), "gateway" if time is None else "device")
+                (point.tag, as_decoded(published), describe(flags), "gateway" if time is None else "device")
             )
     tagged = plan(RuleSpec(topic=TAG, time=unit, match=match, format=form))
-    said = []
+    decoded = []
     for topic, payload in tagged.messages(given_batch):
-        one = read(form, payload)
-        said.append((topic.decode().rsplit("/")[-1], one["v"], one["q"], one["ts"]))
-    assert same(said, expected)
+        message = read(form, payload)
+        decoded.append((topic.decode().rsplit("/")[-1], message["v"], message["q"], message["ts"]))
+    assert same(decoded, expected)
     by_device = plan(RuleSpec(topic=DEVICE, time=unit, match=match, format=form))
-    said = []
+    decoded = []
     for _, payload in by_device.messages(given_batch):
-        one = read(form, payload)
-        for tag, value in one["v"].items():
-            origin = one["ts"][tag] if isinstance(one["ts"], dict) else one["ts"]
-            said.append((tag, value, one.get("q", {}).get(tag, "good"), origin))
-        assert set(one.get("q", {})) <= set(one["v"])
-    assert same(said, expected)
+        message = read(form, payload)
+        for tag, value in message["v"].items():
+            origin = message["ts"][tag] if isinstance(message["ts"], dict) else message["ts"]
+            decoded.append((tag, value, message.get("q", {}).get(tag, "good"), origin))
+        assert set(message.get("q", {})) <= set(message["v"])
+    assert same(decoded, expected)
     for either in (tagged, by_device):
         assert either.messages(given_batch) == either.messages(given_batch)
         identities = [
@@ -412,64 +428,64 @@ def test_no_row_is_lost_invented_or_changed(
 @given(
     batches(), st.sampled_from([("*/*",), ("*/*", "!*/mode"), ("*/mode",)]), st.sampled_from([DEVICE, TAG])
 )
-def test_the_quick_way_says_what_the_slow_one_says(
-    given_batch: Batch, match: tuple[str, ...], topic: str
-) -> None:
-    """A replay that says so is put together piece by piece."""
+def test_fast_path_matches_the_general_path(given_batch: Batch, match: tuple[str, ...], topic: str) -> None:
+    """A replay that includes the `historical` field is built by the general path, field by field."""
     sources = ("value", "quality", "time", "time_origin", "unit", "seq", "device", "cause", "historical")
-    made = plan(RuleSpec(topic=topic, match=match, fields=tuple((one, one) for one in sources)))
+    compiled = plan(RuleSpec(topic=topic, match=match, fields=tuple((source, source) for source in sources)))
     slow = [
         (name, payload.replace(b',"historical":true', b""))
-        for name, payload in made.messages(given_batch, historical=True)
+        for name, payload in compiled.messages(given_batch, historical=True)
     ]
-    assert made.messages(given_batch) == slow
+    assert compiled.messages(given_batch) == slow
 
 
-def same(said: list[Any], expected: list[Any]) -> bool:
-    """Equal in value, type and sign of zero."""
-    return [repr(one) for one in said] == [repr(one) for one in expected]
+def same(actual: list[Any], expected: list[Any]) -> bool:
+    """Return whether the lists are equal in value, type and sign of zero."""
+    return [repr(item) for item in actual] == [repr(item) for item in expected]
 
 
 @given(st.floats(allow_nan=False, allow_infinity=False), st.integers(-(2**63), 2**64 - 1))
 def test_numbers_keep_every_bit(number: float, whole: int) -> None:
-    made = plan(RuleSpec(topic=DEVICE)).messages(batch(number, whole, 0.0))
-    said = json.loads(made[0][1])["v"]
-    assert struct.pack("d", said["speed"]) == struct.pack("d", number)
-    assert said["mode"] == whole
-    assert isinstance(said["mode"], int)
+    messages = plan(RuleSpec(topic=DEVICE)).messages(batch(number, whole, 0.0))
+    decoded = json.loads(messages[0][1])["v"]
+    assert struct.pack("d", decoded["speed"]) == struct.pack("d", number)
+    assert decoded["mode"] == whole
+    assert isinstance(decoded["mode"], int)
 
 
 NESTED = Layout(device="m1", scan="fast", points=points("motor.speed", "motor.temp", "on", "x.y.z%"))
 
 
 @pytest.mark.parametrize("form", sorted(OBJECTS, key=str))
-def test_tags_by_path(form: Format) -> None:
+def test_nested_tags_are_published_by_path(form: Format) -> None:
     for layout, values in (
         (NESTED, (1.5, 2, True, "a")),
         (Layout(device="m1", scan="f", points=points("motor.speed", "on", "motor.temp")), (1.5, True, 2)),
     ):
-        made = plan(RuleSpec(topic=DEVICE, nest=True, format=form), layout)
-        [(_, whole)] = made.messages(batch(*values, layout=layout))
+        compiled = plan(RuleSpec(topic=DEVICE, nest=True, format=form), layout)
+        [(_, full_scan)] = compiled.messages(batch(*values, layout=layout))
         by_tag = dict(zip((point.tag for point in layout.points), values, strict=True))
-        assert read(form, whole)["v"]["motor"] == {"speed": 1.5, "temp": 2}
-        assert read(form, whole)["v"]["on"] is by_tag["on"]
+        assert read(form, full_scan)["v"]["motor"] == {"speed": 1.5, "temp": 2}
+        assert read(form, full_scan)["v"]["on"] is by_tag["on"]
         columns = tuple(range(len(values)))
-        [(_, changed)] = made.messages(batch(*values, layout=layout, columns=columns))
-        assert read(form, changed) == read(form, whole)
-        [(_, bad)] = made.messages(batch(*values, layout=layout, quality=(LOST, *(0,) * (len(values) - 1))))
+        [(_, changed)] = compiled.messages(batch(*values, layout=layout, columns=columns))
+        assert read(form, changed) == read(form, full_scan)
+        [(_, bad)] = compiled.messages(
+            batch(*values, layout=layout, quality=(LOST, *(0,) * (len(values) - 1)))
+        )
         assert read(form, bad)["v"]["motor"] == {"speed": None, "temp": 2}
         assert read(form, bad)["q"] == {"motor.speed": "bad/comm-lost"}
-        [(_, nan)] = made.messages(batch(math.nan, *values[1:], layout=layout))
+        [(_, nan)] = compiled.messages(batch(math.nan, *values[1:], layout=layout))
         assert read(form, nan)["q"] == {"motor.speed": "bad/invalid"}
     wide = Layout(device="m1", scan="f", points=points(*(f"a.t{number}" for number in range(300))))
-    [(_, whole)] = plan(RuleSpec(topic=DEVICE, nest=True, format=form), wide).messages(
+    [(_, full_scan)] = plan(RuleSpec(topic=DEVICE, nest=True, format=form), wide).messages(
         batch(*range(300), layout=wide)
     )
-    assert read(form, whole)["v"]["a"] == {f"t{number}": number for number in range(300)}
+    assert read(form, full_scan)["v"]["a"] == {f"t{number}": number for number in range(300)}
 
 
 @pytest.mark.parametrize("tags", [("a", "a.b"), ("a.b.c", "a.b"), ("a..b",), (".".join("a" * 17),)])
-def test_paths_that_clash_are_found_when_compiled(tags: tuple[str, ...]) -> None:
+def test_paths_that_clash_are_rejected_at_compile_time(tags: tuple[str, ...]) -> None:
     layout = Layout(device="m1", scan="f", points=points(*tags))
     with pytest.raises(RuleError, match="nest"):
         plan(RuleSpec(topic=DEVICE, nest=True), layout)

@@ -1,4 +1,6 @@
-"""What a map sends it understands again, unchanged: every type of value, every format that has a way back."""
+"""A map parses its own messages back unchanged, for every value type and every format that
+supports commands.
+"""
 
 from __future__ import annotations
 
@@ -71,54 +73,60 @@ def of_bytes(form: str) -> Translator:
 TRANSLATORS = {form: translator(form) for form in COMMAND_FORMATS}
 
 
-def there_and_back(made: Translator, tag: str, value: Value) -> ParsedCommand | Refusal | None:
-    """None where there is no payload that means the value."""
+def there_and_back(compiled: Translator, tag: str, value: Value) -> ParsedCommand | Refusal | None:
+    """Publish a value and parse the message as a command.
+
+    Return None if the payload cannot represent the value.
+    """
     batch = Batch(
         layout=LAYOUT, values=(value,), columns=(LAYOUT.index[tag],), received_ns=1_700_000_000 * 10**9
     )
-    [(topic, payload)] = made.forward(batch)
-    return made.backward(topic, payload) if payload else None
+    [(topic, payload)] = compiled.forward(batch)
+    return compiled.backward(topic, payload) if payload else None
 
 
-def test_every_format_is_here() -> None:
-    one_way = {Format.INFLUX, Format.TEMPLATE}  # lines and texts are for readers, not for devices
-    assert set(COMMAND_FORMATS) == set(Format) - one_way
+def test_every_two_way_format_is_covered() -> None:
+    publish_only = {Format.INFLUX, Format.TEMPLATE}  # these formats have no commands
+    assert set(COMMAND_FORMATS) == set(Format) - publish_only
 
 
 @pytest.mark.parametrize("form", COMMAND_FORMATS)
 @given(kind=st.sampled_from(list(ValueType)), data=st.data())
-def test_a_message_read_back_is_the_value(form: Format, kind: ValueType, data: st.DataObject) -> None:
+def test_value_round_trips(form: Format, kind: ValueType, data: st.DataObject) -> None:
     value = data.draw(VALUES[kind])
-    found = there_and_back(TRANSLATORS[form], kind.value, value)
-    if found is None:
+    parsed = there_and_back(TRANSLATORS[form], kind.value, value)
+    if parsed is None:
         assert form is Format.RAW
         assert value in (
             "",
             b"",
-        )  # `raw` has no word for an empty text: nothing is what it says of a bad value
+        )  # `raw` cannot represent an empty string: an empty payload means a bad value
         return
-    assert isinstance(found, ParsedCommand), found
-    assert (found.device, found.tag) == ("p1", kind.value)
-    assert repr(found.value) == repr(value)
+    assert isinstance(parsed, ParsedCommand), parsed
+    assert (parsed.device, parsed.tag) == ("p1", kind.value)
+    assert repr(parsed.value) == repr(value)
 
 
 @pytest.mark.parametrize("form", FORMS)
 @given(kind=st.sampled_from([ValueType.BOOL, ValueType.INT, ValueType.FLOAT]), data=st.data())
-def test_numbers_as_bytes(form: str, kind: ValueType, data: st.DataObject) -> None:
-    """What does not fit is said as bad, never cut; floats are as near as the type is."""
-    made = of_bytes(form)
+def test_binary_numbers_round_trip(form: str, kind: ValueType, data: st.DataObject) -> None:
+    """A value that does not fit is published as bad, never truncated.
+
+    Floats are rounded to the precision of the type.
+    """
+    compiled = of_bytes(form)
     small = st.integers(-300, 300).map({ValueType.FLOAT: float, ValueType.INT: int}.get(kind, bool))
     value = data.draw(VALUES[kind] | small)
-    found = there_and_back(made, kind.value, value)
-    if found is None:
+    parsed = there_and_back(compiled, kind.value, value)
+    if parsed is None:
         assert not fits(form, value)
         return
-    assert isinstance(found, ParsedCommand), found
-    assert type(found.value) is type(value)
+    assert isinstance(parsed, ParsedCommand), parsed
+    assert type(parsed.value) is type(value)
     if form.startswith("float32"):
-        assert FORMS[form].pack(found.value) == FORMS[form].pack(value)
+        assert FORMS[form].pack(parsed.value) == FORMS[form].pack(value)
     else:
-        assert found.value == value
+        assert parsed.value == value
 
 
 def fits(form: str, value: float) -> bool:
@@ -135,7 +143,7 @@ def fits(form: str, value: float) -> bool:
     factor=st.fractions(Fraction(1, 1000), 1000, max_denominator=1000),
     offset=st.decimals(-1000, 1000, places=3),
 )
-def test_what_a_device_holds_comes_back_through_scaling(
+def test_register_value_round_trips_through_scaling(
     form: Format, raw: int, factor: Fraction, offset: Any
 ) -> None:
     """Register → engineering value → message → command → register."""
@@ -144,36 +152,36 @@ def test_what_a_device_holds_comes_back_through_scaling(
     )
     back = invert(scale, into=ValueType.INT)
     assert back is not None
-    found = there_and_back(TRANSLATORS[form], "float", float(scale.call(raw)))
-    assert isinstance(found, ParsedCommand)
-    assert back(found.value) == raw
+    parsed = there_and_back(TRANSLATORS[form], "float", float(scale.call(raw)))
+    assert isinstance(parsed, ParsedCommand)
+    assert back(parsed.value) == raw
 
 
-@pytest.mark.parametrize("form", [one for one in COMMAND_FORMATS if one in OBJECTS])
+@pytest.mark.parametrize("form", [form for form in COMMAND_FORMATS if form in OBJECTS])
 @given(
     labels=st.dictionaries(st.integers(-5, 300), st.text(min_size=1, max_size=5), min_size=1), data=st.data()
 )
-def test_texts_of_numbers_are_read_back(form: Format, labels: dict[int, str], data: st.DataObject) -> None:
-    """Where they tell the numbers apart; else the command says so."""
+def test_labels_round_trip(form: Format, labels: dict[int, str], data: st.DataObject) -> None:
+    """This holds for unique labels. An ambiguous label is rejected."""
     point = Point(device="p1", tag="mode", type=ValueType.INT, labels=tuple(labels.items()), writable=True)
     layout = Layout(device="p1", scan="", points=[point])
     publish = RuleSpec(topic="{device}/{tag}", format=form, fields=(("v", "label"),))
     commands = CommandSpec(topic="{device}/{tag}", format=form)
-    made = compile_map(TranslationMap(gateway="", site="", publish=publish, commands=commands), [layout])
+    compiled = compile_map(TranslationMap(gateway="", site="", publish=publish, commands=commands), [layout])
     value = data.draw(st.sampled_from(sorted(labels)))
-    [message] = made.forward(Batch(layout=layout, values=(value,), received_ns=0))
-    found = made.backward(*message)
+    [message] = compiled.forward(Batch(layout=layout, values=(value,), received_ns=0))
+    parsed = compiled.backward(*message)
     if list(labels.values()).count(labels[value]) == 1:
-        assert isinstance(found, ParsedCommand), found
-        assert found.value == value
+        assert isinstance(parsed, ParsedCommand), parsed
+        assert parsed.value == value
     else:
-        assert isinstance(found, Refusal)
-        assert "expected the number" in found.reason
+        assert isinstance(parsed, Refusal)
+        assert "expected the number" in parsed.reason
 
 
 @given(st.sampled_from(sorted(TRANSLATORS, key=str)), st.sampled_from(list(ValueType)), st.data())
 def test_a_replay_gives_the_same_bytes(form: Format, kind: ValueType, data: st.DataObject) -> None:
-    """Compiled anew, as after a restart."""
+    """The map is compiled again, as after a restart."""
     value = data.draw(VALUES[kind] | st.none())
     batch = Batch(
         layout=LAYOUT, values=(value,), columns=(LAYOUT.index[kind.value],), received_ns=5, epoch=1, seq=2

@@ -14,7 +14,7 @@ from tests.pipeline.translate.payload_rig import DEVICE, TAG, batch, plan
 @pytest.mark.parametrize(
     ("doubt", "origin"), [(0, "gateway"), (UNCERTAIN | CLOCK_NOT_SYNCHRONISED, "gateway-unsynchronised")]
 )
-def test_it_is_not_a_device_time(topic: str, time_ns: object, doubt: int, origin: str) -> None:
+def test_span_start_is_not_a_device_time(topic: str, time_ns: object, doubt: int, origin: str) -> None:
     span = batch(1.0, 1, 2.0, source_time_ns=time_ns, time_quality=SPAN_START | doubt)
     payloads = [json.loads(payload) for _, payload in plan(RuleSpec(topic=topic)).messages(span)]
     assert {(payload["t"], payload["ts"]) for payload in payloads} == {(5, origin)}

@@ -1,4 +1,4 @@
-"""Templates: what they write, what they may not do, and that none runs long or looks around."""
+"""Templates: their output, their restrictions, and that none can run for long or escape the sandbox."""
 
 from __future__ import annotations
 
@@ -35,28 +35,30 @@ LAYOUT = Layout(
 
 
 def plan(template: str, topic: str = "{device}/{tag}") -> Plan:
-    made = compile_rule(
+    compiled = compile_rule(
         RuleSpec(topic=topic, format=Format.TEMPLATE, template=template), LAYOUT, gateway="gw1", site="north"
     )
-    assert made is not None
-    return made
+    assert compiled is not None
+    return compiled
 
 
-def texts(made: Plan, *values: Value, **columns: Any) -> list[str]:
-    given: dict[str, Any] = {
+def texts(compiled: Plan, *values: Value, **columns: Any) -> list[str]:
+    fields: dict[str, Any] = {
         "layout": LAYOUT,
         "values": values,
         "received_ns": 5 * 10**9,
         "epoch": 3,
         "seq": 4,
     }
-    batch = Batch(**(given | columns))
-    return [payload.decode() for _, payload in made.messages(batch)]
+    batch = Batch(**(fields | columns))
+    return [payload.decode() for _, payload in compiled.messages(batch)]
 
 
 def test_values_are_written_as_raw_writes_them() -> None:
-    made = plan("{{ tag }}={{ value }}{{ unit }} {{ label or '' }} {{ attributes.area }} {{ time_origin }}")
-    assert texts(made, 0.1, 1, "ä") == [
+    compiled = plan(
+        "{{ tag }}={{ value }}{{ unit }} {{ label or '' }} {{ attributes.area }} {{ time_origin }}"
+    )
+    assert texts(compiled, 0.1, 1, "ä") == [
         "speed=0.1rpm  h1 gateway", "mode=1 auto h2 gateway", "name=ä  h1 gateway",
     ]  # fmt: skip
     assert texts(plan("{{ value }}"), float("nan"), 2**64 - 1, None, quality=(0, 0, BAD | COMM_LOST)) == [
@@ -65,13 +67,13 @@ def test_values_are_written_as_raw_writes_them() -> None:
     assert texts(plan("{{ value|tojson }}"), 1.5, 1, 'a"b') == ["1.5", "1", '"a\\"b"']
 
 
-def test_a_message_of_a_batch_has_its_points_and_its_values_by_tag() -> None:
-    made = plan(
+def test_batch_message_has_its_points_and_its_values_by_tag() -> None:
+    compiled = plan(
         "{{ values.speed|default('-') }}|{% for p in points %}{{ loop.index }}{{ p.tag }},{% endfor %}", "x"
     )
-    assert texts(made, 1.5, 1, "a") == ["1.5|1speed,2mode,3name,"]
-    assert texts(made, 1, columns=(1,)) == ["-|1mode,"]
-    assert texts(made, columns=()) == []
+    assert texts(compiled, 1.5, 1, "a") == ["1.5|1speed,2mode,3name,"]
+    assert texts(compiled, 1, columns=(1,)) == ["-|1mode,"]
+    assert texts(compiled, columns=()) == []
 
 
 @pytest.mark.parametrize(
@@ -80,20 +82,25 @@ def test_a_message_of_a_batch_has_its_points_and_its_values_by_tag() -> None:
         ("{{ valeu }}", "the name 'valeu', expected one of attributes, cause, device,"),
         ("{{ valeu }}", "(did you mean 'value'?)"),
         ("{{ 5 / value if tag != 'name' and value is not none }}", "division by zero for values that are 0"),
-        ("{{ value + 1 if tag == 'speed' else '' }}", "none + int: arithmetic is for numbers for bad values"),
+        (
+            "{{ value + 1 if tag == 'speed' else '' }}",
+            "none + int: arithmetic requires numbers for bad values",
+        ),
         ("{{ value ", "unexpected end of template"),
         ("a\n\n{% for x in value %}", "(line 3 of the template)"),
         ("{{ 1 / 0 }}", "division by zero"),
     ],
 )
-def test_what_fails_for_ordinary_values_is_found_when_compiled(template: str, found: str) -> None:
+def test_template_that_fails_for_ordinary_values_is_rejected_at_compile_time(
+    template: str, found: str
+) -> None:
     with pytest.raises(RuleError) as caught:
         plan(template)
     assert caught.value.problems[0].path == ("template",)
     assert found in str(caught.value)
 
 
-def test_a_value_that_may_not_be_in_the_message_is_found_when_compiled() -> None:
+def test_value_that_may_be_absent_is_rejected_at_compile_time() -> None:
     with pytest.raises(RuleError, match=r"has no attribute 'speed' for a change of name.* default"):
         plan("{{ values.speed }}", "{device}")
 
@@ -113,7 +120,7 @@ def test_a_value_that_may_not_be_in_the_message_is_found_when_compiled() -> None
         "a" * (template_text.TEMPLATE_CHARACTERS_MAX + 1), "{{" + "(" * 2000 + "1" + ")" * 2000 + "}}",
     ],
 )  # fmt: skip
-def test_what_could_run_long_or_look_around_is_refused(template: str) -> None:
+def test_constructs_that_could_run_long_or_escape_are_rejected(template: str) -> None:
     with pytest.raises(TemplateError):
         compile_text(template)
 
@@ -126,18 +133,18 @@ def test_what_could_run_long_or_look_around_is_refused(template: str) -> None:
         "{{ big" + " * big" * 40 + " }}", "{{ [x, x]|join(x, x) }}",
     ],
 )  # fmt: skip
-def test_texts_do_not_grow_and_objects_have_nothing_but_their_names(template: str) -> None:
+def test_strings_cannot_be_expanded_and_python_attributes_are_hidden(template: str) -> None:
     with pytest.raises(TemplateError):
         compile_text(template)({"x": "%9d", "d": {"a": 1}, "big": 2**63})
 
 
 @reaches("gateway.pipeline.translate.template_text.OUTPUT_CHARACTERS_MAX")
-def test_a_text_ends_somewhere() -> None:
+def test_output_length_is_limited() -> None:
     write = compile_text("{% for p in points %}" + "x" * 10_000 + "{% endfor %}")
     assert len(write({"points": [1] * 100})) == 1_000_000
     with pytest.raises(TemplateError, match=str(OUTPUT_CHARACTERS_MAX)):
         write({"points": range(10**9)})
-    with pytest.raises(TemplateError, match="a text of 2002000 characters"):
+    with pytest.raises(TemplateError, match="a string of 2002000 characters"):
         compile_text("{{ x|join(y) }}")({"x": ["a"] * 2000, "y": "b" * 1000})
 
 
@@ -149,7 +156,7 @@ PIECES = st.sampled_from(
 
 
 @given(st.lists(PIECES, max_size=25))
-def test_any_text_is_a_template_or_a_fault(pieces: list[str]) -> None:
+def test_any_text_renders_or_raises_template_error(pieces: list[str]) -> None:
     names = {"value": 9, "values": {"a": "text"}, "points": [{"tag": "a", "value": None}] * 3, "a": "a" * 100}
     for text in (" ".join(pieces), "{{ " + " ".join(pieces) + " }}"):
         try:
@@ -160,5 +167,5 @@ def test_any_text_is_a_template_or_a_fault(pieces: list[str]) -> None:
         assert b" at 0x" not in written  # the same bytes in every process
 
 
-def test_jinja_is_loaded_where_a_template_is() -> None:
+def test_jinja_is_loaded_only_if_a_template_is_used() -> None:
     assert_not_loaded(["jinja2"], modules_loaded_by("import gateway.pipeline.translate.translator"))

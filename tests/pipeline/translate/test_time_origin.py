@@ -1,4 +1,4 @@
-"""A payload says how much its time is worth, and how many values are missing before it."""
+"""A payload states the origin of its timestamp, and how many values are missing before it."""
 
 from __future__ import annotations
 
@@ -24,7 +24,8 @@ EVERYTHING = (*DEFAULT_FIELDS, ("tq", "time_quality"), ("r", "received"))
 def said(topic: str, fields: tuple[tuple[str, str], ...], **more: object) -> list[dict[str, object]]:
     plan = compile_rule(RuleSpec(topic=topic, fields=fields), LAYOUT, gateway="g", site="s")
     assert plan is not None
-    batch = Batch(layout=LAYOUT, values=(1, 2), received_ns=5_000_000, epoch=3, seq=4, **more)  # type: ignore[arg-type]  # by name
+    # by name
+    batch = Batch(layout=LAYOUT, values=(1, 2), received_ns=5_000_000, epoch=3, seq=4, **more)  # type: ignore[arg-type]
     return [msgspec.json.decode(payload) for _, payload in plan.messages(batch)]
 
 
@@ -42,15 +43,18 @@ def said(topic: str, fields: tuple[tuple[str, str], ...], **more: object) -> lis
 def test_the_origin_of_a_time_is_in_every_payload(
     topic: str, more: dict[str, object], time: int, origin: str
 ) -> None:
-    plain, full = said(topic, DEFAULT_FIELDS, **more), said(topic, EVERYTHING, **more)
-    for fast, slow in zip(plain, full, strict=True):
+    default, full = said(topic, DEFAULT_FIELDS, **more), said(topic, EVERYTHING, **more)
+    for fast, slow in zip(default, full, strict=True):
         assert (fast["t"], fast["ts"]) == (slow["t"], slow["ts"]) == (time, origin)
-        assert slow["r"] == 5  # as it was received
+        assert slow["r"] == 5  # the uncorrected receive time
         assert {key: value for key, value in slow.items() if key in fast} == fast
 
 
-def test_missing_values_are_counted_by_tag_and_only_where_there_are_some() -> None:
+def test_missing_values_are_counted_by_tag_and_omitted_if_zero() -> None:
     assert said("{device}", DEFAULT_FIELDS, missing=(0, 7))[0]["m"] == {"b": 7}
     assert said("{device}", DEFAULT_FIELDS, missing=3)[0]["m"] == {"a": 3, "b": 3}
-    assert [one.get("m") for one in said("{device}/{tag}", DEFAULT_FIELDS, missing=(0, 7))] == [None, 7]
+    assert [payload.get("m") for payload in said("{device}/{tag}", DEFAULT_FIELDS, missing=(0, 7))] == [
+        None,
+        7,
+    ]
     assert "m" not in said("{device}", DEFAULT_FIELDS)[0]

@@ -1,4 +1,4 @@
-"""Topic templates, their filters and their way back."""
+"""Topic templates: rendering, subscription filters and parsing."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ def test_a_topic_is_rendered_as_utf8() -> None:
         ("{gateway}/set", ("gateway",), "gw1/set"),
     ],
 )
-def test_what_varies_is_a_wildcard_level(template: str, constants: tuple[str, ...], expected: str) -> None:
+def test_variable_levels_become_wildcards(template: str, constants: tuple[str, ...], expected: str) -> None:
     assert TopicTemplate(template).filter({name: NAMES[name] for name in constants}) == expected
 
 
-def test_a_template_finds_its_parts_again() -> None:
+def test_template_pattern_extracts_its_placeholders() -> None:
     pattern = TopicTemplate("a.c/{site}/{device}/{device}-{tag}").pattern({"site": "n+"})
-    found = pattern.fullmatch("a.c/n+/p-1/p-1-sp")
-    assert found
-    assert found.groupdict() == {"device": "p-1", "tag": "sp"}
+    match = pattern.fullmatch("a.c/n+/p-1/p-1-sp")
+    assert match
+    assert match.groupdict() == {"device": "p-1", "tag": "sp"}
     assert not pattern.fullmatch("abc/n+/p-1/p-1-sp")
     assert not pattern.fullmatch("a.c/n+/p-1/p-2-sp")
 
@@ -40,7 +40,7 @@ def test_a_template_finds_its_parts_again() -> None:
 @pytest.mark.parametrize(
     "text", ["", "/", "a//b", "a//", "//a", "a/+/b", "a/#", "a\0", "{tag", "tag}", "{}", "{nope}"]
 )
-def test_a_faulty_template_is_found(text: str) -> None:
+def test_an_invalid_template_is_rejected(text: str) -> None:
     assert {problem.path for problem in check_topic(text)} == {("topic",)}
     with pytest.raises(RuleError):
         TopicTemplate(text)
@@ -51,7 +51,7 @@ def test_a_topic_may_begin_or_end_with_a_slash(text: str) -> None:
     assert TopicTemplate(text).render(NAMES) == text.replace("{device}", "pump-07").encode()
 
 
-def test_an_attribute_may_be_named_and_have_levels() -> None:
+def test_attribute_placeholder_may_span_levels() -> None:
     topic = TopicTemplate("p/{area}/{tag}", attributes=["area"])
     assert topic.render(NAMES | {"area": "hall/1"}) == b"p/hall/1/sp"
     with pytest.raises(RuleError, match="empty level"):

@@ -1,4 +1,4 @@
-"""The whole of a map: chosen by attribute, renamed, forward and back."""
+"""A complete map: selection by attribute, renaming, publishing and commands."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ def translator(
     *, commands: CommandSpec | None = None, layouts: Any = (FAST, SLOW), **rule: Any
 ) -> Translator:
     publish = RuleSpec(**({"fields": VALUE} | rule)) if rule else None
-    wanted = TranslationMap(gateway="gw1", site="north", publish=publish, commands=commands)
-    return compile_map(wanted, layouts)
+    translation_map = TranslationMap(gateway="gw1", site="north", publish=publish, commands=commands)
+    return compile_map(translation_map, layouts)
 
 
-def said(made: Translator, *values: int) -> list[tuple[str, Any]]:
-    messages = made.forward(Batch(layout=FAST, values=values, received_ns=0))
+def said(compiled: Translator, *values: int) -> list[tuple[str, Any]]:
+    messages = compiled.forward(Batch(layout=FAST, values=values, received_ns=0))
     return [(topic.decode(), json.loads(payload)["v"]) for topic, payload in messages]
 
 
@@ -49,28 +49,28 @@ def said(made: Translator, *values: int) -> list[tuple[str, Any]]:
     [
         ({"group": ("alarms",)}, {"trip"}),
         ({"group": ("*",)}, {"speed", "trip"}),
-        ({"group": ("!alarms",)}, {"speed", "mode"}),  # also what has no group
+        ({"group": ("!alarms",)}, {"speed", "mode"}),  # includes tags without a group
         ({"group": ("*", "!al*")}, {"speed"}),
-        ({"area": ("hall1",)}, {"speed", "mode"}),  # the device's, where the tag does not say another
+        ({"area": ("hall1",)}, {"speed", "mode"}),  # inherited from the device, unless the tag overrides it
         ({"area": ("hall*",), "group": ("alarms", "drive")}, {"speed", "trip"}),
         ({"scan": ("slow",)}, set()),
         ({"link": ("plc",)}, {"speed", "mode", "trip"}),
     ],
 )
-def test_points_are_chosen_by_what_is_said_of_them(where: dict[str, tuple[str, ...]], tags: set[str]) -> None:
-    made = said(translator(topic="{device}/{tag}", where=tuple(where.items())), 1, 2, 3)
-    assert {topic.partition("/")[2] for topic, _ in made} == tags
+def test_points_are_selected_by_attribute(where: dict[str, tuple[str, ...]], tags: set[str]) -> None:
+    messages = said(translator(topic="{device}/{tag}", where=tuple(where.items())), 1, 2, 3)
+    assert {topic.partition("/")[2] for topic, _ in messages} == tags
 
 
-def test_an_attribute_of_tags_in_a_topic_of_many_makes_a_message_for_each() -> None:
-    made = translator(topic="{area}/{device}")
-    assert said(made, 1, 2, 3) == [("hall1/p7", {"speed": 1, "mode": 2}), ("hall2/p7", {"trip": 3})]
+def test_tag_attribute_in_a_multi_tag_topic_gives_a_message_per_value() -> None:
+    compiled = translator(topic="{area}/{device}")
+    assert said(compiled, 1, 2, 3) == [("hall1/p7", {"speed": 1, "mode": 2}), ("hall2/p7", {"trip": 3})]
     assert said(translator(topic="{area}/{tag}"), 1, 2, 3) == [
         ("hall1/speed", 1), ("hall1/mode", 2), ("hall2/trip", 3),
     ]  # fmt: skip
 
 
-def test_an_attribute_that_some_tag_lacks_is_told() -> None:
+def test_attribute_that_a_tag_lacks_is_reported() -> None:
     with pytest.raises(RuleError, match=r"\{group\}, which p7/mode does not have"):
         translator(topic="{group}/{device}")
 
@@ -83,29 +83,29 @@ RENAMED = (
 )
 
 
-def test_a_receiver_has_names_of_its_own_in_topics_and_payloads() -> None:
-    made = translator(topic="{site}/{area}/{device}", rename=RENAMED, match=("*/speed", "*/mode"))
-    assert said(made, 1, 2, 3) == [("N/H1/Pumpe 7", {"n1": 1, "speed": 2})]
+def test_renaming_applies_to_topics_and_payloads() -> None:
+    compiled = translator(topic="{site}/{area}/{device}", rename=RENAMED, match=("*/speed", "*/mode"))
+    assert said(compiled, 1, 2, 3) == [("N/H1/Pumpe 7", {"n1": 1, "speed": 2})]
     influx = translator(topic="{device}", rename=RENAMED, format=Format.INFLUX, match=("*/speed",))
     (message,) = influx.forward(Batch(layout=FAST, values=(1, 2, 3), received_ns=5))
     assert message == (b"Pumpe 7", rb"Pumpe\ 7 n1=1i 0")
 
 
-def test_commands_come_under_the_same_names() -> None:
+def test_commands_use_the_renamed_names() -> None:
     commands = CommandSpec(topic="{area}/{device}/{tag}/set", reply="{device}/{tag}/ack", rename=RENAMED)
-    made = translator(commands=commands)
-    assert made.filters == ("+/+/+/set",)
-    found = made.backward(b"H1/Pumpe 7/speed/set", b"4")
-    assert isinstance(found, ParsedCommand)
-    assert (found.device, found.tag, found.value, found.reply_topic) == (
+    compiled = translator(commands=commands)
+    assert compiled.filters == ("+/+/+/set",)
+    parsed = compiled.backward(b"H1/Pumpe 7/speed/set", b"4")
+    assert isinstance(parsed, ParsedCommand)
+    assert (parsed.device, parsed.tag, parsed.value, parsed.reply_topic) == (
         "p7",
         "mode",
         4,
         b"Pumpe 7/speed/ack",
     )
-    refused = made.backward(b"H1/Pumpe 7/mode/set", b"4")
-    assert isinstance(refused, Refusal)
-    assert refused.reason == "Pumpe 7 has no tag 'mode' that takes commands"
+    rejection = compiled.backward(b"H1/Pumpe 7/mode/set", b"4")
+    assert isinstance(rejection, Refusal)
+    assert rejection.reason == "Pumpe 7 has no tag 'mode' that accepts commands"
 
 
 @pytest.mark.parametrize(
@@ -131,11 +131,11 @@ def test_two_points_cannot_have_one_topic() -> None:
         translator(topic="all", layouts=(FAST, other))
 
 
-def test_devices_share_a_topic_where_the_message_says_which_it_is() -> None:
+def test_devices_may_share_a_topic_if_the_message_names_the_device() -> None:
     other = Layout(device="p8", scan="", points=[Point(device="p8", tag="mode", type=ValueType.INT)])
     named = (("v", "value"), ("d", "device"))
-    made = translator(topic="all", layouts=(FAST, other), fields=named)
-    assert made.forward(Batch(layout=other, values=(1,), received_ns=0)) == [
+    compiled = translator(topic="all", layouts=(FAST, other), fields=named)
+    assert compiled.forward(Batch(layout=other, values=(1,), received_ns=0)) == [
         (b"all", b'{"v":{"mode":1},"d":"p8"}')
     ]
     translator(topic="all/{tag}", layouts=(FAST, other), fields=named)
@@ -145,9 +145,9 @@ def test_devices_share_a_topic_where_the_message_says_which_it_is() -> None:
         translator(topic="all", layouts=(FAST, other), format=Format.INFLUX, measurement="plant")
 
 
-def test_a_map_of_one_way_goes_one_way() -> None:
+def test_one_way_map_does_nothing_in_the_other_direction() -> None:
     assert translator().forward(Batch(layout=FAST, values=(1, 2, 3), received_ns=0)) == []
     assert translator(topic="{device}").backward(b"\xff", b"") == Refusal(
-        reason="nothing here takes commands", target="�"
+        reason="commands are not configured", target="�"
     )
     assert translator().filters == ()

@@ -1,4 +1,4 @@
-"""Conversions of units: every pair back and forth, and values that pint 0.25 gives for the same."""
+"""Unit conversions: a round trip for every pair, and reference values from pint 0.25."""
 
 from __future__ import annotations
 
@@ -32,40 +32,38 @@ from gateway.pipeline.translate.units import QUANTITIES, UnitError, conversion
         (7.0, "oz", "kg", 0.19844666187500004),
     ],
 )
-def test_values_of_a_library_that_nobody_here_wrote(
-    value: float, source: str, target: str, result: float
-) -> None:
-    made = compile_expression(conversion(source, target), value=Kind.FLOAT)
-    assert math.isclose(made.call(value), result, rel_tol=1e-13)
+def test_conversions_match_pint(value: float, source: str, target: str, result: float) -> None:
+    expression = compile_expression(conversion(source, target), value=Kind.FLOAT)
+    assert math.isclose(expression.call(value), result, rel_tol=1e-13)
 
 
-def test_every_pair_there_and_back() -> None:
+def test_every_pair_round_trips() -> None:
     for units in QUANTITIES.values():
         for source in units:
             for target in units:
-                there = compile_expression(conversion(source, target), value=Kind.FLOAT)
-                back = invert(there, into=ValueType.FLOAT)
+                forward = compile_expression(conversion(source, target), value=Kind.FLOAT)
+                back = invert(forward, into=ValueType.FLOAT)
                 assert back is not None
                 for value in (0.0, -40.0, 123.456):
-                    found = back(there.call(value))
-                    assert isinstance(found, float)
-                    assert math.isclose(found, value, rel_tol=1e-12, abs_tol=1e-9), (source, target)
+                    actual = back(forward.call(value))
+                    assert isinstance(actual, float)
+                    assert math.isclose(actual, value, rel_tol=1e-12, abs_tol=1e-9), (source, target)
 
 
-def test_what_ends_meet_exactly() -> None:
+def test_exact_reference_points_convert_exactly() -> None:
     for value, source, target, result in (
         (212.0, "°F", "°C", 100.0), (-40.0, "°F", "°C", -40.0), (25.0, "°C", "K", 298.15),
         (1.0, "in", "mm", 25.4), (90.0, "rpm", "Hz", 1.5), (1.0, "bar", "kPa", 100.0),
         (3.6, "km/h", "m/s", 1.0),
     ):  # fmt: skip
-        found = compile_expression(conversion(source, target), value=Kind.FLOAT).call(value)
-        assert math.isclose(found, result, rel_tol=1e-15), (source, target, found)
+        actual = compile_expression(conversion(source, target), value=Kind.FLOAT).call(value)
+        assert math.isclose(actual, result, rel_tol=1e-15), (source, target, actual)
     assert conversion("bar", "bar") == "value"
     celsius = compile_expression(conversion("°F", "°C"), value=Kind.INT)
     assert [celsius.call(32 + 9 * tenth) for tenth in range(-40, 200)] == [5 * n for n in range(-40, 200)]
 
 
-def test_units_that_are_not_there_or_not_of_one_kind() -> None:
+def test_unknown_or_incompatible_units_are_rejected() -> None:
     with pytest.raises(UnitError, match="did you mean 'bar'"):
         conversion("psi", "baar")
     with pytest.raises(UnitError, match="from: found the unit 'cal'"):

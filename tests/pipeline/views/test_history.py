@@ -1,4 +1,4 @@
-"""Questions about the past over HTTP: what is understood, what is refused, and answers that come later."""
+"""History queries over HTTP: parsing, rejections, and asynchronous responses."""
 
 from __future__ import annotations
 
@@ -49,38 +49,38 @@ def _berlin(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         ("2026-05-01", -14 * 3600), ("2026-01-01", -10_414_800), ("20260501T140000", 0),
     ],
 )  # fmt: skip
-def test_times_are_understood_as_people_write_them(text: str, offset_s: float) -> None:
+def test_common_time_formats_are_parsed(text: str, offset_s: float) -> None:
     assert moment_ns(text, NOW_NS) == NOW_NS + round(offset_s * S)
 
 
 @given(st.text(max_size=40))
-def test_any_text_is_a_time_or_is_refused_with_words(text: str) -> None:
+def test_any_text_is_parsed_as_a_time_or_rejected_with_a_reason(text: str) -> None:
     try:
         moment_ns(text, NOW_NS)
     except ValueError as error:
-        assert "expected" in str(error)  # noqa: PT017 - either way is right
+        assert "expected" in str(error)  # noqa: PT017 - both outcomes are valid
 
 
 @given(st.text(max_size=80))
-def test_any_query_is_a_question_or_is_refused_with_words(text: str) -> None:
+def test_any_query_string_is_parsed_or_rejected_with_a_reason(text: str) -> None:
     try:
         question_of(f"tag=a/b&{text}", NOW_NS)
     except QuestionError as error:
-        assert "expected" in str(error)  # noqa: PT017 - either way is right
+        assert "expected" in str(error)  # noqa: PT017 - both outcomes are valid
 
 
-def test_a_question_in_full() -> None:
-    question = question_of(
+def test_query_with_all_parameters_is_parsed() -> None:
+    query = question_of(
         "tag=pump-*/speed&tag=!pump-7/*&from=-2h&to=-1h&every=1m&limit=50&after=7", NOW_NS + 5 * S
     )
-    assert question.wanted("pump-1", "speed")
-    assert not question.wanted("pump-7", "speed")
-    assert question.from_ns == NOW_NS - 7200 * S  # a full minute
-    assert question.to_ns == NOW_NS - 3595 * S
-    assert (question.every_ns, question.limit, question.after) == (60 * S, 50, "7")
+    assert query.wanted("pump-1", "speed")
+    assert not query.wanted("pump-7", "speed")
+    assert query.from_ns == NOW_NS - 7200 * S  # aligned to a full minute
+    assert query.to_ns == NOW_NS - 3595 * S
+    assert (query.every_ns, query.limit, query.after) == (60 * S, 50, "7")
 
 
-def test_the_future_is_not_asked_for() -> None:
+def test_end_time_is_clamped_to_now() -> None:
     assert question_of("tag=a/b&to=2027-01-01", NOW_NS).to_ns == NOW_NS
 
 
@@ -94,16 +94,16 @@ def test_the_future_is_not_asked_for() -> None:
         ("tag=a/b&from=-2", "from: found '2', expected a duration with its unit"),
         ("tag=a/b&from=-1h&to=-2h", "from: found 2026-05-01T11:00:00.000Z, expected a time before 2026"),
         ("tag=a/b&every=0s", "every: found '0s', expected a duration above 0"),
-        ("tag=a/b&limit=10001", "limit: found '10001', expected a whole number from 1 to 10000"),
-        ("tag=a/b&limit=x&limit=3", "limit: found 2 of it, expected one"),
+        ("tag=a/b&limit=10001", "limit: found '10001', expected an integer from 1 to 10000"),
+        ("tag=a/b&limit=x&limit=3", "limit: found 2 values, expected one"),
         ("tag=a/b&window=3", "unknown parameter 'window', expected tag, from, to, every, with, limit, after"),
         ("tag=a/b&with=delta", "with: found it without every, expected both"),
         ("tag=a/b&every=1h&with=sum", "with: found 'sum', expected of mean, min"),
-        ("tag=a/b&every=1h&with=delta,percentile", "expected its number too: percentile(95)"),
-        ("&".join(["tag=a/b"] * 101), "tag: found 101 of it, expected at most 100"),
+        ("tag=a/b&every=1h&with=delta,percentile", "expected a numeric argument, such as percentile(95)"),
+        ("&".join(["tag=a/b"] * 101), "tag: found 101 patterns, expected at most 100"),
     ],
 )  # fmt: skip
-def test_what_is_no_question_is_refused(query: str, said: str) -> None:
+def test_invalid_query_is_rejected(query: str, said: str) -> None:
     with pytest.raises(QuestionError) as caught:
         question_of(query, NOW_NS)
     assert said in str(caught.value)
@@ -112,7 +112,8 @@ def test_what_is_no_question_is_refused(query: str, said: str) -> None:
 def sample(value: object, quality: int = GOOD) -> Sample:
     return Sample(
         key=(5, 9, 0), point=POINT, time_ns=NOW_NS, is_device_time=True, received_ns=NOW_NS + S,
-        monotonic_ns=1, value=value, quality=quality, time_quality=0, missing=3,  # type: ignore[arg-type]  # as drawn
+        # as drawn
+        monotonic_ns=1, value=value, quality=quality, time_quality=0, missing=3,  # type: ignore[arg-type]
     )  # fmt: skip
 
 
@@ -124,7 +125,7 @@ def sample(value: object, quality: int = GOOD) -> Sample:
         ((2**53 + 1, 2**53 + 3), 2**53 + 1, 2**53 + 3, 2.0**53 + 2),
     ],
 )  # fmt: skip
-def test_aggregates_of_values_of_every_type_are_answers(
+def test_aggregates_of_every_value_type_can_be_encoded(
     values: tuple[Value, Value], low: float | None, high: float | None, mean: float | None
 ) -> None:
     track = Track(Spans(NOW_NS, NOW_NS + 2 * S, 2 * S), POINT)
@@ -139,48 +140,48 @@ def test_aggregates_of_values_of_every_type_are_answers(
     track.hold_until(NOW_NS + 2 * S)
     bucket = track.bucket(0)
     assert (bucket.minimum, bucket.maximum, bucket.count) == (low, high, 2)
-    question = question_of("tag=pump/state&from=-1h&every=2s", NOW_NS)
-    body = msgspec.json.encode(answer_of(question, Page(rows=[bucket], after="")))
+    query = question_of("tag=pump/state&from=-1h&every=2s", NOW_NS)
+    body = msgspec.json.encode(answer_of(query, Page(rows=[bucket], after="")))
     (row,) = msgspec.json.decode(body, type=HistoryAnswer).rows
     assert isinstance(row, SpanRow)
     assert row.min == (None if low is None else float(low))
     assert row.mean == (None if mean is None else pytest.approx(mean))
 
 
-def test_more_functions_are_those_of_tags_over_time() -> None:
-    question = question_of("tag=pump/state&from=-1h&every=1h&with=delta,percentile(95),stuck", NOW_NS)
-    track = Track(Spans(NOW_NS, NOW_NS + 3600 * S, 3600 * S), POINT, [one.name for one in question.functions])
+def test_with_parameter_offers_the_window_functions() -> None:
+    query = question_of("tag=pump/state&from=-1h&every=1h&with=delta,percentile(95),stuck", NOW_NS)
+    track = Track(Spans(NOW_NS, NOW_NS + 3600 * S, 3600 * S), POINT, [call.name for call in query.functions])
     for number in range(60):
         at_ns = NOW_NS + number * 60 * S
         track.take(msgspec.structs.replace(sample(number), time_ns=at_ns, received_ns=at_ns, missing=0))
     track.hold_until(NOW_NS + 3600 * S)
-    body = msgspec.json.encode(answer_of(question, Page(rows=[track.bucket(0)], after="")))
+    body = msgspec.json.encode(answer_of(query, Page(rows=[track.bucket(0)], after="")))
     (row,) = msgspec.json.decode(body, type=HistoryAnswer).rows
     assert isinstance(row, SpanRow)
     assert row.more == {"delta": 59.0, "percentile(95)": 56.0, "stuck": False}
 
 
-def test_quality_and_origin_of_time_travel_with_each_value_and_gaps_are_gaps() -> None:
-    question = question_of("tag=pump/state&from=-1h", NOW_NS)
+def test_response_has_quality_and_time_origin_per_value_and_reports_gaps() -> None:
+    query = question_of("tag=pump/state&from=-1h", NOW_NS)
     gap = Gap(key=(5, 10, -1), from_ns=NOW_NS, to_ns=NOW_NS + 60 * S, why=GapReason.OFF)
-    answer = answer_of(question, Page(rows=[sample(1), sample(1, BAD | COMM_LOST), gap], after="5-9-2"))
-    said = msgspec.json.decode(msgspec.json.encode(answer))
-    assert said["after"] == "5-9-2"
-    assert said["rows"][0] == {
+    response = answer_of(query, Page(rows=[sample(1), sample(1, BAD | COMM_LOST), gap], after="5-9-2"))
+    decoded = msgspec.json.decode(msgspec.json.encode(response))
+    assert decoded["after"] == "5-9-2"
+    assert decoded["rows"][0] == {
         "kind": "value", "name": "pump/state", "time": "2026-05-01T12:00:00.000Z", "time_origin": "device",
         "time_quality": "good", "value": 1, "text": "auto", "unit": "", "quality": "good",
         "received": "2026-05-01T12:00:01.000Z", "missing": 3, "e": 5, "n": 9,
     }  # fmt: skip
-    assert (said["rows"][1]["value"], said["rows"][1]["quality"]) == (None, "bad/comm-lost")
-    assert said["rows"][2]["reason"] == "the gateway was not running"
-    assert msgspec.json.decode(msgspec.json.encode(answer), type=HistoryAnswer) == answer
+    assert (decoded["rows"][1]["value"], decoded["rows"][1]["quality"]) == (None, "bad/comm-lost")
+    assert decoded["rows"][2]["reason"] == "the gateway was not running"
+    assert msgspec.json.decode(msgspec.json.encode(response), type=HistoryAnswer) == response
 
 
-# Over the wire
+# Over HTTP
 
 
 class Oracle:
-    """Answers when told to."""
+    """A fake history service that responds only when the test calls its callbacks."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[Question, Callable[[Page], None], Callable[[int, str], None]]] = []
@@ -189,7 +190,7 @@ class Oracle:
         self._change = asyncio.Event()
 
     async def changed(self, until: Callable[[], bool]) -> None:
-        """Once it is so."""
+        """Wait until `until` returns True."""
         while not until():
             self._change.clear()
             await self._change.wait()
@@ -198,11 +199,11 @@ class Oracle:
         return NOW_NS
 
     def ask(
-        self, question: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
+        self, query: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
     ) -> Callable[[], None] | None:
         if self.is_busy:
             return None
-        self.asked.append((question, done, failed))
+        self.asked.append((query, done, failed))
         self._change.set()
 
         def give_up() -> None:
@@ -214,12 +215,12 @@ class Oracle:
 
 def serve(scenario: Callable[[HttpServer, Oracle], Awaitable[None]]) -> None:
     async def main() -> None:
-        oracle = Oracle()
-        server = http_server(FakeSource(), history=oracle)
+        history = Oracle()
+        server = http_server(FakeSource(), history=history)
         await server.start()
         try:
             async with asyncio.timeout(patience(20)):
-                await scenario(server, oracle)
+                await scenario(server, history)
         finally:
             await server.close()
 
@@ -230,34 +231,34 @@ def request(path: str) -> bytes:
     return f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode()
 
 
-async def asked(oracle: Oracle, count: int) -> None:
-    await oracle.changed(lambda: len(oracle.asked) >= count)
+async def asked(history: Oracle, count: int) -> None:
+    await history.changed(lambda: len(history.asked) >= count)
 
 
-def test_an_answer_comes_when_it_is_there_and_requests_behind_it_wait_their_turn() -> None:
-    async def scenario(server: HttpServer, oracle: Oracle) -> None:
+def test_pipelined_requests_wait_for_an_asynchronous_response() -> None:
+    async def scenario(server: HttpServer, history: Oracle) -> None:
         reader, writer = await asyncio.open_connection(*server.address)
         writer.write(request("/v1/history?tag=a/b") + request("/healthz"))
-        await asked(oracle, 1)
+        await asked(history, 1)
         writer.write(request("/v1/history?tag=c/d"))
         await writer.drain()
-        oracle.asked[0][1](Page(rows=[sample(1)], after=""))
-        await asked(oracle, 2)
-        oracle.asked[1][2](500, "the disk says no")
-        said = b""
-        while said.count(b"HTTP/1.1 ") < 3 or not said.endswith(b"}"):
-            said += await reader.read(65536)
-        assert [said.find(text) for text in (b'"pump/state"', b'"ok"', b"the disk says no")] == sorted(
-            said.find(text) for text in (b'"pump/state"', b'"ok"', b"the disk says no")
+        history.asked[0][1](Page(rows=[sample(1)], after=""))
+        await asked(history, 2)
+        history.asked[1][2](500, "the disk says no")
+        received = b""
+        while received.count(b"HTTP/1.1 ") < 3 or not received.endswith(b"}"):
+            received += await reader.read(65536)
+        assert [received.find(text) for text in (b'"pump/state"', b'"ok"', b"the disk says no")] == sorted(
+            received.find(text) for text in (b'"pump/state"', b'"ok"', b"the disk says no")
         )
-        assert said.count(b"HTTP/1.1 200") == 2
-        assert said.count(b"HTTP/1.1 500") == 1
+        assert received.count(b"HTTP/1.1 200") == 2
+        assert received.count(b"HTTP/1.1 500") == 1
         writer.close()
 
     serve(scenario)
 
 
-def test_a_page_is_put_into_words_beside_the_loop_and_what_fails_there_is_said(
+def test_page_is_formatted_in_a_thread_and_a_failure_there_is_reported(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def fail(*_: object) -> HistoryAnswer:
@@ -266,26 +267,26 @@ def test_a_page_is_put_into_words_beside_the_loop_and_what_fails_there_is_said(
 
     monkeypatch.setattr("gateway.api.monitoring.answer_of", fail)
 
-    async def scenario(server: HttpServer, oracle: Oracle) -> None:
+    async def scenario(server: HttpServer, history: Oracle) -> None:
         reader, writer = await asyncio.open_connection(*server.address)
         writer.write(request("/v1/history?tag=a/b"))
-        await asked(oracle, 1)
-        oracle.asked[0][1](Page(rows=[], after=""))
+        await asked(history, 1)
+        history.asked[0][1](Page(rows=[], after=""))
         assert b"500" in await reader.readline()
         writer.close()
 
     serve(scenario)
-    assert [str(one.exc_info[1]) for one in caplog.records if one.exc_info] == ["no words"]
+    assert [str(record.exc_info[1]) for record in caplog.records if record.exc_info] == ["no words"]
 
 
-def test_who_waits_when_the_service_ends_is_given_up() -> None:
-    async def scenario(server: HttpServer, oracle: Oracle) -> None:
+def test_pending_query_is_cancelled_when_the_server_closes() -> None:
+    async def scenario(server: HttpServer, history: Oracle) -> None:
         reader, writer = await asyncio.open_connection(*server.address)
         writer.write(request("/v1/history?tag=a/b"))
-        await asked(oracle, 1)
+        await asked(history, 1)
         closing = asyncio.ensure_future(server.close())
         await asyncio.sleep(0)
-        assert oracle.given_up
+        assert history.given_up
         await closing
         assert not await reader.read()
         writer.close()
@@ -293,43 +294,43 @@ def test_who_waits_when_the_service_ends_is_given_up() -> None:
     serve(scenario)
 
 
-def test_nobody_is_waited_for_who_has_gone() -> None:
-    async def scenario(server: HttpServer, oracle: Oracle) -> None:
+def test_query_is_cancelled_when_its_client_disconnects() -> None:
+    async def scenario(server: HttpServer, history: Oracle) -> None:
         _, writer = await asyncio.open_connection(*server.address)
         writer.write(request("/v1/history?tag=a/b"))
-        await asked(oracle, 1)
+        await asked(history, 1)
         writer.transport.abort()
-        await oracle.changed(lambda: oracle.given_up == 1)
-        oracle.asked[0][1](Page(rows=[], after=""))  # too late: nothing happens
+        await history.changed(lambda: history.given_up == 1)
+        history.asked[0][1](Page(rows=[], after=""))  # too late: nothing happens
 
     serve(scenario)
 
 
-def test_too_many_at_once_are_refused_and_nonsense_is_not_even_asked() -> None:
-    async def scenario(server: HttpServer, oracle: Oracle) -> None:
-        oracle.is_busy = True
+def test_busy_service_gives_503_and_an_invalid_query_never_reaches_it() -> None:
+    async def scenario(server: HttpServer, history: Oracle) -> None:
+        history.is_busy = True
         reader, writer = await asyncio.open_connection(*server.address)
         writer.write(request("/v1/history?tag=a/b") + request("/v1/history"))
         writer.write_eof()
-        said = await reader.read()
-        assert b"HTTP/1.1 503" in said
-        assert b"Retry-After: 1" in said
-        assert b"HTTP/1.1 400" in said
-        assert not oracle.asked
+        received = await reader.read()
+        assert b"HTTP/1.1 503" in received
+        assert b"Retry-After: 1" in received
+        assert b"HTTP/1.1 400" in received
+        assert not history.asked
         writer.close()
 
     serve(scenario)
 
 
-def test_who_talks_on_and_on_while_waiting_is_cut_off() -> None:
-    async def scenario(server: HttpServer, oracle: Oracle) -> None:
+def test_client_that_floods_while_waiting_is_disconnected() -> None:
+    async def scenario(server: HttpServer, history: Oracle) -> None:
         reader, writer = await asyncio.open_connection(*server.address)
         writer.write(request("/v1/history?tag=a/b"))
-        await asked(oracle, 1)
+        await asked(history, 1)
         writer.write(bytes(100_000))
         with contextlib.suppress(ConnectionResetError, BrokenPipeError):
             assert await reader.read() == b""
-        await oracle.changed(lambda: oracle.given_up == 1)
+        await history.changed(lambda: history.given_up == 1)
         writer.close()
         with contextlib.suppress(ConnectionResetError, BrokenPipeError):
             await writer.wait_closed()

@@ -1,4 +1,4 @@
-"""What a point looks like from outside: never an old value under a bad quality."""
+"""The external view of a point never shows an old value with a bad quality."""
 
 from __future__ import annotations
 
@@ -22,23 +22,23 @@ def view(
 
 
 def test_a_good_value_with_its_label() -> None:
-    found = view(3)
-    assert (found.name, found.value, found.text, found.unit) == ("boiler/state", 3, "heating", "K")
-    assert (found.quality, found.age_s, found.changed) == ("good", 0.123, 7)
-    assert (found.time, found.time_origin) == ("2026-05-01T12:00:00.123Z", "gateway")
+    point = view(3)
+    assert (point.name, point.value, point.text, point.unit) == ("boiler/state", 3, "heating", "K")
+    assert (point.quality, point.age_s, point.changed) == ("good", 0.123, 7)
+    assert (point.time, point.time_origin) == ("2026-05-01T12:00:00.123Z", "gateway")
 
 
 def test_a_bad_value_is_null_whatever_was_read_before() -> None:
-    found = view(3, BAD | COMM_LOST)
-    assert (found.value, found.text, found.quality) == (None, None, "bad/comm-lost")
+    point = view(3, BAD | COMM_LOST)
+    assert (point.value, point.text, point.quality) == (None, None, "bad/comm-lost")
 
 
-def test_a_doubtful_value_is_shown_with_its_doubt() -> None:
-    found = view(99, UNCERTAIN | OUT_OF_RANGE)
-    assert (found.value, found.text, found.quality) == (99, None, "uncertain/out-of-range")
+def test_uncertain_value_is_shown_with_its_quality() -> None:
+    point = view(99, UNCERTAIN | OUT_OF_RANGE)
+    assert (point.value, point.text, point.quality) == (99, None, "uncertain/out-of-range")
 
 
-def test_the_devices_time_stands_first_and_a_missing_one_is_not_invented() -> None:
+def test_device_time_takes_precedence_and_a_missing_time_stays_null() -> None:
     assert view(1, source_ns=AT_NS - 10**9).time == "2026-05-01T11:59:59.123Z"
     assert view(1, source_ns=AT_NS).time_origin == "device"
     never = view(None, BAD, received_ns=None)
@@ -54,7 +54,7 @@ def test_the_devices_time_stands_first_and_a_missing_one_is_not_invented() -> No
         ({"phases": [230.5, float("nan")], "id": b"\x01"}, {"phases": [230.5, None], "id": "01"}),
     ],
 )
-def test_values_json_has_no_word_for(value: Value, shown: object) -> None:
+def test_values_that_json_cannot_represent_are_converted(value: Value, shown: object) -> None:
     assert view(value).value == shown
 
 

@@ -69,7 +69,7 @@ def test_spans_follow_each_other_without_gap_or_overlap(step_s: int, zone: str, 
         ("offset: 6h", "offset without every"),
     ],
 )
-def test_an_offset_that_makes_no_sense_is_rejected(tmp_path: Path, keys: str, message: str) -> None:
+def test_an_invalid_offset_is_rejected(tmp_path: Path, keys: str, message: str) -> None:
     with pytest.raises(ConfigErrors) as caught:
         compiled(tmp_path, f"a: {{expr: max(pump-1/u), {keys}}}")
     assert message in caught.value.errors[0]
@@ -94,9 +94,9 @@ DAYS = ["10-24 00:00", "10-25 00:00", "10-26 00:00"]
     ],
 )
 def test_the_history_has_the_same_spans(query: str, expected: list[str]) -> None:
-    asked = question_of(f"tag=a/b&{query}", at(2026, 10, 26, 12), "Europe/Berlin")
-    assert asked.every_ns is not None
-    spans = Spans(asked.from_ns, asked.to_ns, asked.every_ns, asked.calendar)
+    parsed = question_of(f"tag=a/b&{query}", at(2026, 10, 26, 12), "Europe/Berlin")
+    assert parsed.every_ns is not None
+    spans = Spans(parsed.from_ns, parsed.to_ns, parsed.every_ns, parsed.calendar)
     assert [local(spans.bounds(index)[0]) for index in range(spans.count)] == expected
 
 

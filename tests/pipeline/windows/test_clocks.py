@@ -1,4 +1,4 @@
-"""Clocks that are set, that do not follow a reference yet, and summer time."""
+"""Windows with clock steps, unsynchronised clocks and summer time."""
 
 from __future__ import annotations
 
@@ -14,14 +14,16 @@ PARTLY = UNCERTAIN | PARTIAL
 
 
 def run(site: Site, seconds: int, step: int = 10) -> None:
-    """The pump rises by one each step."""
+    """Read the pump every `step` seconds, with a counter that rises by one per second."""
     for _ in range(seconds // step):
         site.wait(step)
         site.read(10, (site.now_ns - START) // SECOND % 60_000, True)
 
 
-def test_a_clock_that_is_set_back_gives_two_parts_with_times_of_their_own(tmp_path: Path) -> None:
-    """Both would begin at 12:00 else, and one would replace the other wherever they are kept by time."""
+def test_backward_clock_step_gives_two_partial_spans_with_distinct_times(tmp_path: Path) -> None:
+    """Otherwise both would start at 12:00, and one would overwrite the other in any store that is keyed by
+    time.
+    """
     site = Site(tmp_path, "seconds: {expr: hours(pump-1/on), every: 1h}")
     site.read(10, 0, True)
     run(site, 2400)
@@ -35,7 +37,9 @@ def test_a_clock_that_is_set_back_gives_two_parts_with_times_of_their_own(tmp_pa
 
 
 def test_a_clock_that_jumps_a_day_ahead_adds_nothing_to_running_hours(tmp_path: Path) -> None:
-    """A machine without a battery wakes up yesterday, and learns the time a minute later."""
+    """A machine without a battery-backed clock boots with yesterday's date, and synchronises a
+    minute later.
+    """
     site = Site(tmp_path, "run: {expr: hours(pump-1/on), every: day}")
     site.read(10, 0, True)
     run(site, 60)
@@ -52,7 +56,7 @@ def test_a_clock_that_jumps_a_day_ahead_adds_nothing_to_running_hours(tmp_path: 
 
 
 def test_spans_before_the_clock_is_synchronised_are_dated_later(tmp_path: Path) -> None:
-    """A Raspberry Pi without a battery wakes up in 1970. The journal knows later when that was."""
+    """A Raspberry Pi without a battery-backed clock boots in 1970. The journal corrects the time later."""
     site = Site(tmp_path, "mean: {expr: mean(pump-1/u), every: 5m}", start_ns=200 * SECOND)
     site.is_sure = False
     site.read(10, 0, True)
@@ -85,7 +89,7 @@ def test_a_month_does_not_end_an_hour_early_in_summer_time(tmp_path: Path) -> No
         assert group.every.bounds_ns(end_ns, zone)[0] == end_ns
 
 
-def test_each_hour_of_the_night_with_two_two_oclocks_is_told(tmp_path: Path) -> None:
+def test_repeated_hour_at_the_end_of_summer_time_is_reported_separately(tmp_path: Path) -> None:
     """home-assistant/core#102984: 02:00 came twice, and an hourly meter counted both hours as one."""
     site = Site(tmp_path, "energy: {expr: delta(pump-1/i), every: 1h}", start_ns=at(2026, 10, 25, 1))
     for number in range(4 * 60):
@@ -94,15 +98,15 @@ def test_each_hour_of_the_night_with_two_two_oclocks_is_told(tmp_path: Path) -> 
         for _ in range(5):
             site.read(0, number, True)
     times = [at(2026, 10, 25, 1), at(2026, 10, 25, 2), at(2026, 10, 25, 2, fold=1), at(2026, 10, 25, 3)]
-    assert [one[2] for one in site.told["hall/energy"]] == times
-    assert [one[0] for one in site.told["hall/energy"]] == [59.0, 60.0, 60.0, 60.0]
+    assert [result[2] for result in site.told["hall/energy"]] == times
+    assert [result[0] for result in site.told["hall/energy"]] == [59.0, 60.0, 60.0, 60.0]
 
 
-def test_a_machine_that_slept_says_that_nothing_is_known(tmp_path: Path) -> None:
+def test_span_after_a_suspend_is_marked_partial(tmp_path: Path) -> None:
     site = Site(tmp_path, "mean: {expr: mean(pump-1/u), every: 5m}")
     site.read(10, 0, True)
     run(site, 290)
     site.wait(3000)
     run(site, 600)
-    assert [one[1] for one in site.told["hall/mean"]][:2] == [0, PARTLY]
-    assert [one[2] for one in site.told["hall/mean"]][1] == START + 3000 * SECOND
+    assert [result[1] for result in site.told["hall/mean"]][:2] == [0, PARTLY]
+    assert [result[2] for result in site.told["hall/mean"]][1] == START + 3000 * SECOND

@@ -1,4 +1,4 @@
-"""A site without tags over time does not even load them."""
+"""A site without windowed tags does not load their modules, and windowed tags use little memory."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ def loaded(directory: Path, more: str) -> set[str]:
     return modules_loaded_by(COMPILE_SITE, directory)
 
 
-def test_it_loads_nothing(tmp_path: Path) -> None:
+def test_window_modules_are_loaded_only_if_used(tmp_path: Path) -> None:
     windows = [f"gateway.{package}.windows" for package in ("config", "pipeline", "pipeline.plan")]
     assert_not_loaded(windows, loaded(tmp_path, ""))
     assert loaded(tmp_path, "}, c: {expr: max(a), every: 1h").issuperset(windows)
 
 
-def test_devices_of_a_template_share_what_their_tags_say(tmp_path: Path) -> None:
+def test_devices_of_a_template_share_their_tag_definitions(tmp_path: Path) -> None:
     tags = 'a: {at: "hr:0", type: uint16}, high: {expr: max(a), every: 1h}, low: {expr: min(a), every: 1h}'
     (tmp_path / "gateway.yaml").write_text(
         f"version: 1\ngateway: {{name: gw}}\nlinks: {{plc: {{driver: modbus, host: 127.0.0.1}}}}\n"
@@ -44,14 +44,14 @@ def test_devices_of_a_template_share_what_their_tags_say(tmp_path: Path) -> None
     plan = compile_site(load(tmp_path, kinds())).windows
     assert plan is not None
     first, second = plan.groups
-    assert [one.device for one in (*first.sources, *second.sources)] == ["p1", "p2"]
-    assert all(one is other for one, other in zip(first.tags, second.tags, strict=True))
+    assert [source.device for source in (*first.sources, *second.sources)] == ["p1", "p2"]
+    assert all(tag is other for tag, other in zip(first.tags, second.tags, strict=True))
     assert first.layout.index is second.layout.index
 
 
 @pytest.mark.long
-def test_further_devices_take_few_bytes_for_each_of_their_tags_over_time(tmp_path: Path) -> None:
-    """A point alone would take 128 bytes, and what the configuration says of a tag as much again."""
+def test_additional_devices_use_few_bytes_per_windowed_tag(tmp_path: Path) -> None:
+    """A point alone would take 128 bytes, and the tag's configuration as much again."""
     registers, functions = range(40), ("mean", "min", "max", "count", "total")
     read = [f'      r{number}: {{at: "hr:{number}", type: uint16}}' for number in registers]
     over_time = [
@@ -60,7 +60,7 @@ def test_further_devices_take_few_bytes_for_each_of_their_tags_over_time(tmp_pat
         for function in functions
     ]
 
-    def taken(devices: int, tags: list[str]) -> int:
+    def memory_used(devices: int, tags: list[str]) -> int:
         units = [f"  d{unit}: {{link: plc, unit: {unit}, use: unit}}" for unit in range(1, devices + 1)]
         lines = ["version: 1", "gateway: {name: gw}", "links: {plc: {driver: modbus, host: 127.0.0.1}}"]
         lines += ["templates:", "  unit:", "    tags:", *tags, "devices:", *units]
@@ -80,6 +80,6 @@ def test_further_devices_take_few_bytes_for_each_of_their_tags_over_time(tmp_pat
         finally:
             tracemalloc.stop()
 
-    taken(1, read + over_time)  # what is loaded with the first one
-    more = [taken(12, tags) - taken(2, tags) for tags in (read, read + over_time)]
+    memory_used(1, read + over_time)  # warm-up for one-off imports and caches
+    more = [memory_used(12, tags) - memory_used(2, tags) for tags in (read, read + over_time)]
     assert (more[1] - more[0]) / (10 * len(over_time)) < 60, more

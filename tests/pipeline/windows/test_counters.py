@@ -26,7 +26,7 @@ def results(directory: Path, keys: str, readings: list[Any], function: str = "de
     for value in readings:
         site.read(value, 0, bool(value), quality=BAD | COMM_LOST if value is None else 0)
         site.wait(2)
-    return [told[:2] for told in site.told["hall/made"]]
+    return [result[:2] for result in site.told["hall/made"]]
 
 
 @LATE
@@ -49,8 +49,8 @@ def results(directory: Path, keys: str, readings: list[Any], function: str = "de
 def test_a_jump_gives_an_estimate_that_is_not_good(
     tmp_path: Path, readings: list[int], rise: int, late: str
 ) -> None:
-    told = results(tmp_path, f"every: 10s{late}", [*readings, *[readings[-1]] * 5])
-    assert told == [(rise, PARTLY), (0, 0)]
+    actual = results(tmp_path, f"every: 10s{late}", [*readings, *[readings[-1]] * 5])
+    assert actual == [(rise, PARTLY), (0, 0)]
 
 
 @LATE
@@ -104,9 +104,9 @@ def test_a_counter_that_counts_past_its_level_before_a_reset_is_good(tmp_path: P
 
 
 def test_a_sliding_window_undoes_a_restart_once(tmp_path: Path) -> None:
-    told = results(tmp_path, "over: 10s", [*[50_000] * 8, 0, 1, *[50_002] * 10])
-    assert {value for value, _ in told} == {0, 1, 2}
-    assert told[-1] == (0, 0)
+    actual = results(tmp_path, "over: 10s", [*[50_000] * 8, 0, 1, *[50_002] * 10])
+    assert {value for value, _ in actual} == {0, 1, 2}
+    assert actual[-1] == (0, 0)
 
 
 def test_the_history_finds_a_drop_before_the_query() -> None:
@@ -122,21 +122,23 @@ def test_the_history_finds_a_drop_before_the_query() -> None:
     assert (delta.result(span.states[0], 0), is_doubtful(delta, span.states[0])) == (1, True)
 
 
-def test_a_sliding_window_that_starts_in_a_dropout(tmp_path: Path) -> None:
-    told = results(tmp_path, "over: 10s", [*[50_000] * 8, 0, 0, *[50_002] * 10])
-    assert {value for value, _ in told} == {0, 2}
-    assert told[-1] == (0, 0)
+def test_a_sliding_window_that_starts_in_a_dropout_shows_no_false_rise(tmp_path: Path) -> None:
+    actual = results(tmp_path, "over: 10s", [*[50_000] * 8, 0, 0, *[50_002] * 10])
+    assert {value for value, _ in actual} == {0, 2}
+    assert actual[-1] == (0, 0)
 
 
 @LATE
-def test_what_rose_during_an_outage_is_in_the_span_in_which_it_ends(tmp_path: Path, late: str) -> None:
+def test_rise_during_an_outage_counts_in_the_span_in_which_it_ends(tmp_path: Path, late: str) -> None:
     readings = [10, 10, 10, *[None] * 9, 110, 110, 110]
-    told = results(tmp_path, f"every: 10s{late}", readings)
-    assert told == [(0, PARTLY), (None, BAD | COMM_LOST), (100, PARTLY)]
-    told = results(tmp_path, f"every: 10s{late}", [10, 10, 10, None, None, *[110] * 5])
-    assert told == [(0, PARTLY), (100, PARTLY)], "the rise may be of the first span"
-    told = results(tmp_path, f"every: 10s{late}", [0, 0, 0, None, None, None, *[1] * 4], "starts(pump-1/on)")
-    assert told == [(0, PARTLY), (1, PARTLY)]
+    actual = results(tmp_path, f"every: 10s{late}", readings)
+    assert actual == [(0, PARTLY), (None, BAD | COMM_LOST), (100, PARTLY)]
+    actual = results(tmp_path, f"every: 10s{late}", [10, 10, 10, None, None, *[110] * 5])
+    assert actual == [(0, PARTLY), (100, PARTLY)], "the rise may be of the first span"
+    actual = results(
+        tmp_path, f"every: 10s{late}", [0, 0, 0, None, None, None, *[1] * 4], "starts(pump-1/on)"
+    )
+    assert actual == [(0, PARTLY), (1, PARTLY)]
 
 
 @pytest.mark.parametrize("seed", range(60))
@@ -147,9 +149,9 @@ def test_the_state_does_not_depend_on_how_the_values_are_split(seed: int) -> Non
     values = [value for _ in range(30) for value in sorted(dice.choices(levels, k=run_length))][:30]
     cuts = [0, *sorted(dice.sample(range(1, 30), 12)), 30]
     states = [delta.of(values[start:end], Times(()), ()) for start, end in pairwise(cuts)]
-    whole = delta.of(values, Times(()), ())
-    assert reduce(partial(joined, delta), states) == whole
-    assert reduce(lambda newer, older: joined(delta, older, newer), reversed(states)) == whole
+    unsplit = delta.of(values, Times(()), ())
+    assert reduce(partial(joined, delta), states) == unsplit
+    assert reduce(lambda newer, older: joined(delta, older, newer), reversed(states)) == unsplit
 
 
 @pytest.mark.parametrize(

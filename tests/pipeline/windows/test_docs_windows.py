@@ -1,4 +1,4 @@
-"""docs/windows.md: its examples compile and do what they say, and it names every function."""
+"""The examples in docs/windows.md compile and behave as described, and the page names every function."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ PLC = """\
 
 
 def example(name: str) -> str:
-    [found] = re.findall(rf"```yaml {name}\n(.*?)```", TEXT, re.DOTALL)
-    return str(found)
+    [block] = re.findall(rf"```yaml {name}\n(.*?)```", TEXT, re.DOTALL)
+    return str(block)
 
 
 def made(directory: Path, text: str) -> Compiled:
@@ -56,7 +56,7 @@ def made(directory: Path, text: str) -> Compiled:
     return compile_site(load(directory, kinds()))
 
 
-def test_the_examples_are_configurations(tmp_path: Path) -> None:
+def test_examples_compile(tmp_path: Path) -> None:
     text = example("plant").replace("  plant:\n", "  plant:\n    link: plc\n    unit: 2\n") + READ + FEEDER
     windows = made(tmp_path, text).windows
     assert windows is not None
@@ -72,7 +72,7 @@ def test_every_function_is_explained() -> None:
 
 
 class Press(Plant):
-    """The hub of the example, whose days begin with its clock."""
+    """The hub of the OEE example, with its clock at the start of a day."""
 
     def __init__(self, directory: Path) -> None:
         site = HEAD + example("oee") + PLC
@@ -82,19 +82,22 @@ class Press(Plant):
         self.hub.watch(TimeWindows(self.compiled.windows, wall_ns=86_400 * S, monotonic_ns=86_400 * S))
 
     def read_press(self, *, is_shift: bool, is_running: bool, parts: int, scrap: int) -> None:
-        said = {"shift": is_shift, "running": is_running, "parts": parts, "scrap": scrap}
+        readings = {"shift": is_shift, "running": is_running, "parts": parts, "scrap": scrap}
         for layout in self.compiled.layouts:
             if layout.device == "plc":
-                values = tuple([said[point.tag] for point in layout.points])
+                values = tuple([readings[point.tag] for point in layout.points])
                 now_ns = self.clock.now_ns
                 self.hub.put(Batch(layout=layout, values=values, received_ns=now_ns, monotonic_ns=now_ns))
 
 
 def test_oee_of_a_day(tmp_path: Path) -> None:
-    """Eight hours are planned, six of them it runs; it makes 576 parts of 720, and 36 are scrap."""
+    """Eight hours are planned and the press runs for six.
+
+    It makes 576 of a possible 720 parts, and 36 are scrap.
+    """
     press = Press(tmp_path)
     for minute in range(2 * 1440):
-        shift = min(max(minute - 360, 0), 480)  # from 6 to 14 o'clock of the first day
+        shift = min(max(minute - 360, 0), 480)  # from 06:00 to 14:00 on the first day
         ran = min(shift, 360)
         press.read_press(
             is_shift=0 < shift < 480 or minute == 360,
@@ -104,7 +107,12 @@ def test_oee_of_a_day(tmp_path: Path) -> None:
         )
         press.run_until(press.clock.now_ns + 60 * S)
         if minute == 1440:
-            wanted = {"availability": 0.75, "performance": 0.8, "quality": 0.9375, "oee": 0.75 * 0.8 * 0.9375}
-            for tag, value in wanted.items():
+            expected = {
+                "availability": 0.75,
+                "performance": 0.8,
+                "quality": 0.9375,
+                "oee": 0.75 * 0.8 * 0.9375,
+            }
+            for tag, value in expected.items():
                 assert press.shown(f"press/{tag}") == (pytest.approx(value), 0)
     assert press.shown("press/oee") == (None, BAD | INVALID)

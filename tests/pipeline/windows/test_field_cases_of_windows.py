@@ -1,4 +1,7 @@
-"""What users of other programs have met with values over time. Restarts and clocks have their own files."""
+"""Problems that users of other programs met with time windows.
+
+Restarts and clocks have their own test files.
+"""
 
 from __future__ import annotations
 
@@ -10,8 +13,8 @@ from tests.pipeline.windows.window_rig import WindowPlant
 from tests.pipeline.windows.windows_rig import SECOND, START, Site, at
 
 
-def test_a_value_that_is_too_old_for_its_window_is_published_all_the_same(tmp_path: Path) -> None:
-    """influxdata/telegraf#18257: an aggregator of ten minutes dropped an older value without a word."""
+def test_a_value_that_is_too_old_for_its_window_is_still_published(tmp_path: Path) -> None:
+    """influxdata/telegraf#18257: a ten-minute aggregator silently dropped an older value."""
     plant = WindowPlant(tmp_path, "peak: {expr: max(pump-1/u), every: 10m}")
     plant.run_until(7_200 * S)
     plant.watch()
@@ -23,7 +26,7 @@ def test_a_value_that_is_too_old_for_its_window_is_published_all_the_same(tmp_pa
     assert [value for value, _, _ in plant.told("peak")] == [1.0], "it is not of these ten minutes"
 
 
-def test_old_events_that_come_at_once_are_each_reported_in_their_span(tmp_path: Path) -> None:
+def test_old_events_that_arrive_together_are_each_reported_in_their_span(tmp_path: Path) -> None:
     """redpanda-data/connect#1581: two events from a file were older than the clock, and no window closed."""
     site = Site(tmp_path, "count: {expr: count(rtu/u), every: 1m, late: 1h}")
     for _ in range(10):
@@ -34,7 +37,7 @@ def test_old_events_that_come_at_once_are_each_reported_in_their_span(tmp_path: 
     assert counts == {START: 1.0, START + 60 * SECOND: 1.0}
 
 
-def test_an_event_from_the_future_does_not_make_those_from_the_past_too_late(tmp_path: Path) -> None:
+def test_event_from_the_future_does_not_cause_older_events_to_be_dropped(tmp_path: Path) -> None:
     """lf-edge/ekuiper#530: after one event from the future, all older ones were dropped until a restart."""
     site = Site(tmp_path, "count: {expr: count(rtu/u), every: 5m, late: 1h}")
     site.wait(300)
@@ -46,20 +49,20 @@ def test_an_event_from_the_future_does_not_make_those_from_the_past_too_late(tmp
     assert counts == {START: 2.0, START + 300 * SECOND: 1.0}
 
 
-def test_the_first_night_of_summer_time_makes_no_month_of_one_hour(tmp_path: Path) -> None:
+def test_start_of_summer_time_does_not_create_a_one_hour_month(tmp_path: Path) -> None:
     """home-assistant/core#114721: March 2024 ended at 23:00 and again at midnight."""
     site = Site(tmp_path, "energy: {expr: delta(rtu/u), every: month}", start_ns=at(2024, 3, 30))
-    told_at = []
+    reported_at = []
     for hour in range(50):
         site.happen(("u", hour, site.now_ns))
         site.wait(3600)
-        told_at += [site.now_ns] * (len(site.told.get("hall/energy", [])) - len(told_at))
-    assert told_at == [at(2024, 4, 1)]
+        reported_at += [site.now_ns] * (len(site.told.get("hall/energy", [])) - len(reported_at))
+    assert reported_at == [at(2024, 4, 1)]
     assert [(value, time) for value, _, time in site.told["hall/energy"]] == [(46.0, at(2024, 3, 1))]
 
 
-def test_a_counter_that_begins_anew_never_gives_a_negative_rise(tmp_path: Path) -> None:
-    """influxdata/telegraf#10668: the device was restarted, and its counter went on from zero."""
+def test_counter_reset_never_gives_a_negative_rise(tmp_path: Path) -> None:
+    """influxdata/telegraf#10668: the device was restarted, and its counter restarted from zero."""
     site = Site(tmp_path, "rise: {expr: delta(rtu/u), every: 1m}")
     for counter in (1_000, 1_010, 1_020, 3, 13, 23):
         site.happen(("u", counter, site.now_ns))

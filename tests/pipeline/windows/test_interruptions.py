@@ -42,11 +42,11 @@ def test_an_outer_span_gets_the_inner_one_that_ended_with_it(tmp_path: Path) -> 
     run(site, 40, 90)
     site.restart(30)
     run(site, 110, 5)
-    assert [told[0] for told in site.told["hall/peak"]] == [90, 5]
+    assert [result[0] for result in site.told["hall/peak"]] == [90, 5]
 
 
 def crashed(site: Site, *, unsaved_s: int, value: int, off_s: int) -> None:
-    """Save, run on for a while, lose power, and start again with a history."""
+    """Save, run for `unsaved_s` more seconds, lose power, and restart with history enabled."""
     saved = tuple(site.windows.counts(lambda: site.now_ns - site.apart_ns))
     run(site, unsaved_s, value)
     plan = site.windows.plan
@@ -77,7 +77,7 @@ def test_a_superseded_result_is_not_published_again(tmp_path: Path, late: str) -
 
 
 @LATE
-def test_a_span_that_ends_during_a_restart_asks_for_a_save(tmp_path: Path, late: str) -> None:
+def test_a_span_that_ends_during_a_restart_requests_a_save(tmp_path: Path, late: str) -> None:
     site = Site(tmp_path, f"peak: {{expr: max(pump-1/u), every: day{late}}}")
     run(site, 5, 90)
     assert site.windows.take_finished_ns() == 0
@@ -86,9 +86,9 @@ def test_a_span_that_ends_during_a_restart_asks_for_a_save(tmp_path: Path, late:
     assert site.windows.take_finished_ns() == 86_400 * SECOND
     assert site.windows.take_finished_ns() == 0
     crashed(site, unsaved_s=15, value=5, off_s=5)
-    first, again = site.told["hall/peak"]
-    assert first == again
-    assert again[:2] == (90, PARTLY)
+    first, repeated = site.told["hall/peak"]
+    assert first == repeated
+    assert repeated[:2] == (90, PARTLY)
 
 
 @LATE
@@ -104,7 +104,10 @@ def test_the_history_completes_the_span_of_a_crash(tmp_path: Path, late: str) ->
 
 
 def outage(directory: Path, keys: str, *, stored_first: bool, as_scan: bool = False) -> dict[str, Any]:
-    """A station is away from second 10 to 40. It stored 100 from second 10 on, and 0 from second 25 on."""
+    """Simulate a station that is offline from second 10 to 40.
+
+    It buffered 100 at second 10, and 0 at second 25.
+    """
     names = ("mean", "max", "count", "delta", "last")
     tags = [f"{name}: {{expr: {name}(rtu/u), {keys}}}" for name in names]
     site = Site(directory, *tags, f"starts: {{expr: starts(rtu/u > 50), {keys}}}")
@@ -133,7 +136,8 @@ def outage(directory: Path, keys: str, *, stored_first: bool, as_scan: bool = Fa
     current(0, 40)
     if not stored_first:
         site.wait(3)
-        tuple(site.windows.counts(lambda: site.now_ns - site.apart_ns))  # folds what has come so far
+        # aggregates the values received so far
+        tuple(site.windows.counts(lambda: site.now_ns - site.apart_ns))
         site.happen(("u", 100, START + 10 * SECOND), cause=Cause.HISTORY)
         site.happen(("u", 0, START + 25 * SECOND), cause=Cause.HISTORY)
     site.wait((START + 60 * SECOND - site.now_ns) / SECOND)
@@ -145,8 +149,8 @@ def outage(directory: Path, keys: str, *, stored_first: bool, as_scan: bool = Fa
 def test_stored_events_fill_the_gap_in_either_order(
     tmp_path: Path, late: str, *, stored_first: bool, as_scan: bool
 ) -> None:
-    told = outage(tmp_path, f"every: 1m{late}", stored_first=stored_first, as_scan=as_scan)
-    assert told == {"mean": 25, "max": 100, "count": 4, "delta": 100, "last": 0, "starts": 1}
+    results = outage(tmp_path, f"every: 1m{late}", stored_first=stored_first, as_scan=as_scan)
+    assert results == {"mean": 25, "max": 100, "count": 4, "delta": 100, "last": 0, "starts": 1}
 
 
 def test_stored_events_correct_a_finished_span(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Values that come late, early, or out of order."""
+"""Values that arrive late, early, or out of order."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from tests.pipeline.windows.windows_rig import SECOND, START, Site
 HOUR = 3600 * SECOND
 
 
-def test_a_finished_span_is_told_again_when_late_values_change_it(tmp_path: Path) -> None:
-    """A machine stopped at 12:50, and the device tells so at 13:10."""
+def test_finished_span_is_republished_when_late_values_change_it(tmp_path: Path) -> None:
+    """A machine stopped at 12:50, and the device reports this at 13:10."""
     site = Site(tmp_path, "run: {expr: hours(rtu/on), every: 1h, late: 2h}")
     site.happen(("on", True, START))
     site.wait(3600)
@@ -28,7 +28,7 @@ def test_a_finished_span_is_told_again_when_late_values_change_it(tmp_path: Path
 
 
 @pytest.mark.parametrize("cause", [Cause.EVENT, Cause.HISTORY])
-def test_what_a_device_kept_during_an_outage_fills_the_gap(tmp_path: Path, cause: Cause) -> None:
+def test_values_buffered_by_a_device_during_an_outage_fill_the_gap(tmp_path: Path, cause: Cause) -> None:
     site = Site(tmp_path, "mean: {expr: mean(rtu/u), every: 1h, late: 1h}")
     site.happen(("u", 10, START))
     site.wait(1800)
@@ -41,18 +41,18 @@ def test_what_a_device_kept_during_an_outage_fills_the_gap(tmp_path: Path, cause
     assert site.told["hall/mean"][1:] == [(25.0, 0, START)]
 
 
-def test_after_late_is_over_a_span_stays_as_it_is(tmp_path: Path) -> None:
+def test_span_is_final_once_late_has_passed(tmp_path: Path) -> None:
     site = Site(tmp_path, "peak: {expr: max(rtu/u), every: 15m, late: 30m}")
     site.happen(("u", 10, START))
     for _ in range(5):
         site.wait(900)
-    told = list(site.told["hall/peak"])
+    before = list(site.told["hall/peak"])
     site.happen(("u", 99, START + SECOND))
     site.wait(10)
-    assert site.told["hall/peak"] == told
+    assert site.told["hall/peak"] == before
 
 
-def test_values_read_from_the_history_of_a_device_count_where_they_belong(tmp_path: Path) -> None:
+def test_values_from_a_device_history_count_in_their_own_span(tmp_path: Path) -> None:
     site = Site(
         tmp_path,
         "count: {expr: count(rtu/u), every: 1h, late: 1h}",
@@ -62,9 +62,9 @@ def test_values_read_from_the_history_of_a_device_count_where_they_belong(tmp_pa
     site.wait(3600)
     site.happen(("u", 99, START + 60 * SECOND), ("u", 98, START + 90 * SECOND), cause=Cause.HISTORY)
     site.wait(10)
-    assert [one[0] for one in site.told["hall/count"]] == [1.0, 3.0]
+    assert [result[0] for result in site.told["hall/count"]] == [1.0, 3.0]
     site.wait(3600)
-    assert [one[0] for one in site.told["hall/peak"]] == [10.0, 10.0], "it says nothing of now"
+    assert [result[0] for result in site.told["hall/peak"]] == [10.0, 10.0], "it says nothing of now"
 
 
 @pytest.mark.parametrize("late", ["", ", late: 10m"])
@@ -79,21 +79,19 @@ def test_out_of_order_values_are_in_their_own_span(tmp_path: Path, late: str) ->
     site.happen(("u", 1, START))
     site.wait(200)
     site.happen(("u", 3, START + 100 * SECOND))
-    site.happen(("u", 90, START + 50 * SECOND))  # the same device's other buffer
+    site.happen(("u", 90, START + 50 * SECOND))  # from another buffer of the same device
     site.wait(100)
-    told = {name: site.told[f"hall/{name}"][0][0] for name in ("count", "max", "last", "mean", "delta")}
-    assert told["count"] == 3
-    assert told["max"] == 90
-    assert told["last"] == 3, "it holds nothing: something newer is known"
-    assert told["delta"] == 2
-    assert told["mean"] == pytest.approx((100 * 1 + 200 * 3) / 300)
+    results = {name: site.told[f"hall/{name}"][0][0] for name in ("count", "max", "last", "mean", "delta")}
+    assert results["count"] == 3
+    assert results["max"] == 90
+    assert results["last"] == 3, "it holds nothing: something newer is known"
+    assert results["delta"] == 2
+    assert results["mean"] == pytest.approx((100 * 1 + 200 * 3) / 300)
 
 
 @pytest.mark.parametrize("late", ["", ", late: 10m"])
-def test_a_device_with_its_clock_in_the_future_closes_no_span_and_makes_nothing_late(
-    tmp_path: Path, late: str
-) -> None:
-    """One value from tomorrow, and all that follow are right: none of them is dropped."""
+def test_future_device_time_closes_no_span_and_makes_no_value_late(tmp_path: Path, late: str) -> None:
+    """One value is dated tomorrow and the later ones are correct. None of them is dropped."""
     site = Site(tmp_path, f"mean: {{expr: mean(rtu/u), every: 5m{late}}}")
     site.happen(("u", 10, START + 86_400 * SECOND))
     site.wait(150)
@@ -103,17 +101,17 @@ def test_a_device_with_its_clock_in_the_future_closes_no_span_and_makes_nothing_
     assert site.told["hall/mean"] == [(20.0, 0, START)]
 
 
-def test_a_device_with_its_clock_behind_still_counts(tmp_path: Path) -> None:
-    """Its values are of spans that are told; what it said last holds now."""
+def test_values_of_a_device_with_a_slow_clock_still_count(tmp_path: Path) -> None:
+    """Its timestamps fall in spans that are already published, but its latest value holds now."""
     site = Site(tmp_path, "mean: {expr: mean(rtu/u), every: 5m}", "count: {expr: count(rtu/u), every: 5m}")
     for number in range(4):
         site.happen(("u", number, site.now_ns - 7200 * SECOND))
         site.wait(300)
-    assert [one[0] for one in site.told["hall/mean"]] == [0.0, 1.0, 2.0, 3.0]
-    assert [one[0] for one in site.told["hall/count"]] == [0.0, 0.0, 0.0, 0.0], "none happened in them"
+    assert [result[0] for result in site.told["hall/mean"]] == [0.0, 1.0, 2.0, 3.0]
+    assert [result[0] for result in site.told["hall/count"]] == [0.0, 0.0, 0.0, 0.0], "none happened in them"
 
 
-def test_a_span_over_spans_takes_the_last_word_on_each(tmp_path: Path) -> None:
+def test_nested_span_uses_the_latest_result_of_each_inner_span(tmp_path: Path) -> None:
     site = Site(
         tmp_path,
         "quarter: {expr: mean(rtu/u), every: 15m, late: 1h}",
@@ -129,11 +127,11 @@ def test_a_span_over_spans_takes_the_last_word_on_each(tmp_path: Path) -> None:
         site.wait(10)
     assert site.told["hall/quarter"][-1][0] == 20.0
     assert site.told["hall/peak"][-1][0] == pytest.approx((100 + 899 * 20) / 900)
-    assert [one[0] for one in site.told["hall/number"]] == [4.0]
+    assert [result[0] for result in site.told["hall/number"]] == [4.0]
 
 
 @pytest.mark.parametrize("late", ["", ", late: 10m"])
-def test_what_happens_at_the_very_beginning_of_a_span_is_in_it(tmp_path: Path, late: str) -> None:
+def test_event_at_the_exact_start_of_a_span_belongs_to_it(tmp_path: Path, late: str) -> None:
     site = Site(
         tmp_path,
         f"starts: {{expr: starts(rtu/on), every: 5m{late}}}",
@@ -144,6 +142,6 @@ def test_what_happens_at_the_very_beginning_of_a_span_is_in_it(tmp_path: Path, l
     site.wait(300)
     site.happen(("u", 17, site.now_ns), ("on", True, site.now_ns))
     site.wait(300)
-    assert [one[0] for one in site.told["hall/starts"]] == [0.0, 1.0]
-    assert [one[0] for one in site.told["hall/rise"]] == [0.0, 7.0]
-    assert [one[0] for one in site.told["hall/low"]] == [10.0, 17.0]
+    assert [result[0] for result in site.told["hall/starts"]] == [0.0, 1.0]
+    assert [result[0] for result in site.told["hall/rise"]] == [0.0, 7.0]
+    assert [result[0] for result in site.told["hall/low"]] == [10.0, 17.0]

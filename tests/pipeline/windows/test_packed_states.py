@@ -1,4 +1,4 @@
-"""States of tags over time, packed while nobody needs them."""
+"""States of windowed tags are packed while they are idle."""
 
 from __future__ import annotations
 
@@ -30,24 +30,24 @@ def test_each_tag_gets_its_own_state_back(seed: int) -> None:
         None if dice.random() < unknown else tuple(dice.choice([5, 5, 0.5, None]) for _ in range(sizes[name]))
         for name in functions
     ]
-    places = places_of(tags(*functions))
-    assert unpack_states(pack_states(states, places), places) == states
+    positions = places_of(tags(*functions))
+    assert unpack_states(pack_states(states, positions), positions) == states
 
 
-def test_what_all_have_in_common_is_there_once() -> None:
-    places = places_of(tags(*["mean"] * 100))
-    alike = pack_states([(number * 0.1, 1234.5) for number in range(100)], places)
+def test_values_common_to_all_states_are_stored_once() -> None:
+    positions = places_of(tags(*["mean"] * 100))
+    alike = pack_states([(number * 0.1, 1234.5) for number in range(100)], positions)
     assert len(alike) < 100 * 9 + 20, "a number has nine bytes"
 
 
-def test_integers_beyond_64_bits_are_told() -> None:
-    places = places_of(tags("min"))
+def test_integers_beyond_64_bits_raise_overflow_error() -> None:
+    positions = places_of(tags("min"))
     with pytest.raises(OverflowError):
-        pack_states([(1 << 70,)], places)
+        pack_states([(1 << 70,)], positions)
 
 
 def test_nested_states_come_back_as_lists() -> None:
-    places = places_of(tags("percentile"))
+    positions = places_of(tags("percentile"))
     state = (4, ((1.5, 2.0), (3.0, 4.0)))
-    [found] = unpack_states(pack_states([state], places), places)
-    assert msgspec.json.encode(found) == msgspec.json.encode(state)
+    [unpacked] = unpack_states(pack_states([state], positions), positions)
+    assert msgspec.json.encode(unpacked) == msgspec.json.encode(state)

@@ -1,4 +1,4 @@
-"""Spans under way across a reload that gives their inputs a new layout, and `over` after a start."""
+"""Spans in progress across a reload that gives their inputs a new layout, and `over` after a start."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What tags over time know after a restart, after a reload, and with the help of the history."""
+"""The state of windowed tags after a restart, after a reload, and when filled from the history."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PARTLY = UNCERTAIN | PARTIAL
 
 
 def test_values_right_after_the_start_are_counted(tmp_path: Path) -> None:
-    """influxdata/telegraf#4394: values that came before the aggregator ran were left out."""
+    """influxdata/telegraf#4394: values that arrived before the aggregator started were omitted."""
     site = Site(tmp_path, "count: {expr: count(pump-1/u), every: 1m}")
     run(site, 61)
     assert site.told["hall/count"][0] == (60.0, 0, START)
@@ -34,7 +34,7 @@ def test_a_restart_in_the_middle_loses_nothing_that_was_read(tmp_path: Path) -> 
     assert site.told["hall/count"] == [(55.0, PARTLY, START)]
 
 
-def test_a_device_that_is_away_after_a_restart_takes_nothing_from_a_total(tmp_path: Path) -> None:
+def test_offline_device_after_a_restart_does_not_reset_a_total(tmp_path: Path) -> None:
     """home-assistant/core#94653: an integral began at zero if its source was unavailable after a restart."""
     site = Site(
         tmp_path, "energy: {expr: total(pump-1/u), every: 1h}", "rise: {expr: delta(pump-1/i), every: 1h}"
@@ -53,8 +53,8 @@ def test_a_device_that_is_away_after_a_restart_takes_nothing_from_a_total(tmp_pa
     assert site.told["hall/rise"] == [(pytest.approx(3494, abs=1), PARTLY, START)]
 
 
-def test_what_the_last_finished_span_said_is_there_after_a_restart(tmp_path: Path) -> None:
-    """Else a month's value would be missing for a month."""
+def test_last_finished_result_is_available_after_a_restart(tmp_path: Path) -> None:
+    """Otherwise a monthly value would be missing for a month."""
     site = Site(
         tmp_path, "peak: {expr: max(pump-1/u), every: 1h}", "late: {expr: max(pump-1/u), every: 1h, late: 1h}"
     )
@@ -66,7 +66,7 @@ def test_what_the_last_finished_span_said_is_there_after_a_restart(tmp_path: Pat
     assert site.told["hall/late"][1:] == [(70.0, 0, START)]
 
 
-def test_a_span_over_spans_counts_none_twice_after_a_restart(tmp_path: Path) -> None:
+def test_nested_span_counts_no_inner_span_twice_after_a_restart(tmp_path: Path) -> None:
     site = Site(
         tmp_path, "minute: {expr: max(pump-1/u), every: 1m}", "minutes: {expr: count(minute), every: 15m}"
     )
@@ -82,19 +82,19 @@ def test_the_history_fills_what_a_new_tag_has_not_seen(tmp_path: Path, late: str
         tmp_path, f"power: {{expr: total(pump-1/u), every: 15m{late}}}", start_ns=START + 300 * SECOND
     )
     run(site, 100, 36)
-    site.windows.plan.recorded  # noqa: B018 - the site has no history: the test is the history
-    [missing] = [one for group in site.windows._groups for one in group.missing()]
+    site.windows.plan.recorded  # noqa: B018 - the test acts as the history
+    [missing] = [gap for group in site.windows._groups for gap in group.missing()]
     assert (missing.from_ns, missing.to_ns) == (START, START + 300 * SECOND)
     missing.put({0: Known([(36.0 * 300, 300.0)], [300 * SECOND])})
     run(site, 500, 36)
     assert site.told["hall/power"] == [(pytest.approx(36 / 4), 0, START)]
 
 
-def test_the_history_fills_the_time_just_past(tmp_path: Path) -> None:
+def test_the_history_fills_a_sliding_window(tmp_path: Path) -> None:
     site = Site(tmp_path, "mean: {expr: mean(pump-1/u), over: 10m}", start_ns=START + 5 * SECOND)
     run(site, 30, 10)
     assert site.told["hall/mean"][-1][:2] == (10.0, PARTLY)
-    [missing] = [one for group in site.windows._groups for one in group.missing()]
+    [missing] = [gap for group in site.windows._groups for gap in group.missing()]
     assert missing.steps == 60
     states = [(70.0 * 10, 10.0)] * 59 + [(70.0 * 5, 5.0)]
     missing.put({0: Known(states, [10 * SECOND] * 59 + [5 * SECOND])})
@@ -104,8 +104,8 @@ def test_the_history_fills_the_time_just_past(tmp_path: Path) -> None:
     assert value == pytest.approx((10 * 35 + 70 * 565) / 600, rel=0.02)
 
 
-def test_a_reload_shows_each_tag_as_the_new_configuration_has_it(tmp_path: Path) -> None:
-    """Layouts go on being used, and get their new texts one by one."""
+def test_reload_applies_the_new_description_to_each_tag(tmp_path: Path) -> None:
+    """Layouts are reused, and each is updated with its new display texts."""
     tags = (
         "b: {expr: max(a), every: 1h}",
         "a: {expr: max(pump-1/u), every: 15m}",
@@ -117,18 +117,18 @@ def test_a_reload_shows_each_tag_as_the_new_configuration_has_it(tmp_path: Path)
         ZONED + "".join(f"      {tag}\n".replace("}", ", description: new}") for tag in tags)
     )
     after = compile_site(load(tmp_path, kinds()), layouts_known=before.own_layouts)
-    for layout, shown in zip(after.layouts, after.shown, strict=True):
-        layout.show_as(shown)
-    [hall] = [one for one in after.layouts if "a" in one.index]
+    for layout, updated in zip(after.layouts, after.shown, strict=True):
+        layout.show_as(updated)
+    [hall] = [candidate for candidate in after.layouts if "a" in candidate.index]
     assert hall.points[0].description == "new"
 
 
 @pytest.mark.parametrize("more", ["", ", late: 1h"])
 @pytest.mark.parametrize("busy_s", [61, 125])
-def test_a_first_value_before_the_end_of_a_span_is_noticed_leaves_its_own_span_partial(
+def test_first_value_after_an_unnoticed_span_end_leaves_its_span_partial(
     tmp_path: Path, busy_s: int, more: str
 ) -> None:
-    """A slow start: nobody looked at the clock."""
+    """A slow start, during which the clock was not checked."""
     site = Site(tmp_path, f"mean: {{expr: mean(pump-1/u), every: 1m{more}}}")
     site.now_ns += busy_s * SECOND
     run(site, 120)
@@ -136,13 +136,13 @@ def test_a_first_value_before_the_end_of_a_span_is_noticed_leaves_its_own_span_p
     assert site.told["hall/mean"][-2:] == [(10.0, PARTLY, own_ns), (10.0, 0, own_ns + 60 * SECOND)]
 
 
-def test_so_it_does_with_the_time_just_past(tmp_path: Path) -> None:
+def test_sliding_window_is_good_only_when_complete_after_a_slow_start(tmp_path: Path) -> None:
     site = Site(tmp_path, "total: {expr: total(pump-1/u), over: 6m}")
     site.now_ns += 7 * SECOND
     run(site, 380)
-    whole = [value for value, quality, _ in site.told["hall/total"] if not quality]
-    assert whole
-    assert whole == pytest.approx([1.0] * len(whole))
+    complete = [value for value, quality, _ in site.told["hall/total"] if not quality]
+    assert complete
+    assert complete == pytest.approx([1.0] * len(complete))
 
 
 @pytest.mark.parametrize("more", ["", ", late: 1h"])

@@ -1,4 +1,4 @@
-"""What tags over time know while nobody needs them, and what is kept of it."""
+"""The packed state of idle windowed tags, and how it is saved."""
 
 from __future__ import annotations
 
@@ -20,53 +20,53 @@ TAGS = (
 )
 
 
-def test_resting_changes_nothing(tmp_path: Path, monkeypatch) -> None:
+def test_packing_idle_state_changes_no_result(tmp_path: Path, monkeypatch) -> None:
     (tmp_path / "one").mkdir()
     (tmp_path / "other").mkdir()
-    told = []
+    results = []
     for folder, rests in (("one", True), ("other", False)):
         if not rests:
             monkeypatch.setattr(RunningTags, "rest", lambda _: None)
         site, dice = Site(tmp_path / folder, *TAGS), random.Random(7)
         for _ in range(601):
             run(site, 1, dice.choice([dice.randrange(65536), 5, 2**53 + 1]))
-        told.append(site.told)
-    assert told[0] == told[1]
-    assert len(told[0]["hall/mean"]) == 2
+        results.append(site.told)
+    assert results[0] == results[1]
+    assert len(results[0]["hall/mean"]) == 2
 
 
-def test_tags_rest_between_two_looks_and_wake_as_they_were(tmp_path: Path) -> None:
+def test_tags_are_packed_between_updates_and_unpack_unchanged(tmp_path: Path) -> None:
     site = Site(tmp_path, *TAGS, "sum: {expr: delta(pump-1/u), every: 1h}")
     run(site, 100, 1 << 62)
     groups = [group.tags for group in site.windows._groups]
     assert all(group._awake is None for group in groups)
     assert sum(len(group._states) for group in groups) < 40 * len(TAGS)
-    run(site, 10, 1 << 70)  # more than fits: they stay awake, and nothing is lost
+    run(site, 10, 1 << 70)  # too large to pack: they stay unpacked, and nothing is lost
     run(site, 100, (1 << 70) + 5)
     run(site, 3400, (1 << 70) + 7)
     assert site.told["hall/last"][0][0] == float((1 << 70) + 7)
     assert site.told["hall/sum"][0] == (float((1 << 70) + 7 - (1 << 62)), 0, START)
 
 
-def test_what_was_kept_as_plain_text_is_still_known() -> None:
+def test_state_saved_in_the_plain_text_format_is_still_read() -> None:
     saved = Saved("peak", "max(u), every 1h", START, START + 5, -1, (7.0,), None)
     text = msgspec.json.encode([saved]).decode()
-    known = SavedSpans([Count("hall 0", "tags over time", text)]).of_device("hall")
-    assert known == {("peak", "max(u), every 1h"): saved}
+    restored = SavedSpans([Count("hall 0", "tags over time", text)]).of_device("hall")
+    assert restored == {("peak", "max(u), every 1h"): saved}
 
 
-def test_saving_wakes_nobody_and_keeps_the_same(tmp_path: Path) -> None:
+def test_saving_does_not_unpack_and_stores_the_same_state(tmp_path: Path) -> None:
     site = Site(tmp_path, *TAGS, start_ns=START + 100 * SECOND)
     run(site, 250, 3)  # one span has ended
     site.restart(3)
     run(site, 20, 4)
     monotonic_ns = site.now_ns - site.apart_ns
-    kept = tuple(site.windows.counts(lambda: monotonic_ns))
+    counts = tuple(site.windows.counts(lambda: monotonic_ns))
     [group] = site.windows._groups
     assert group.tags.packed() is not None
-    assert [one.of for one in kept] == ["names of tags over time", "tags over time that rest"]
-    known = SavedSpans(kept).of_device("hall")
-    assert len(known) == len(TAGS)
-    for one in group.counts(monotonic_ns):  # each by itself
-        assert msgspec.json.encode(known[one.tag, one.text]) == msgspec.json.encode(one)
-        assert one.told is not None
+    assert [count.of for count in counts] == ["names of tags over time", "tags over time that rest"]
+    restored = SavedSpans(counts).of_device("hall")
+    assert len(restored) == len(TAGS)
+    for saved in group.counts(monotonic_ns):  # each state individually
+        assert msgspec.json.encode(restored[saved.tag, saved.text]) == msgspec.json.encode(saved)
+        assert saved.told is not None

@@ -39,19 +39,19 @@ OPC_UA = {
 
 
 def readings(seed: int) -> list[tuple[int, Any, int]]:
-    """Return (seconds until the next, value, quality) of a counter with every kind of trouble."""
+    """Return (seconds until the next reading, value, quality) for a counter with every kind of fault."""
     dice, counter, result = random.Random(seed), 60_000, list[tuple[int, Any, int]]()
     while sum(seconds for seconds, _, _ in result) <= EVERY_S * SPANS:
         counter = (counter + dice.choice([0, 0, 1, 7, 400])) % 65_536
-        seconds, trouble = dice.choice([1, 1, 2, 5, 10, 45]), dice.random()
-        if trouble < 0.08:
+        seconds, roll = dice.choice([1, 1, 2, 5, 10, 45]), dice.random()
+        if roll < 0.08:
             result.append((seconds, None, BAD | COMM_LOST))
-        elif trouble < 0.11:
+        elif roll < 0.11:
             result.append((seconds, counter, UNCERTAIN | OUT_OF_RANGE))
         else:
-            counter = 3 if trouble < 0.13 else counter
-            wrong = [(0,), (0, 1, 2), (2**32 - 1,)][seed // 4] if trouble > 0.93 else (counter,)
-            result.extend((seconds, value, 0) for value in wrong)
+            counter = 3 if roll < 0.13 else counter
+            values = [(0,), (0, 1, 2), (2**32 - 1,)][seed // 4] if roll > 0.93 else (counter,)
+            result.extend((seconds, value, 0) for value in values)
     return result
 
 
@@ -73,7 +73,7 @@ async def opc_ua_results(past: Past, aggregates: dict[str, tuple[int, int]] = OP
 
 
 def test_opc_ua_delta_is_the_last_raw_value_minus_the_first() -> None:
-    """Part 13 §5.4.3.27 knows no counters: the result is negative and Good across a reset."""
+    """Part 13 §5.4.3.27 has no notion of counters: the result is negative and Good across a reset."""
     past = Past()
     for value in (5_000, 5_010, 0, 4):
         past.put(PUMP, (value, 0.0))
@@ -83,7 +83,7 @@ def test_opc_ua_delta_is_the_last_raw_value_minus_the_first() -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_all_three_agree(tmp_path: Path, seed: int) -> None:
+def test_windows_history_and_opc_ua_agree(tmp_path: Path, seed: int) -> None:
     tags = [
         f'{name}{suffix}: {{expr: "{name}(rtu/u{", 80" * bool(call.argument)})", every: {EVERY_S}s{late}}}'
         for name, call in CALLS.items()
@@ -104,7 +104,7 @@ def test_all_three_agree(tmp_path: Path, seed: int) -> None:
         "every_ns": EVERY_S * SECOND,
         "functions": tuple(CALLS.values()),
     }
-    buckets = past.ask(**query, limit=(1, 5, 1000)[seed % 3])  # each page starts from what came before it
+    buckets = past.ask(**query, limit=(1, 5, 1000)[seed % 3])  # each page continues from the preceding values
     rows = answer_of(Question(**query), Page(rows=buckets, after="")).rows
     opc_ua = asyncio.run(opc_ua_results(past))
     assert len(rows) == SPANS

@@ -1,4 +1,4 @@
-"""Tags over time, beside a plain calculation and beside the aggregates of the history."""
+"""Windowed tags, compared with a direct calculation and with the aggregates of the history."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.pipeline.plan.virtual_rig import compiled
 from tests.pipeline.windows.windows_rig import SECOND, START, Site
 
 
-def test_each_quarter_of_an_hour_is_told_at_its_end_and_dated_at_its_beginning(tmp_path: Path) -> None:
+def test_each_span_is_published_at_its_end_and_dated_at_its_start(tmp_path: Path) -> None:
     site = Site(
         tmp_path, "power: {expr: mean(pump-1/u), every: 15m}", "peak: {expr: max(pump-1/u), every: 15m}"
     )
@@ -31,16 +31,16 @@ def test_each_quarter_of_an_hour_is_told_at_its_end_and_dated_at_its_beginning(t
         site.wait(1)
         site.read(10 if number < 900 else 40, 0, True)
     quarter = 900 * SECOND
-    assert [one[0] for one in site.told["hall/power"]] == [10.0, 40.0]
-    assert [one[2] for one in site.told["hall/power"]] == [START, START + quarter]
-    assert [one[1] for one in site.told["hall/peak"]] == [UNCERTAIN | PARTIAL, 0], (
+    assert [result[0] for result in site.told["hall/power"]] == [10.0, 40.0]
+    assert [result[2] for result in site.told["hall/power"]] == [START, START + quarter]
+    assert [result[1] for result in site.told["hall/peak"]] == [UNCERTAIN | PARTIAL, 0], (
         "nobody knows what was before"
     )
     assert site.kinds == {Kind.EVENT}
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_the_numbers_are_those_of_the_history(tmp_path: Path, seed: int) -> None:
+def test_results_match_the_history(tmp_path: Path, seed: int) -> None:
     names = ("mean", "min", "max", "count", "first", "last")
     site = Site(tmp_path, *(f"{name}: {{expr: {name}(pump-1/u), every: 5m}}" for name in names))
     dice, every_ns = random.Random(seed), 300 * SECOND
@@ -62,11 +62,11 @@ def test_the_numbers_are_those_of_the_history(tmp_path: Path, seed: int) -> None
     assert count > 5
     for index in range(count):
         bucket = track.bucket(index)
-        wanted = (bucket.mean, bucket.minimum, bucket.maximum, bucket.count, bucket.first, bucket.last)
-        assert [site.told[f"hall/{name}"][index][0] for name in names] == pytest.approx(wanted)
+        expected = (bucket.mean, bucket.minimum, bucket.maximum, bucket.count, bucket.first, bucket.last)
+        assert [site.told[f"hall/{name}"][index][0] for name in names] == pytest.approx(expected)
 
 
-def test_the_hour_just_past_slides(tmp_path: Path) -> None:
+def test_sliding_window_covers_the_last_hour(tmp_path: Path) -> None:
     site = Site(tmp_path, "high: {expr: max(pump-1/u), over: 1h}", "spread: {expr: std(pump-1/u), over: 1h}")
     values = []
     for number in range(3 * 360):
@@ -82,7 +82,7 @@ def test_the_hour_just_past_slides(tmp_path: Path) -> None:
     assert site.kinds == {Kind.SCAN}
 
 
-def test_hours_starts_and_counters_that_begin_anew(tmp_path: Path) -> None:
+def test_hours_starts_share_and_a_wrapping_counter(tmp_path: Path) -> None:
     site = Site(
         tmp_path,
         "run: {expr: hours(pump-1/on), every: 1h}",
@@ -125,20 +125,20 @@ def test_nan_is_counted_and_never_summed(tmp_path: Path) -> None:
         "level: {expr: pump-1/u * 1}",
         *(f"{name}: {{expr: {name}(level), every: 1m}}" for name in names),
     )
-    [layout] = [one for one in site.compiled.layouts if "level" in one.index]
+    [layout] = [candidate for candidate in site.compiled.layouts if "level" in candidate.index]
     for number in range(121):
         monotonic_ns = site.now_ns - site.apart_ns
         value = math.nan if number in {0, 7, 8, 59} else float(number % 60)
         site.put(Batch(layout=layout, values=(value,), received_ns=site.now_ns, monotonic_ns=monotonic_ns))
         site.wait(1)
-    known = [number for number in range(60) if number not in {0, 7, 8, 59}]
-    told = {name: site.told[f"hall/{name}"][0][:2] for name in names}
+    valid = [number for number in range(60) if number not in {0, 7, 8, 59}]
+    results = {name: site.told[f"hall/{name}"][0][:2] for name in names}
     partly = UNCERTAIN | PARTIAL
-    assert told["count"] == (60.0, partly)
-    assert told["mean"] == (pytest.approx(statistics.fmean(known)), partly)
-    assert told["std"] == (pytest.approx(statistics.pstdev(known)), partly)
-    assert told["total"] == (pytest.approx(sum(known) / 3600), partly)
-    assert [told[name] for name in ("min", "max", "last", "delta")] == [
+    assert results["count"] == (60.0, partly)
+    assert results["mean"] == (pytest.approx(statistics.fmean(valid)), partly)
+    assert results["std"] == (pytest.approx(statistics.pstdev(valid)), partly)
+    assert results["total"] == (pytest.approx(sum(valid) / 3600), partly)
+    assert [results[name] for name in ("min", "max", "last", "delta")] == [
         (1.0, partly),
         (58.0, partly),
         (58.0, partly),
@@ -147,7 +147,7 @@ def test_nan_is_counted_and_never_summed(tmp_path: Path) -> None:
     assert {site.told[f"hall/{name}"][1][1] for name in names} == {0}
 
 
-def test_a_month_has_the_highest_quarter_and_each_once(tmp_path: Path) -> None:
+def test_day_has_the_highest_quarter_hour_and_counts_each_once(tmp_path: Path) -> None:
     site = Site(
         tmp_path,
         "quarter: {expr: mean(pump-1/u), every: 15m}",
@@ -159,51 +159,51 @@ def test_a_month_has_the_highest_quarter_and_each_once(tmp_path: Path) -> None:
             site.read(hour, 0, True)
             site.wait(10)
     first, second = START, int(datetime(2026, 3, 29, tzinfo=ZoneInfo("Europe/Berlin")).timestamp()) * SECOND
-    assert [one[0] for one in site.told["hall/demand"]] == [11.0, 34.0], "the night has 23 hours"
-    assert [one[0] for one in site.told["hall/quarters"]] == [48.0, 92.0]
+    assert [result[0] for result in site.told["hall/demand"]] == [11.0, 34.0], "the night has 23 hours"
+    assert [result[0] for result in site.told["hall/quarters"]] == [48.0, 92.0]
     assert site.told["hall/demand"][1][1:] == (0, second)
     assert first < second
 
 
-def test_spans_within_spans_within_spans_are_told_from_the_inside(tmp_path: Path) -> None:
+def test_nested_spans_are_evaluated_from_the_innermost(tmp_path: Path) -> None:
     site = Site(
         tmp_path,
-        "hours: {expr: count(hour), every: day}",  # written before what it is made of
+        "hours: {expr: count(hour), every: day}",  # declared before its input
         "hour: {expr: max(quarter), every: 1h}",
         "quarter: {expr: mean(pump-1/u), every: 15m}",
     )
     for _ in range(13 * 360):
         site.read(5, 0, True)
         site.wait(10)
-    assert [one[0] for one in site.told["hall/hours"]] == [12.0]
+    assert [result[0] for result in site.told["hall/hours"]] == [12.0]
 
 
-def test_a_span_is_whole_though_its_end_is_noticed_late(tmp_path: Path) -> None:
+def test_span_is_complete_even_if_its_end_is_noticed_late(tmp_path: Path) -> None:
     site = Site(tmp_path, "mean: {expr: mean(pump-1/u), every: 5m}")
-    site.now_ns += SECOND // 3  # so each span ends before the scan after which that is noticed
+    site.now_ns += SECOND // 3  # so each span ends before the scan after which its end is noticed
     for second in range(1200):
         site.now_ns += SECOND
-        site.read(1 if second % 300 < 299 else 100, 0, True)  # the last one is of the next span
+        site.read(1 if second % 300 < 299 else 100, 0, True)  # the last value belongs to the next span
         if second % 64 < 32:
             tuple(site.windows.counts(lambda: site.now_ns - site.apart_ns))  # as when it is saved
         site.wait(0)
-    assert [one[:2] for one in site.told["hall/mean"][1:]] == [(pytest.approx(1 + 99 / 300), 0)] * 3
+    assert [result[:2] for result in site.told["hall/mean"][1:]] == [(pytest.approx(1 + 99 / 300), 0)] * 3
 
 
-def test_a_restart_goes_on_and_says_that_a_part_is_missing(tmp_path: Path) -> None:
+def test_span_continues_after_a_restart_and_is_marked_partial(tmp_path: Path) -> None:
     site = Site(tmp_path, "high: {expr: max(pump-1/u), every: 1h}")
     site.wait(3600)
     site.read(90, 0, True)
     site.wait(600)
-    kept = tuple(site.windows.counts(lambda: site.now_ns - site.apart_ns))
-    site.windows = site.made(counts=kept)
+    saved = tuple(site.windows.counts(lambda: site.now_ns - site.apart_ns))
+    site.windows = site.made(counts=saved)
     for _ in range(300):
         site.wait(10)
         site.read(10, 0, True)
     assert site.told["hall/high"][-1][:2] == (90.0, UNCERTAIN | PARTIAL)
 
 
-def test_a_reload_changes_nothing_for_what_stays(tmp_path: Path) -> None:
+def test_reload_does_not_affect_unchanged_tags(tmp_path: Path) -> None:
     site = Site(tmp_path, "high: {expr: max(pump-1/u), every: 1h}", "past: {expr: mean(pump-1/u), over: 10m}")
     site.read(10, 0, True)
     for number in range(1, 720):
@@ -215,10 +215,10 @@ def test_a_reload_changes_nothing_for_what_stays(tmp_path: Path) -> None:
             site.windows = after
     site.wait(10)
     assert site.told["hall/high"][-1][:2] == (10.0, 0)
-    assert {one[1] for one in site.told["hall/past"][80:]} == {0}
+    assert {result[1] for result in site.told["hall/past"][80:]} == {0}
 
 
-def test_a_clock_that_is_set_ends_the_span(tmp_path: Path) -> None:
+def test_clock_step_ends_the_span(tmp_path: Path) -> None:
     site = Site(tmp_path, "high: {expr: max(pump-1/u), every: 1h}")
     site.read(10, 0, True)
     for _ in range(400):
@@ -230,7 +230,7 @@ def test_a_clock_that_is_set_ends_the_span(tmp_path: Path) -> None:
     assert site.told["hall/high"][-1] == (10.0, UNCERTAIN | PARTIAL, START + 3600 * SECOND)
 
 
-def test_a_device_that_is_silent_makes_no_values_up(tmp_path: Path) -> None:
+def test_no_values_are_invented_for_an_unresponsive_device(tmp_path: Path) -> None:
     site = Site(
         tmp_path,
         "mean: {expr: mean(pump-1/u), every: 15m}",
@@ -245,7 +245,7 @@ def test_a_device_that_is_silent_makes_no_values_up(tmp_path: Path) -> None:
     assert site.told["hall/now"][-1] == (10.0, UNCERTAIN | PARTIAL, None), "of this moment"
 
 
-def test_days_and_months_are_those_of_the_zone() -> None:
+def test_days_and_months_follow_the_time_zone() -> None:
     berlin = ZoneInfo("Europe/Berlin")
 
     def hours(every: Every, *moment: int) -> float:
@@ -263,20 +263,26 @@ def test_days_and_months_are_those_of_the_zone() -> None:
 @pytest.mark.parametrize(
     ("tag", "found"),
     [
-        ("a: {expr: sum(pump-1/u), every: 1h}", "total or delta in place of sum"),
-        ("a: {expr: mean(pump-1/u) + 1, every: 1h}", "expected one function over time"),
-        ("a: {expr: mean(pump-1/u), every: 7m}", "found '7m', expected a part of a day such as 15m"),
+        ("a: {expr: sum(pump-1/u), every: 1h}", "use total or delta instead of sum"),
+        ("a: {expr: mean(pump-1/u) + 1, every: 1h}", "expected a single time window function"),
+        (
+            "a: {expr: mean(pump-1/u), every: 7m}",
+            "found '7m', expected a duration that divides a day evenly, such as 15m",
+        ),
         ("a: {expr: mean(pump-1/on), every: 1h}", "mean of pump-1/on, which is bool"),
         ("a: {expr: \"mean('on' if pump-1/on else 'off')\", every: 1h}", "gives a text, expected a number"),
         ("a: {expr: hours(pump-1/u), every: 1h}", "expected what is true or false"),
-        ("a: {expr: max(a), every: 1h}", "a cycle: hall/a is made of itself"),
+        ("a: {expr: max(a), every: 1h}", "a cycle: hall/a depends on itself"),
         ("a: {expr: max(pump-1/u), every: 1h, over: 1h}", "every and over, expected one of them"),
-        ("a: {expr: max(pump-1/u), every: 1h, scan: fast}", "scan of a tag over time"),
+        ("a: {expr: max(pump-1/u), every: 1h, scan: fast}", "scan on a time window tag"),
         ("a: {expr: pump-1/u, so_far: true}", "so_far without every"),
         ("a: {expr: pump-1/u, late: 1h}", "late without every"),
         ("a: {expr: max(pump-1/u), over: 1h, late: 1h}", "late with over, expected every, or no late"),
         ("a: {expr: max(pump-1/u), every: 1h, late: 1h, so_far: true}", "late with so_far"),
-        ("a: {expr: max(pump-1/u), every: 1m, late: 31d}", "late over 44640 spans, expected at most 1000"),
+        (
+            "a: {expr: max(pump-1/u), every: 1m, late: 31d}",
+            "late covering 44640 periods, expected at most 1000",
+        ),
         ("a: {expr: max(pump-1/u), while: pump-1/u}", "found pump-1/u, which is int, expected what is true"),
         ("a: {expr: max(pump-1/u), while: pump-1/x}", "the name 'pump-1/x'"),
         ("a: {expr: percentile(pump-1/u), every: 1h}", "expected percentile(level, 95), with a number"),
@@ -284,14 +290,14 @@ def test_days_and_months_are_those_of_the_zone() -> None:
             'a: {expr: "percentile(pump-1/u, 950)", every: 1h}',
             "expected percentile(level, 95), with a number",
         ),
-        ("a: {expr: until(pump-1/u), over: 1h}", "with the number that is to be reached"),
-        ("a: {expr: max(pump-1/u), every: 1h, result: int}", "result of a tag over time"),
+        ("a: {expr: until(pump-1/u), over: 1h}", "with the target value"),
+        ("a: {expr: max(pump-1/u), every: 1h, result: int}", "result on a time window tag"),
         ("a: {expr: max(pump-1/x), every: 1h}", "the name 'pump-1/x'"),
     ],
 )
-def test_faults_are_found_at_load_with_their_place(tmp_path: Path, tag: str, found: str) -> None:
+def test_errors_are_reported_at_load_with_their_location(tmp_path: Path, tag: str, found: str) -> None:
     with pytest.raises(ConfigErrors) as caught:
         compiled(tmp_path, tag)
-    [fault] = caught.value.errors
-    assert found in fault
-    assert ":23:" in fault
+    [error] = caught.value.errors
+    assert found in error
+    assert ":23:" in error

@@ -1,4 +1,4 @@
-"""Spans as long as something is true: each run of a machine."""
+"""Spans that last while a condition is true, such as each run of a machine."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.pipeline.windows.windows_rig import SECOND, START, Site
 PARTLY = UNCERTAIN | PARTIAL
 
 
-def test_each_run_is_told_at_its_end_and_dated_at_its_beginning(tmp_path: Path) -> None:
+def test_each_run_is_published_at_its_end_and_dated_at_its_start(tmp_path: Path) -> None:
     site = Site(
         tmp_path,
         "load: {expr: mean(pump-1/u), while: pump-1/on}",
@@ -26,7 +26,7 @@ def test_each_run_is_told_at_its_end_and_dated_at_its_beginning(tmp_path: Path) 
         (149.5, 0, START + 100 * SECOND),
         (274.5, 0, START + 250 * SECOND),
     ]
-    assert [one[0] for one in site.told["hall/long"]] == pytest.approx([100 / 3600, 50 / 3600])
+    assert [result[0] for result in site.told["hall/long"]] == pytest.approx([100 / 3600, 50 / 3600])
 
 
 def test_the_condition_may_be_calculated_and_a_run_is_shown_while_it_lasts(tmp_path: Path) -> None:
@@ -35,7 +35,7 @@ def test_the_condition_may_be_calculated_and_a_run_is_shown_while_it_lasts(tmp_p
     assert [point.tag for point in moments.points] == ["while pump-1/u > 50"]
 
 
-def test_who_starts_in_the_middle_of_a_run_says_so(tmp_path: Path) -> None:
+def test_run_that_is_in_progress_at_start_up_is_partial(tmp_path: Path) -> None:
     site = Site(tmp_path, "peak: {expr: max(pump-1/u), while: pump-1/on}")
     for second in range(20):
         site.read(second, 0, second < 10)
@@ -54,7 +54,7 @@ def test_a_device_that_is_lost_meanwhile_makes_a_run_partial(tmp_path: Path) -> 
     assert site.told["hall/peak"] == [(39.0, PARTLY, START + 10 * SECOND)]
 
 
-def test_a_run_goes_on_over_a_restart(tmp_path: Path) -> None:
+def test_a_run_continues_across_a_restart(tmp_path: Path) -> None:
     site = Site(tmp_path, "peak: {expr: max(pump-1/u), while: pump-1/on}")
     for second in range(50):
         site.read(99 if second == 12 else 5, 0, 10 <= second < 40)

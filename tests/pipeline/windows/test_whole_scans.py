@@ -1,4 +1,4 @@
-"""Scans that wait to be folded, in one piece of memory."""
+"""Full scans are buffered in contiguous memory until they are aggregated."""
 
 from __future__ import annotations
 
@@ -16,22 +16,22 @@ from tests.pipeline.windows.windows_rig import Site
 
 
 def scans(*types: ValueType) -> WholeScans:
-    """Of a device with tags of these types."""
-    points = [Point(device="pump", tag=f"t{place}", type=one) for place, one in enumerate(types)]
+    """Return a scan buffer for a device with tags of these types."""
+    points = [Point(device="pump", tag=f"t{index}", type=type_) for index, type_ in enumerate(types)]
     return WholeScans(Layout(device="pump", scan="", points=points))
 
 
 @pytest.mark.parametrize("largest", [65535, 65536, -1, 1 << 40, -(1 << 63)])
-def test_whole_numbers_come_out_as_they_went_in(largest: int) -> None:
-    whole = scans(ValueType.INT, ValueType.INT)
+def test_integers_round_trip(largest: int) -> None:
+    buffer = scans(ValueType.INT, ValueType.INT)
     for at_ns, values in ((5, (1, 2)), (6, (largest, 3)), (7, (4, 65535))):
-        assert whole.add(at_ns, values)
-    assert whole.column(0, 3) == [1, largest, 4]
-    assert whole.before(7) == 2
-    whole.drop(1)
-    assert (whole.first_ns, whole.scan(0)) == (6, [largest, 3])
-    assert whole.take_all() == [(6, [largest, 3]), (7, [4, 65535])]
-    assert (len(whole), whole.first_ns) == (0, NEVER_NS)
+        assert buffer.add(at_ns, values)
+    assert buffer.column(0, 3) == [1, largest, 4]
+    assert buffer.before(7) == 2
+    buffer.drop(1)
+    assert (buffer.first_ns, buffer.scan(0)) == (6, [largest, 3])
+    assert buffer.take_all() == [(6, [largest, 3]), (7, [4, 65535])]
+    assert (len(buffer), buffer.first_ns) == (0, NEVER_NS)
 
 
 @pytest.mark.parametrize(
@@ -45,41 +45,44 @@ def test_whole_numbers_come_out_as_they_went_in(largest: int) -> None:
         ((ValueType.INT, ValueType.FLOAT), (1, 0.5)),
     ],
 )
-def test_other_values_are_refused_and_leave_no_trace(types: tuple[ValueType, ...], values: object) -> None:
-    whole = scans(*types)
-    assert not whole.add(5, values)  # type: ignore[arg-type]  # as drivers may give them
-    assert len(whole) == 0
+def test_other_values_are_rejected_without_changing_the_buffer(
+    types: tuple[ValueType, ...], values: object
+) -> None:
+    buffer = scans(*types)
+    assert not buffer.add(5, values)  # type: ignore[arg-type]  # as drivers may give them
+    assert len(buffer) == 0
     if types[0] is types[1]:
-        assert whole.add(6, (1, 2))
-        assert whole.scan(0) == [1, 2]
+        assert buffer.add(6, (1, 2))
+        assert buffer.scan(0) == [1, 2]
 
 
-def test_only_columns_that_are_asked_for_are_searched_for_what_is_not_a_number() -> None:
-    whole = scans(ValueType.FLOAT, ValueType.FLOAT)
-    assert whole.add(5, (0.5, math.nan))
-    assert not whole.has_nan([0])
-    assert whole.has_nan([0, 1])
+def test_only_requested_columns_are_searched_for_nan() -> None:
+    buffer = scans(ValueType.FLOAT, ValueType.FLOAT)
+    assert buffer.add(5, (0.5, math.nan))
+    assert not buffer.has_nan([0])
+    assert buffer.has_nan([0, 1])
 
 
 FUNCTIONS = ("count", "mean", "min", "max", "std", "first", "last", "delta", "total", "slope")
 
 
 @pytest.mark.parametrize("is_real", [False, True])
-def test_tags_over_time_say_the_same_where_scans_are_kept_one_by_one(
+def test_results_are_the_same_with_and_without_the_scan_buffer(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_real: bool
 ) -> None:
     if is_real:
         text = windows_rig.ZONED.replace(windows_rig.RTU, windows_rig.RTU.replace("uint16", "float32"))
         monkeypatch.setattr(windows_rig, "ZONED", text.replace('      on: {at: "co:1", type: bool}\n', ""))
     tags = [f"{name}: {{expr: {name}(rtu/u), every: 10m}}" for name in FUNCTIONS]
-    told, added = [], []
+    results, added = [], []
     add = WholeScans.add
-    for way in ("together", "alone"):
-        (tmp_path / way).mkdir()
-        site, dice = Site(tmp_path / way, *tags), random.Random(5)
+    for mode in ("together", "alone"):
+        (tmp_path / mode).mkdir()
+        site, dice = Site(tmp_path / mode, *tags), random.Random(5)
 
-        def seen(whole: WholeScans, at_ns: int, values: object, way: str = way) -> bool:
-            added.append(way == "together" and add(whole, at_ns, values))  # type: ignore[arg-type]  # as given
+        def seen(buffer: WholeScans, at_ns: int, values: object, mode: str = mode) -> bool:
+            # as given
+            added.append(mode == "together" and add(buffer, at_ns, values))  # type: ignore[arg-type]
             return added[-1]
 
         monkeypatch.setattr(WholeScans, "add", seen)
@@ -95,12 +98,12 @@ def test_tags_over_time_say_the_same_where_scans_are_kept_one_by_one(
                 site.read(value if is_real else int(value), 0, True, device="rtu",
                           quality=BAD if is_odd and unusual > 0.99 else 0)  # fmt: skip
             site.wait(1 + dice.random() / 100)
-        told.append({name: values for name, values in site.told.items() if name.startswith("hall/")})
+        results.append({name: values for name, values in site.told.items() if name.startswith("hall/")})
     assert sum(added) > 1000
-    together, alone = told
+    together, alone = results
     assert together.keys() == alone.keys()
     for name, values in together.items():
         assert len(values) == len(alone[name]) > 1
         for (value, *rest), (other, *others) in zip(values, alone[name], strict=True):
-            assert value == pytest.approx(other, rel=1e-8)  # trends know times to 0.2 µs
+            assert value == pytest.approx(other, rel=1e-8)  # trends have a time resolution of 0.2 µs
             assert rest == others

@@ -1,4 +1,4 @@
-"""Tags over time in the way of all values, and filled from a real journal."""
+"""Windowed tags in the hub's data flow, and filled from a real journal."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.pipeline.windows.window_rig import WindowPlant
 PARTLY = UNCERTAIN | PARTIAL
 
 
-def test_spans_are_kept_and_published_as_events_and_shown_again_after_a_restart(tmp_path: Path) -> None:
+def test_spans_are_stored_published_as_events_and_restored_after_a_restart(tmp_path: Path) -> None:
     plant = WindowPlant(
         tmp_path,
         "peak: {expr: max(pump-1/u), every: 1m}",
@@ -40,8 +40,8 @@ def test_spans_are_kept_and_published_as_events_and_shown_again_after_a_restart(
     assert plant.told("peak") == [(7.0, PARTLY, 60 * S), (5.0, 0, 120 * S)]
     assert plant.told("late") == plant.told("peak")
     assert plant.told("run") == [(5.0, 0, 120 * S)]
-    kept = tuple(plant.windows.counts(plant.clock.monotonic_ns))
-    plant.watch(kept)
+    saved = tuple(plant.windows.counts(plant.clock.monotonic_ns))
+    plant.watch(saved)
     plant.run(1, 1, 0, False)
     for tag, value in (("peak", 5.0), ("late", 5.0), ("run", 5.0)):
         assert plant.told(tag)[-1] == (value, 0, 120 * S)
@@ -49,20 +49,20 @@ def test_spans_are_kept_and_published_as_events_and_shown_again_after_a_restart(
 
 
 class PastHistory:
-    """`ask` as the gateway has it, of a journal in memory."""
+    """A history service with the gateway's `ask` interface, backed by an in-memory journal."""
 
     def __init__(self, past: Past, devices_max: int = 100) -> None:
         self.past, self.devices_max = past, devices_max
         self.questions: list[Question] = []
 
     def ask(
-        self, question: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
+        self, query: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
     ) -> Callable[[], None] | None:
-        self.questions.append(question)
-        if len(question.own_ns) > self.devices_max:
+        self.questions.append(query)
+        if len(query.own_ns) > self.devices_max:
             failed(503, "not answered within 30 s")
             return lambda: None
-        done(drive(self.past.historian().ask(question, self.past.now)))
+        done(drive(self.past.historian().ask(query, self.past.now)))
         return lambda: None
 
 
@@ -74,7 +74,7 @@ def windows_of(
     sources: tuple[Layout, ...] = (PUMP,),
     counts: tuple[Count, ...] = (),
 ) -> TimeWindows:
-    """A tag over each hour of the first one of each source."""
+    """Return windows with an hourly tag over the first point of each source."""
     point = Point(device="hall", tag="it", type=ValueType.FLOAT)
     tag = WindowTag(
         function=function,
@@ -109,8 +109,8 @@ def windows_of(
         ("std", 0, 5),
     ],
 )
-def test_a_new_tag_knows_what_the_history_knows(function: str, argument: float, wanted: float) -> None:
-    """The first half of the hour is in the journal only; the tag is there from the second half on."""
+def test_new_tag_is_filled_from_the_history(function: str, argument: float, wanted: float) -> None:
+    """The first half of the hour is only in the journal; the tag exists from the second half on."""
     past = Past()
     clock = past.clock
     start_ns = (clock.wall_ns() // (3600 * S) + 1) * 3600 * S
@@ -136,14 +136,14 @@ def test_a_new_tag_knows_what_the_history_knows(function: str, argument: float, 
     filling.each_second()
     assert len(history.questions) == 1, "each is asked once"
     past.wait(1800 * S)
-    [told] = windows.due(clock.wall_ns(), clock.monotonic_ns())
-    assert told.source_time_ns == start_ns
-    assert told.values == (pytest.approx(wanted),)
-    assert told.quality == 0
+    [result] = windows.due(clock.wall_ns(), clock.monotonic_ns())
+    assert result.source_time_ns == start_ns
+    assert result.values == (pytest.approx(wanted),)
+    assert result.quality == 0
 
 
 def test_after_a_power_cut_the_journal_fills_what_was_not_saved() -> None:
-    """The span was saved after ten minutes. Of the twenty after them only the journal knows."""
+    """The span was saved after ten minutes. The next twenty minutes are only in the journal."""
     past = Past()
     clock = past.clock
     past.wait(3600 * S - clock.wall_ns() % (3600 * S))
@@ -166,15 +166,15 @@ def test_after_a_power_cut_the_journal_fills_what_was_not_saved() -> None:
     filling.each_second()
     filling.each_second()
     past.wait(1800 * S)
-    [told] = after.due(clock.wall_ns(), clock.monotonic_ns())
-    assert (told.values, told.quality) == ((pytest.approx((600 * 10 + 1200 * 40 + 1800 * 20) / 3600),), 0)
+    [result] = after.due(clock.wall_ns(), clock.monotonic_ns())
+    assert (result.values, result.quality) == ((pytest.approx((600 * 10 + 1200 * 40 + 1800 * 20) / 3600),), 0)
 
 
 @pytest.mark.parametrize(("devices_max", "questions"), [(100, 1), (1, 3)])
-def test_one_pass_over_the_journal_is_for_many_devices(devices_max: int, questions: int) -> None:
-    """Each has its first value at another time, and knows what was before that.
+def test_one_pass_over_the_journal_serves_many_devices(devices_max: int, questions: int) -> None:
+    """Each device has its first value at a different time, and is filled up to that time.
 
-    Where an answer takes too long they are asked about one by one.
+    If the query times out, the devices are queried one by one.
     """
     past = Past()
     clock = past.clock
@@ -195,11 +195,13 @@ def test_one_pass_over_the_journal_is_for_many_devices(devices_max: int, questio
     for _ in range(5):
         filling.each_second()
     assert len(history.questions) == questions
-    told = [(one.values, one.quality) for one in windows.due(clock.wall_ns(), clock.monotonic_ns())]
-    assert told == [((15.0,), 0), ((55.0,), 0)]
+    results = [
+        (result.values, result.quality) for result in windows.due(clock.wall_ns(), clock.monotonic_ns())
+    ]
+    assert results == [((15.0,), 0), ((55.0,), 0)]
 
 
-def test_an_older_span_that_is_told_again_does_not_replace_what_is_shown(tmp_path: Path) -> None:
+def test_republished_older_span_does_not_replace_the_current_value(tmp_path: Path) -> None:
     plant = WindowPlant(tmp_path, "peak: {expr: max(pump-1/u), every: 1m, late: 5m}")
     plant.watch()
     plant.run(20, 7, 0, True)

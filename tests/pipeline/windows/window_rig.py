@@ -13,7 +13,7 @@ from tests.pipeline.windows.windows_rig import Site
 
 
 class WindowPlant(Plant):
-    """With what the gateway does at a start."""
+    """A plant that attaches its time windows as the gateway does at start-up."""
 
     def watch(self, counts: tuple[Count, ...] = ()) -> None:
         assert self.compiled.windows is not None

@@ -1,4 +1,4 @@
-"""A site with tags over time whose clocks the test moves."""
+"""A site with windowed tags, whose clocks are controlled by the test."""
 
 from __future__ import annotations
 
@@ -29,12 +29,13 @@ ZONED = SITE.replace("{name: gw1}", "{name: gw1, time_zone: Europe/Berlin}").rep
 
 
 def at(*moment: int, fold: int = 0) -> int:
-    """A time in Berlin."""
-    return int(datetime(*moment, tzinfo=BERLIN, fold=fold).timestamp()) * SECOND  # type: ignore[arg-type]  # numbers
+    """Return a local time in Berlin as nanoseconds since the epoch."""
+    # numbers
+    return int(datetime(*moment, tzinfo=BERLIN, fold=fold).timestamp()) * SECOND  # type: ignore[arg-type]
 
 
 class Site:
-    """What is told is kept by tag: (value, quality, time)."""
+    """A site that records each published (value, quality, time) by tag."""
 
     def __init__(self, directory: Path, *tags: str, start_ns: int = START) -> None:
         self.compiled = compiled(directory, *tags, site=ZONED)
@@ -51,8 +52,8 @@ class Site:
         )
 
     def read(self, *values: Any, quality: Any = 0, device: str = "pump-1") -> None:
-        """A scan of u, i and on."""
-        [layout] = [one for one in self.compiled.layouts if one.device == device]
+        """Put a scan of u, i and on."""
+        [layout] = [candidate for candidate in self.compiled.layouts if candidate.device == device]
         by_tag = dict(zip(("u", "i", "on"), values, strict=True))
         values = tuple([by_tag[tag] for tag in layout.index])
         if isinstance(quality, dict):
@@ -74,8 +75,8 @@ class Site:
         cause: Cause = Cause.EVENT,
         device: str = "rtu",
     ) -> None:
-        """Events (tag, value, time), delivered now."""
-        [layout] = [one for one in self.compiled.layouts if one.device == device]
+        """Deliver events (tag, value, time) at the current time."""
+        [layout] = [candidate for candidate in self.compiled.layouts if candidate.device == device]
         self.put(
             Batch(
                 layout=layout,
@@ -93,19 +94,19 @@ class Site:
     def put(self, batch: Batch) -> None:
         for point, value, quality, time in batch.rows():
             self.told.setdefault(point.name, []).append((value, quality, time))
-        for made in self.windows.after(batch):
-            self.kinds.add(made.kind)
-            self.put(made)
+        for result in self.windows.after(batch):
+            self.kinds.add(result.kind)
+            self.put(result)
 
     def wait(self, seconds: float) -> None:
-        """Time passes."""
+        """Advance the clock and publish the spans that are due."""
         self.now_ns += int(seconds * SECOND)
         for batch in self.windows.due(self.now_ns, self.now_ns - self.apart_ns, is_sure=self.is_sure):
             self.kinds.add(batch.kind)
             self.put(batch)
 
     def restart(self, off_s: float = 0.0) -> None:
-        """Stop in order, and start again."""
-        kept = tuple(self.windows.counts(lambda: self.now_ns - self.apart_ns))
+        """Stop cleanly, and start again after `off_s`."""
+        saved = tuple(self.windows.counts(lambda: self.now_ns - self.apart_ns))
         self.now_ns += int(off_s * SECOND)
-        self.windows = self.made(counts=kept)
+        self.windows = self.made(counts=saved)
