@@ -45,9 +45,7 @@ def narrative_fault(text: str) -> str:
     if name != "div" or ("xmlns", NAMESPACE) not in _attributes(attributes):
         return f"found {name!r} without the namespace {NAMESPACE}, expected a div with it"
     errors = (_tag_fault(name, attributes) for name, attributes in set(tags))
-    return next((error for error in errors if error), "") or (
-        "" if _TEXT.search(text) else "the narrative has no text"
-    )
+    return next((error for error in errors if error), "") or ("" if _TEXT.search(text) else "found no text")
 
 
 def well_formed_fault(text: str) -> str:
@@ -57,10 +55,10 @@ def well_formed_fault(text: str) -> str:
     try:
         parser.Parse(text, True)
     except expat.ExpatError as error:
-        return f"invalid XHTML: {error}"
+        return f"found invalid XHTML: {error}"
     except (_DocumentType, UnicodeEncodeError):
-        return "this XHTML cannot be embedded in a resource"
-    return "an XML declaration is not allowed" if text.lstrip().startswith("<?xml") else ""
+        return "found XHTML that cannot be embedded in a resource"
+    return "found an XML declaration" if text.lstrip().startswith("<?xml") else ""
 
 
 class _DocumentType(Exception):

@@ -378,10 +378,10 @@ def _difference(type_: str, resource: Resource, matches: list[Resource]) -> str 
     return f"the server has a different {type_} with the same identifier: set `write: update` to replace it"
 
 
-def _entries(answer: HttpResponse) -> list[tuple[int, bytes]]:
+def _entries(http_response: HttpResponse) -> list[tuple[int, bytes]]:
     """Return the (status, OperationOutcome) pair of each entry in the response to a Bundle."""
     try:
-        bundle = read_json(answer.body)
+        bundle = read_json(http_response.body)
     except UnreadableResource:
         return []
     results: list[tuple[int, bytes]] = []
