@@ -256,7 +256,7 @@ def _command(
     )
     try:
         steps = [
-            elements(target, _number(arguments[1]), select=select)
+            elements(target, _command_value(arguments[1], type_id), select=select)
             for select in ((True, False) if selects else (False,))
         ]
     except ValueError as error:
@@ -330,6 +330,19 @@ def decode(digits: str, *, echo: Callable[[str], None] = click.echo) -> int:
     for line in descriptions:
         echo(line)
     return int(any("malformed" in line for line in descriptions))
+
+
+def _command_value(text: str, type_id: int) -> Value:
+    """Parse the value of a command. Raises ValueError.
+
+    A double command encodes off as 1 and on as 2. A step command has neither state.
+    """
+    number, family = _number(text), COMMAND_OF[type_id].name
+    if text not in {"true", "on", "false", "off"}:
+        return number
+    if family == "step":
+        raise ValueError(f"found {text!r}, expected 1 (lower) or 2 (higher)")
+    return (2 if number else 1) if family == "double" else number
 
 
 def _number(text: str) -> Value:

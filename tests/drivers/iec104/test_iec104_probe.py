@@ -41,6 +41,7 @@ def said(*words: str) -> str:
         ("--host h interrogate 5", "interrogate: found 5 behind it, expected no more"),
         ("--host h command 5 on", "--type: found none, expected the type of a command: C_SC_NA_1"),
         ("--host h command 5 3 --type double", "VALUE: found 3, expected 1 (off) or 2 (on)"),
+        ("--host h command 5 on --type step", "VALUE: found 'on', expected 1 (lower) or 2 (higher)"),
         ("--host h command 5 x --type float", "VALUE: found 'x', expected a number, on or off"),
         ("--host h parameter 5 3 --type P_ME_NA_1", "VALUE: normalized value: found 3, expected -1 to 0.99"),
         ("--host h parameter 5 99999 --type P_ME_NB_1", "VALUE: found 99999, expected -32768 to 32767"),
@@ -228,5 +229,13 @@ def test_c104_is_interrogated_read_and_commanded() -> None:
             switch = ("command", "2998", "2", "--type", "double", "--select", "--yes")
             code, output = await probe(port, *STATION, *switch)
             assert (code, output.count("\n< C_DC_NA_1 activation confirmation")) == (0, 2)
+            for word, state in (("on", "2"), ("off", "1")):
+                by_word = await probe(port, *STATION, *switch[:2], word, *switch[3:])
+                by_number = await probe(port, *STATION, *switch[:2], state, *switch[3:])
+                confirmations = [
+                    [line for line in text.splitlines() if line.startswith("< C_DC_NA_1")]
+                    for _, text in (by_word, by_number)
+                ]
+                assert confirmations[0] == confirmations[1] != []
 
     asyncio.run(body())
