@@ -295,7 +295,8 @@ def _judge(option: ToolOption, text: str) -> None:
     elif option.low is not None or option.high is not None:
         number = int(text) if text.isascii() and text.isdecimal() and len(text) < 12 else -1
         if not (option.low or 0) <= number <= (sys.maxsize if option.high is None else option.high):
-            expected = f"a number from {option.low or 0} to {option.high}"
+            upper_limit = "upwards" if option.high is None else f"to {option.high}"
+            expected = f"a number from {option.low or 0} {upper_limit}"
     elif len(text) > _TEXT_MAX or "\0" in text:
         expected = f"a string of at most {_TEXT_MAX} characters"
     if expected:
