@@ -22,6 +22,7 @@ import yaml
 
 from bench.rig import ROOT, Proc, RigError, broker, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
+from gateway.config.document_models import DocumentsSpec
 from gateway.config.load import load
 from gateway.core.errors import LinkError
 from gateway.pipeline.plan.kinds import kinds
@@ -105,10 +106,11 @@ class RunningSite:
         self._devices.json_line()
         tags = [tag.model for device in loaded.devices.values() for tag in device.tags.values()]
         self._read = sum(hasattr(tag, "at") for tag in tags)
-        self._sends = loaded.documents is not None and any(
-            source.driver != "uplink" for source in loaded.documents.sources.values()
+        documents = loaded.section(DocumentsSpec)
+        self._sends = documents is not None and any(
+            source.driver != "uplink" for source in documents.sources.values()
         )
-        if loaded.cluster is not None:
+        if "cluster" in loaded.sections:
             subprocess.run(
                 [GATEWAY, "cluster", "init", site, "--state", state], check=True, capture_output=True
             )
@@ -121,12 +123,13 @@ class RunningSite:
             raise RigError(f"{name}: {self._said}; {error}") from error
         commands = ["console"] if name == THE_PLANT else [part.command for part in parts_of(name)]
         for command in filter(None, commands):
+            section: Any = loaded.console if command == "console" else loaded.specs[command]
             process = stack.enter_context(
                 running(command, [GATEWAY, command, "--state", state], folder=folder)
             )
             wait_for(
                 f"{command} to listen",
-                functools.partial(_listens, getattr(loaded, command).listen.port),
+                functools.partial(_listens, section.listen.port),
                 process,
             )
             self.processes.append(process)
