@@ -1,4 +1,4 @@
-"""What users write of folders."""
+"""Configuration models for folder sources and destinations."""
 
 from __future__ import annotations
 
@@ -16,32 +16,33 @@ from gateway.config.values import Duration, fault
 def _absolute(value: object) -> object:
     if isinstance(value, str) and value.startswith("/") and "\0" not in value:
         return os.path.normpath(value)
-    raise fault(shown(value), "the whole path of a folder, such as /srv/hl7/in")
+    raise fault(shown(value), "an absolute folder path, such as /srv/hl7/in")
 
 
 Folder = Annotated[str, BeforeValidator(_absolute)]
 
 
 class FolderSource(SourceModel):
-    """Files in a folder become documents."""
+    """A source that turns the files in a folder into documents."""
 
-    driver: Literal["folder"] = Field(description="The kind of the source.")
-    path: Folder = Field(description="The folder. Folders in it are not read.")
+    driver: Literal["folder"] = Field(description="The source's driver.")
+    path: Folder = Field(description="The folder to read. Subfolders are not read.")
     match: Texts = Field(
         ("*",),
-        description="Names of the files: `*.hl7`, or a list. `*` is any text, `!` in front excludes. Names "
-        "that begin with a dot or end with .tmp, .part or .filepart never count.",
+        description="File name pattern such as `*.hl7`, or a list of patterns. `*` matches any text, and a "
+        "leading `!` excludes. Names that start with a dot or end with .tmp, .part or .filepart are always "
+        "ignored.",
     )
     split: bool = Field(
         False,
-        description="Whether a file may have several documents: HL7 messages one after the other, also as a "
-        "batch, or a JSON object on each line.",
+        description="Whether a file may contain several documents: consecutive HL7 messages, optionally as a "
+        "batch, or one JSON object per line.",
     )
     settled_ns: Annotated[int, Duration("100ms", "1h")] = Field(
         "2s",
         validate_default=True,
         alias="settled",
-        description="A file is complete if it has not changed for this time.",
+        description="A file is considered complete once it has not changed for this time.",
     )
 
     def place(self) -> str:
@@ -49,17 +50,18 @@ class FolderSource(SourceModel):
 
 
 class FolderDestination(DestinationModel):
-    """Documents become files in a folder."""
+    """A destination that writes documents as files in a folder."""
 
-    driver: Literal["folder"] = Field(description="The kind of the destination.")
+    driver: Literal["folder"] = Field(description="The destination's driver.")
     path: Folder = Field(
-        description="The folder. It must exist: a missing one may be a disk that is not mounted."
+        description="The folder to write to. It must exist, because a missing folder may mean that a disk is "
+        "not mounted."
     )
     suffix: str | None = Field(
         None,
         pattern=r"^\.[\w.-]{1,16}$",
-        description="Ending of the file names, such as .hl7. Default: that of the file that a document came "
-        "as, else a dot and its type.",
+        description="File name extension, such as .hl7. Default: the extension of the document's original "
+        "file, or else a dot and its type.",
     )
 
     def place(self) -> str:

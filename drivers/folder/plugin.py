@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class FolderPlugin(DriverPlugin):
-    """See `gateway.core.plugin`."""
+    """The folder driver's plug-in. See `gateway.core.plugin`."""
 
     contract = 1
 

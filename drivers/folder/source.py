@@ -1,4 +1,4 @@
-"""Takes files out of a folder: complete ones, the oldest first, each once."""
+"""Consumes complete files from a folder, oldest first and each only once."""
 
 from __future__ import annotations
 
@@ -22,22 +22,24 @@ from gateway.core.pattern import Where
 
 _log = logging.getLogger("gateway.documents")
 
-TAKEN: Final = ".accepting"  # in the folder: the file that is being stored. A crash leaves it there
-REFUSED: Final = "refused"  # in the folder: files that are no documents of this source
+TAKEN: Final = ".accepting"  # subfolder for the file that is being stored; a crash leaves it there
+REFUSED: Final = "refused"  # subfolder for files that are not valid documents for this source
 LOOK_EVERY_S: Final = 1.0
 RETRY_S: Final = 5.0
-ANSWER_S: Final = 30.0  # a folder on a server that takes longer is in trouble
+ANSWER_S: Final = 30.0  # a network folder that takes longer is reported as not responding
 CHUNK_BYTES: Final = 1 << 20
 UNFINISHED: Final = (".tmp", ".part", ".filepart")
 # Limit (Documents): Attempts to open a file in a source folder.
-# Beyond: The file is moved to the subfolder `refused`, and the next one is taken.
+# Beyond: The file is moved to the subfolder `refused`, and the next one is processed.
 OPEN_ATTEMPTS_MAX: Final = 3
 NAME_BYTES_MAX: Final = 255
 _ERRORS_OF_ONE_FILE: Final = frozenset({errno.EACCES, errno.EPERM, errno.ENOENT, errno.EISDIR, errno.ELOOP})
 
 
 class _UnopenableFile(OSError):
-    """A file cannot be opened although its folder works: for lack of permission, or as a broken link."""
+    """A file cannot be opened although its folder is accessible, for lack of permission or because it is a
+    broken link.
+    """
 
 
 class _File(NamedTuple):
@@ -47,23 +49,25 @@ class _File(NamedTuple):
 
 
 class FolderSource:
-    """Implements `DocumentSource` and `RefusingSource`."""
+    """Source that polls a folder. Implements `DocumentSource` and `RefusingSource`."""
 
     def __init__(self, model: SourceModel) -> None:
         assert isinstance(model, FolderSourceModel)
         self.trouble = ""
-        self.refused = 0  # files that could not be opened; the intake counts those that it refuses
-        self._open_failures: tuple[Path | None, int] = (None, 0)  # the file that failed last, and how often
+        self.refused = 0  # files that could not be opened; the intake counts those that it rejects
+        # the last file that failed to open, and its number of failures
+        self._open_failures: tuple[Path | None, int] = (None, 0)
         self._path: Final = Path(model.path)
         self._is_split: Final = model.split
         self._settled_ns: Final = model.settled_ns
         self._match: Final = Where([("name", model.match)])
-        self._seen: dict[str, tuple[_File, int]] = {}  # name → as it was, and since when (monotonic)
+        # name → last seen state, and since when it is unchanged (monotonic)
+        self._seen: dict[str, tuple[_File, int]] = {}
         self._thread: Final = PatientThread("documents-folder")  # a folder may be on a server that hangs
-        self._not_accepted: set[Path] = set()  # taken out of the folder, and surely not stored yet
+        self._not_accepted: set[Path] = set()  # claimed files that have certainly not been stored yet
 
     async def run(self, intake: DocumentIntake) -> None:
-        """As `DocumentSource.run`."""
+        """Poll the folder and pass its files to the intake until cancelled. See `DocumentSource.run`."""
         while True:
             try:
                 if self._thread.waiting:
@@ -76,18 +80,18 @@ class FolderSource:
                     path = await self._thread.run(partial(self._take, file.name))
                     self._not_accepted.add(path)
                     await self._accept(intake, path)
-            except (StorageError, OSError) as error:  # the file stays, and is tried again
+            except (StorageError, OSError) as error:  # the file stays and is retried
                 self._say(_reason(error, self._path))
             else:
                 self._say("")
             await asyncio.sleep(RETRY_S if self.trouble else LOOK_EVERY_S)
 
-    def _say(self, trouble: str) -> None:
-        if trouble and not self.trouble:
-            _log.warning("no documents are taken from a folder: files wait there", extra={"reason": trouble})
-        elif self.trouble and not trouble:
-            _log.info("documents are taken from the folder again", extra={"folder": str(self._path)})
-        self.trouble = trouble
+    def _say(self, error: str) -> None:
+        if error and not self.trouble:
+            _log.warning("cannot read documents from a folder: files remain there", extra={"reason": error})
+        elif self.trouble and not error:
+            _log.info("reading documents from the folder has resumed", extra={"folder": str(self._path)})
+        self.trouble = error
 
     async def _accept(self, intake: DocumentIntake, path: Path) -> None:
         try:
@@ -102,12 +106,14 @@ class FolderSource:
         except _UnopenableFile as error:
             failures = self._open_failures[1] + 1 if self._open_failures[0] == path else 1
             self._open_failures = path, failures
-            if failures < OPEN_ATTEMPTS_MAX:  # its writer may still hold it, or be about to change its mode
+            # its writer may still have it open, or be about to change its mode
+            if failures < OPEN_ATTEMPTS_MAX:
                 raise
-            await self._refuse(path, f"it cannot be opened: {error.strerror}")
+            await self._refuse(path, f"cannot open the file: {error.strerror}")
             self.refused += 1
         else:
-            self._not_accepted.discard(path)  # where its file cannot be deleted, it comes a second time
+            # if the file cannot be deleted, it is read again as a possible duplicate
+            self._not_accepted.discard(path)
             await self._thread.run(path.unlink)
         self._open_failures = None, 0
 
@@ -115,26 +121,30 @@ class FolderSource:
         self._not_accepted.discard(path)
         await self._thread.run(partial(self._put_aside, path))
         _log.warning(
-            "a file is no document, and is put aside",
+            "a file was rejected and moved to a subfolder",
             extra={"folder": str(self._path / REFUSED), "reason": reason},
         )
 
     def close(self) -> None:
-        """As `DocumentSource.close`."""
+        """Stop the worker thread."""
         self._thread.close()
 
-    # On the thread.
+    # Methods that run in the worker thread
 
     def _look(self) -> tuple[list[Path], list[_File]]:
         return self._left_over(), self._complete()
 
     def _left_over(self) -> list[Path]:
-        """What a crash or a full disk left behind."""
-        taken = self._path / TAKEN
-        return sorted(path for path in taken.iterdir() if path.name[0] != ".") if taken.is_dir() else []
+        """Return the claimed files that a crash or a full disk left behind."""
+        claimed_dir = self._path / TAKEN
+        return (
+            sorted(path for path in claimed_dir.iterdir() if path.name[0] != ".")
+            if claimed_dir.is_dir()
+            else []
+        )
 
     def _complete(self) -> list[_File]:
-        """Files that have not changed for a while, the oldest first."""
+        """Return the files that have been unchanged for the settling time, oldest first."""
         now_ns = time.monotonic_ns()
         seen: dict[str, tuple[_File, int]] = {}
         for file in self._files():
@@ -150,30 +160,30 @@ class FolderSource:
                 continue
             try:
                 status = path.stat()
-            except FileNotFoundError:  # somebody else took it
+            except FileNotFoundError:  # another process removed it
                 continue
             except OSError:
-                if path.is_symlink():  # it leads to no file, like a link whose target is missing
+                if path.is_symlink():  # treat it like a link whose target is missing
                     continue
                 raise
             if stat.S_ISREG(status.st_mode):
                 yield _File(status.st_mtime_ns, name, status.st_size)
 
     def _take(self, name: str) -> Path:
-        """Out of the folder, so that after a crash it is known which file may be stored already."""
-        taken = self._path / TAKEN
-        taken.mkdir(exist_ok=True)
-        return (self._path / name).rename(taken / name)
+        """Move a file into the claim subfolder, which shows after a crash that it may already be stored."""
+        claimed_dir = self._path / TAKEN
+        claimed_dir.mkdir(exist_ok=True)
+        return (self._path / name).rename(claimed_dir / name)
 
     def _put_aside(self, path: Path) -> None:
-        refused = self._path / REFUSED
-        if not refused.is_dir():
-            refused.mkdir()
-            refused.chmod(self._path.stat().st_mode & 0o777)  # for who looks into the folder
-        target, number = refused / path.name, 1
+        rejected_dir = self._path / REFUSED
+        if not rejected_dir.is_dir():
+            rejected_dir.mkdir()
+            rejected_dir.chmod(self._path.stat().st_mode & 0o777)  # so that users of the folder can read it
+        target, number = rejected_dir / path.name, 1
         while os.path.lexists(target):
             number += 1
-            target = refused / os.fsdecode(os.fsencode(f"{number}-{path.name}")[:NAME_BYTES_MAX])
+            target = rejected_dir / os.fsdecode(os.fsencode(f"{number}-{path.name}")[:NAME_BYTES_MAX])
         path.rename(target)
 
 
@@ -190,9 +200,9 @@ def _chunks(path: Path) -> Iterator[bytes]:
 
 
 def _reason(error: StorageError | OSError, folder: Path) -> str:
-    """Without the name of a file, which may be a patient's."""
+    """Describe an error without the file name, which may be patient data."""
     if isinstance(error, TimeoutError):
-        return f"{folder}: does not answer"
+        return f"{folder}: not responding"
     if isinstance(error, OSError):
         return f"{folder}: {error.strerror or type(error).__name__}"
     return str(error)

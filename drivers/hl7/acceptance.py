@@ -1,4 +1,6 @@
-"""Which messages are taken: those that somebody can read and answer, and that say something possible."""
+"""Decides which HL7 messages are accepted: those that can be parsed and acknowledged, and whose content is
+plausible.
+"""
 
 from __future__ import annotations
 
@@ -10,8 +12,8 @@ from drivers.hl7.wire.header import MessageHeader, read_header, salvage_header
 from drivers.hl7.wire.message import Message, parse
 
 MERGES: Final = frozenset({"A18", "A30", "A34", "A35", "A36", "A39", "A40", "A41", "A43"})
-"""Events by which one patient or account becomes another."""
-_OF_ACCOUNTS: Final = frozenset({"A35", "A41"})  # of one patient
+"""Trigger events that merge one patient or account into another."""
+_OF_ACCOUNTS: Final = frozenset({"A35", "A41"})  # these merge the accounts of one patient
 QUERIES: Final = frozenset(
     {"CCF", "CCQ", "EQQ", "ERQ", "MFQ", "NMQ", "OSQ", "QBP", "QRY", "QSB", "QVR", "RQA", "RQC", "RQI", "RQP",
      "RQQ", "SPQ", "SQM", "VQQ", "VXQ"}
@@ -23,7 +25,7 @@ Cancellations (QCN, QSX) and equipment requests (ESR, INR, LSR, SSR, TCR) are an
 
 
 class Refused(Exception):
-    """A message that is not taken, and what its sender is told."""
+    """A message is rejected. The error holds what is reported to the sender in the acknowledgement."""
 
     def __init__(self, fault: Fault, *, outcome: str = "E", header: MessageHeader | None = None) -> None:
         super().__init__(fault.text)
@@ -38,11 +40,13 @@ def accepted_header(message: bytes, *, accepts_queries: bool = False) -> Message
         header = read_header(message)
     except ValueError as error:
         salvaged = salvage_header(message)
-        fault = Fault(str(error), "MSH", "100") if salvaged is None else Fault(str(error), "MSH-2", "102")
-        raise Refused(fault, outcome=REJECTED, header=salvaged) from None
+        error_detail = (
+            Fault(str(error), "MSH", "100") if salvaged is None else Fault(str(error), "MSH-2", "102")
+        )
+        raise Refused(error_detail, outcome=REJECTED, header=salvaged) from None
     if not header.type:
-        fault = Fault("found nothing, expected the type of the message, such as ADT", "MSH-9", "101")
-        raise Refused(fault, outcome=REJECTED, header=header)
+        error_detail = Fault("found nothing, expected a message type such as ADT", "MSH-9", "101")
+        raise Refused(error_detail, outcome=REJECTED, header=header)
     if header.type in QUERIES and not accepts_queries and not _is_deferred(parse(message, is_lenient=True)):
         text = (
             "found a query, but the gateway cannot return a response: send it to the system that has the data"
@@ -61,22 +65,26 @@ def _is_deferred(query: Message) -> bool:
 
 
 def _check_merge(message: Message, header: MessageHeader) -> None:
-    """A patient or account that is to become itself: whoever sent that means another one."""
-    what, kept, given_up = ("account", 18, 3) if header.trigger in _OF_ACCOUNTS else ("patient", 3, 1)
+    """Reject a merge of a patient or account into itself, because the sender must have meant a different
+    number.
+    """
+    subject, surviving_field, retired_field = (
+        ("account", 18, 3) if header.trigger in _OF_ACCOUNTS else ("patient", 3, 1)
+    )
     numbers: list[_Identifier] = []
     for segment in message.segments:
         if segment[0] == "PID":
-            numbers = list(_identifiers(segment, kept, message, header))
+            numbers = list(_identifiers(segment, surviving_field, message, header))
         elif segment[0] == "MRG":
-            old = list(_identifiers(segment, given_up, message, header))
+            old = list(_identifiers(segment, retired_field, message, header))
             # PID-3 may list the retired number too, after the surviving one.
             if old and all(map(_Known(numbers).has, old)) and _Known(old).has(numbers[0]):
-                text = f"found the {what} of PID-{kept} again, expected the number that is given up"
-                raise Refused(Fault(text, f"MRG-{given_up}", "102"), header=header)
+                text = f"found the same {subject} as in PID-{surviving_field}, expected the retired number"
+                raise Refused(Fault(text, f"MRG-{retired_field}", "102"), header=header)
 
 
 class _Identifier(NamedTuple):
-    """A number, and who gave it: by name, by an identifier such as an OID, or by both."""
+    """A number and its assigning authority, given by name, by a universal ID such as an OID, or both."""
 
     number: str
     authority: str
@@ -84,23 +92,36 @@ class _Identifier(NamedTuple):
 
 
 class _Known:
-    """Identifiers of one patient. Two authorities are one if their identifiers say so, else their names."""
+    """The identifiers of one patient.
 
-    def __init__(self, found: Iterable[_Identifier]) -> None:
-        several = list(found)
-        self._by_id: Final = {(one.number, one.authority_id) for one in several if one.authority_id}
-        self._by_name: Final = {(one.number, one.authority) for one in several}
-        self._by_name_alone: Final = {(one.number, one.authority) for one in several if not one.authority_id}
+    Authorities are compared by universal ID if both have one, otherwise by name.
+    """
 
-    def has(self, one: _Identifier) -> bool:
-        names = self._by_name_alone if one.authority_id else self._by_name
-        return (one.number, one.authority_id) in self._by_id or (one.number, one.authority) in names
+    def __init__(self, identifiers: Iterable[_Identifier]) -> None:
+        items = list(identifiers)
+        self._by_id: Final = {
+            (identifier.number, identifier.authority_id) for identifier in items if identifier.authority_id
+        }
+        self._by_name: Final = {(identifier.number, identifier.authority) for identifier in items}
+        self._by_name_alone: Final = {
+            (identifier.number, identifier.authority) for identifier in items if not identifier.authority_id
+        }
+
+    def has(self, identifier: _Identifier) -> bool:
+        names = self._by_name_alone if identifier.authority_id else self._by_name
+        return (identifier.number, identifier.authority_id) in self._by_id or (
+            identifier.number,
+            identifier.authority,
+        ) in names
 
 
 def _identifiers(
     segment: Sequence[str], field: int, message: Message, header: MessageHeader
 ) -> Iterator[_Identifier]:
-    """Of each number. Where nobody is named who gave it, it is of the facility that sends the message."""
+    """Yield the identifiers in a field.
+
+    One without an assigning authority belongs to the sending facility.
+    """
     separators = message.delimiters
     for text in segment[field].split(separators.repetition) if len(segment) > field else ():
         parts = [*text.split(separators.component), "", "", ""]

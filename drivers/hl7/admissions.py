@@ -1,4 +1,4 @@
-"""What ADT messages say about who lies where (HL7 v2, chapter 3, "Patient administration")."""
+"""Extracts patient locations from ADT messages (HL7 v2, chapter 3, "Patient administration")."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ EVENTS: Final[Mapping[str, Event]] = {
     "A01": Event.ARRIVES,
     "A04": Event.ARRIVES,  # registered as an outpatient
     "A06": Event.ARRIVES,  # an outpatient becomes an inpatient
-    "A07": Event.ARRIVES,  # the other way round
+    "A07": Event.ARRIVES,  # an inpatient becomes an outpatient
     "A22": Event.ARRIVES,  # back from a leave of absence
     "A02": Event.MOVES,
-    "A17": Event.MOVES,  # two patients swap their beds
+    "A17": Event.MOVES,  # two patients swap beds
     "A12": Event.RETURNS,  # a transfer is cancelled
     "A13": Event.RETURNS,  # a discharge is cancelled
     "A03": Event.LEAVES,
     "A11": Event.LEAVES,  # an admission is cancelled
-    "A21": Event.LEAVES,  # for a leave of absence
+    "A21": Event.LEAVES,  # a leave of absence begins
     "A08": Event.CHANGES,
     "A31": Event.CHANGES,
-    "A46": Event.IS_MERGED,  # another number
-    "A47": Event.IS_MERGED,  # the same for a list of numbers
+    "A46": Event.IS_MERGED,  # the patient's number changes
+    "A47": Event.IS_MERGED,  # the patient's list of numbers changes
     **dict.fromkeys(("A18", "A30", "A34", "A36", "A39", "A40"), Event.IS_MERGED),
 }
 _PLACES: Final = {
@@ -58,53 +58,58 @@ _OLD_PLACES: Final = {
     "authority_id": "MRG-1[{}].4.2",
     "authority_type": "MRG-1[{}].4.3",
 }
-OLD_MAX: Final = 16  # numbers that one patient gives up in a message
+OLD_MAX: Final = 16  # retired numbers per patient in one message
 _TAKEN: Final = ("number", "family", "given", "birth", "sex", "visit")
 _Segments: TypeAlias = dict[str, tuple[str, ...]]
 
 
 class AdmissionReader:
-    """Reads places of messages."""
+    """Reader that turns ADT messages into admission events."""
 
     def __init__(self, kind: DocumentKind, part: Callable[[_Segments, Message], Any]) -> None:
         self._kind: Final = kind
         self._part: Final = part
-        self._selects: Final = {name: kind.select(place) for name, place in _PLACES.items()}
+        self._selects: Final = {name: kind.select(path) for name, path in _PLACES.items()}
 
     def read(self, data: bytes) -> Sequence[Admission]:
-        """Of each patient in the message. Raises ValueError, for people, without content."""
+        """Return the admission events of all patients in a message.
+
+        Raises ValueError with a message free of patient data.
+        """
         first = self._kind.look(data)
         event = EVENTS.get(self._texts(first)["trigger"])
         if event is None:
             return ()
         parts = [self._part(segments, first.message) for segments in _patients(first.message)]
-        return [one for part in parts for one in self._of(part, event)]
+        return [admission for part in parts for admission in self._of(part, event)]
 
     def _texts(self, part: Any) -> dict[str, str]:
         return {name: _text(select(part)) for name, select in self._selects.items()}
 
     def _of(self, part: Any, event: Event) -> Iterator[Admission]:
-        """What happened to one patient: of a merge each number that is given up."""
+        """Yield the events of one patient. A merge yields one event for each retired number."""
         texts = self._texts(part)
         if not texts["number"]:
-            raise ValueError("found no PID-3, expected the number of the patient")
+            raise ValueError("found no PID-3, expected the patient's number")
         patient = Patient(**_authority(texts, "authority"), **{name: texts[name] for name in _TAKEN})
-        place = "^".join(texts[name] for name in ("unit", "room", "bed", "facility")).rstrip("^")
-        admission = Admission(event, f"ADT^{texts['trigger']}", patient, place, self._time(texts), part=part)
+        location = "^".join(texts[name] for name in ("unit", "room", "bed", "facility")).rstrip("^")
+        admission = Admission(
+            event, f"ADT^{texts['trigger']}", patient, location, self._time(texts), part=part
+        )
         if event is not Event.IS_MERGED:
             yield admission
             return
         merged = list(self._given_up(part, texts))
         if not merged:
-            raise ValueError("found no MRG-1, expected the number that is given up")
+            raise ValueError("found no MRG-1, expected the retired number")
         for old in merged:
             yield admission._replace(old=old)
 
     def _given_up(self, part: Any, texts: Mapping[str, str]) -> Iterator[Patient]:
         for repetition in range(1, OLD_MAX + 1):
             old = {
-                name: _text(self._kind.select(place.format(repetition))(part))
-                for name, place in _OLD_PLACES.items()
+                name: _text(self._kind.select(path.format(repetition))(part))
+                for name, path in _OLD_PLACES.items()
             }
             if not old["number"]:
                 return
@@ -125,7 +130,7 @@ class AdmissionReader:
 
 
 def _authority(texts: Mapping[str, str], key: str) -> dict[str, str]:
-    """Who gave a number: by name or else by identifier; where the message does not say it, who sent it."""
+    """Return a number's assigning authority by name, or else by ID. It defaults to the sending facility."""
     name, identifier = texts[key], texts[f"{key}_id"]
     if not name and not identifier:
         key, name, identifier = "sender", texts["sender"], texts["sender_id"]
@@ -138,18 +143,18 @@ def _authority(texts: Mapping[str, str], key: str) -> dict[str, str]:
     }
 
 
-def _text(found: Any) -> str:
-    return found if isinstance(found, str) else ""
+def _text(value: Any) -> str:
+    return value if isinstance(value, str) else ""
 
 
 def _patients(message: Message) -> Sequence[_Segments]:
-    """For each patient the segments about it; those in front of the first one are about all."""
-    header, found = _Segments(), list[_Segments]()
+    """Return the segments of each patient. Segments before the first PID apply to all patients."""
+    header, patients = _Segments(), list[_Segments]()
     for segment in message.segments:
         if segment[0] == "PID":
-            found.append({**header, "PID": segment})
-        elif found:
-            found[-1].setdefault(segment[0], segment)
+            patients.append({**header, "PID": segment})
+        elif patients:
+            patients[-1].setdefault(segment[0], segment)
         else:
             header.setdefault(segment[0], segment)
-    return found or [header]
+    return patients or [header]

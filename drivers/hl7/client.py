@@ -1,4 +1,4 @@
-"""A connection to a receiver of HL7 messages: opened when there is something to send, and kept."""
+"""An MLLP client connection to a receiver of HL7 messages. It is opened on demand and kept open."""
 
 from __future__ import annotations
 
@@ -16,19 +16,23 @@ from gateway.core.clock import Clock
 
 _log = logging.getLogger("gateway.documents")
 
-# Limit (HL7): One acknowledgement of a receiver.
+# Limit (HL7): One acknowledgement from a receiver.
 # Beyond: The connection is closed. The message stays queued and is retried.
 ANSWER_BYTES_MAX: Final = 1_000_000
 
 
 class MllpClient:
-    """To one receiver."""
+    """MLLP client for one receiver."""
 
     def __init__(
         self, host: HostPort, tls: TlsFiles | None, *, take: Callable[[Answer], None], clock: Clock
     ) -> None:
-        """`take` is called with each answer. `tls`: None for a plain connection."""
-        self.addresses: Final = {host.host}  # of the receiver, including those that its name resolved to
+        """Create a client.
+
+        `take` is called with each acknowledgement. `tls` is None for an unencrypted connection.
+        """
+        # the receiver's addresses, including those that its name resolved to
+        self.addresses: Final = {host.host}
         self._host: Final = host
         self._tls: Final = tls
         self._take: Final = take
@@ -37,7 +41,7 @@ class MllpClient:
 
     @property
     def pump(self) -> Pump | None:
-        """The pump of the last connection, which may be lost."""
+        """The pump of the most recent connection, which may have been lost."""
         return None if self._connection is None else self._connection.pump
 
     @property
@@ -47,7 +51,7 @@ class MllpClient:
         return connection is not None and connection.pump is not None and not connection.pump.lost.done()
 
     async def send(self, message: bytes) -> Pump:
-        """Send a message; the pump that carries it. Raises `LinkError` where there is no connection."""
+        """Send a message and return the pump that carries it. Raises `LinkError` if connecting fails."""
         connection = self._connection
         if connection is None or not self.is_connected:
             connection = await self.connect()
@@ -57,7 +61,7 @@ class MllpClient:
         return connection.pump
 
     async def connect(self) -> Connection:
-        """A new connection. Raises `LinkError`."""
+        """Open a new connection. Raises `LinkError`."""
         connection = self._connection = Connection(self._take)
         connection.pump = await connect(self._host, self._tls, connection, clock=self._clock)
         if address := connection.pump.peer_address:
@@ -65,37 +69,37 @@ class MllpClient:
         return connection
 
     def drop(self, reason: str) -> None:
-        """Close the connection, where there is one."""
+        """Close the connection, if there is one."""
         if self._connection is not None and self._connection.pump is not None:
             self._connection.pump.drop(reason)
             self._connection = None  # `pump.lost` is set only in a later iteration of the loop
 
 
 class Connection:
-    """One connection to the receiver. An `Owner` for its pump."""
+    """One connection to the receiver. It is the `Owner` of its pump."""
 
-    def __init__(self, take: Callable[[Answer], None]) -> None:
+    def __init__(self, on_ack: Callable[[Answer], None]) -> None:
         self.session: Final = MllpSession(size_max=ANSWER_BYTES_MAX)
         self.pump: Pump | None = None
-        self._take: Final = take
+        self._take: Final = on_ack
 
     def link_up(self) -> None:
-        """It is open."""
+        """Do nothing when the connection opens."""
 
     def link_events(self, events: list[bytes]) -> None:
-        """Answers."""
+        """Parse the received messages as acknowledgements and pass them to the callback."""
         for message in events:
             try:
-                answer = read_answer(message)
+                ack = read_answer(message)
             except ValueError:
-                answer = None
-            if answer is None:
-                _log.warning("a receiver of HL7 messages sent something else than an answer")
+                ack = None
+            if ack is None:
+                _log.warning("an HL7 receiver sent a message that is not an acknowledgement")
             else:
-                self._take(answer)
+                self._take(ack)
 
     def link_closing(self) -> None:
-        """MLLP has no farewell."""
+        """Do nothing, because MLLP has no closing handshake."""
 
     def link_down(self, reason: str) -> None:
-        """Whoever waits for an answer sees it at `pump.lost`."""
+        """Do nothing: callers that wait for an acknowledgement watch `pump.lost`."""

@@ -1,4 +1,4 @@
-"""What users write of HL7 v2 over MLLP: where messages come in, and where they go."""
+"""Configuration models for sources and destinations of HL7 v2 over MLLP."""
 
 from __future__ import annotations
 
@@ -15,39 +15,43 @@ from gateway.config.scalars import choice, shown
 from gateway.config.tls_keys import TlsKeys
 from gateway.config.values import Duration, Host, HostPort, Size, fault
 
-PORT: Final = 2575  # IANA hl7
+PORT: Final = 2575  # the IANA port for hl7
 TYPE: Final = "hl7v2"
 
 
 def _character_set(value: object) -> object:
     if isinstance(value, str) and value in CHARACTER_SETS:
         return value
-    known = [name for name in CHARACTER_SETS if name]
-    raise fault(shown(value), choice(str(value), known))
+    names = [name for name in CHARACTER_SETS if name]
+    raise fault(shown(value), choice(str(value), names))
 
 
 class Hl7Source(TlsKeys, SourceModel):
-    """HL7 v2 messages that others send over MLLP. Each is on disk before it is acknowledged."""
+    """A source that receives HL7 v2 messages over MLLP. Each message is on disk before it is acknowledged."""
 
     needed: ClassVar[tuple[str, ...]] = ("ca", "cert", "key_file")
 
-    driver: Literal["hl7"] = Field(description="The kind of the source.")
+    driver: Literal["hl7"] = Field(description="The source's driver.")
     type: Literal["hl7v2"] = Field(TYPE, description="Always hl7v2.")
     listen: Annotated[HostPort, Host(default_port=PORT, port_low=0)] = Field(
-        description=f"Address and port to listen on: `0.0.0.0` for all; without a port {PORT}."
+        description="Address and port to listen on; `0.0.0.0` means all interfaces. The default port "
+        f"is {PORT}."
     )
     allow: list[NetworkField] = Field(
         default_factory=list, description="Networks from which senders may connect. Default: all."
     )
-    connections: int = Field(64, ge=1, le=1024, description="Most connections at once.")
+    connections: int = Field(64, ge=1, le=1024, description="Maximum number of concurrent connections.")
     connections_per_peer: int | None = Field(
-        None, ge=1, description="Most connections from one address. Default: all, until others need room."
+        None,
+        ge=1,
+        description="Maximum number of connections from one address. Default: no limit until other senders "
+        "need a connection.",
     )
     idle_ns: Annotated[int, Duration("0s", "7d")] = Field(
         "0s",
         validate_default=True,
         alias="idle",
-        description="A connection is closed after this time without data; 0s: never.",
+        description="Idle timeout: a connection is closed after this time without data. 0s disables it.",
     )
     # Limit (HL7): Size of a message at a source.
     # Beyond: The connection is closed.
@@ -56,22 +60,22 @@ class Hl7Source(TlsKeys, SourceModel):
     message_max: Annotated[int, Size("1kB", "1GB")] = Field(
         "50MB",
         validate_default=True,
-        description="Largest message. The connection of a longer one is closed.",
+        description="Maximum message size. A connection that sends a larger message is closed.",
     )
     character_set: Annotated[str, BeforeValidator(_character_set)] | None = Field(
         None,
-        description="Character set of messages that name none, as MSH-18 has it: `8859/1`. It is written "
-        "into them. Default: they are ASCII.",
+        description="Character set for messages that specify none, in MSH-18 notation: `8859/1`. It is "
+        "written into their MSH-18. Default: ASCII.",
     )
     ack_mode: AckMode = Field(
         "auto",
-        description="Acknowledgements that senders get. auto: as MSH-15 and MSH-16 ask. original: always one "
-        "AA, AE or AR. commit: always one CA, CE or CR. none: never any.",
+        description="Acknowledgements sent to senders. auto: as requested by MSH-15 and MSH-16. original: "
+        "always one AA, AE or AR. commit: always one CA, CE or CR. none: no acknowledgements.",
     )
     queries: Literal["refuse", "accept"] = Field(
         "refuse",
-        description="The gateway cannot return the response to a query (QRY, QBP and others). refuse: answer "
-        "AR. accept: store, acknowledge and route it like any other message.",
+        description="The gateway cannot return the response to a query (QRY, QBP and others). refuse: "
+        "respond with AR. accept: store, acknowledge and route it like any other message.",
     )
 
     def place(self) -> str | None:
@@ -79,46 +83,46 @@ class Hl7Source(TlsKeys, SourceModel):
 
 
 class Hl7Destination(TlsKeys, DestinationModel):
-    """A receiver of HL7 v2 messages over MLLP. It gets each until it has answered."""
+    """A receiver of HL7 v2 messages over MLLP. Each message is resent until the receiver acknowledges it."""
 
-    driver: Literal["hl7"] = Field(description="The kind of the destination.")
+    driver: Literal["hl7"] = Field(description="The destination's driver.")
     host: Annotated[HostPort, Host(default_port=PORT)] = Field(
-        description=f"Address of the receiver; without a port {PORT}."
+        description=f"Address of the receiver. The default port is {PORT}."
     )
     connections: int = Field(
         1,
         ge=1,
         le=64,
-        description="Connections to the receiver, each with one message under way. Above 1, messages can "
-        "overtake each other.",
+        description="Number of connections to the receiver, each with one message in flight. Above 1, "
+        "messages can arrive out of order.",
     )
     timeout_ns: Annotated[int, Duration("100ms", "1h")] = Field(
         "30s",
         validate_default=True,
         alias="timeout",
-        description="Longest wait for an answer. Then the same message is sent again, after a pause.",
+        description="Acknowledgement timeout. When it expires, the message is resent after a delay.",
     )
     copies: int = Field(
         10,
         ge=0,
         le=1000,
-        description="After so many copies without an answer the queue is held until somebody releases it; 0: "
-        "never.",
+        description="After this many unacknowledged copies of a message, the queue is held until an operator "
+        "releases it. 0 means never.",
     )
     ack_mode: AckMode = Field(
         "auto",
-        description="Acknowledgements that the receiver sends. auto: as MSH-15 and MSH-16 ask. original: it "
-        "answers every message. commit: it answers every message, and CA is final. none: it never answers, "
-        "so a message is delivered once it is sent.",
+        description="Acknowledgements that the receiver sends. auto: as requested by MSH-15 and MSH-16. "
+        "original: it acknowledges every message. commit: it acknowledges every message, and CA is final. "
+        "none: it never acknowledges, so a message counts as delivered once it is sent.",
     )
     empty_msa_2: Literal["ignore", "accept"] = Field(
         "ignore",
-        description="accept: an acknowledgement without a control id (MSA-2) counts for the message that was "
-        "sent last on its connection.",
+        description="accept: an acknowledgement without a control ID (MSA-2) applies to the last message "
+        "sent on its connection.",
     )
     line_ends: Literal["unchanged", "cr"] = Field(
         "unchanged",
-        description="cr: replace LF by CR and remove byte order marks, for receivers that need it. This is "
+        description="cr: replace LF with CR and remove byte order marks, for receivers that need it. This is "
         "always done for messages from files.",
     )
 

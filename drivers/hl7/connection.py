@@ -1,4 +1,4 @@
-"""A connection to a receiver with one message under way, which is sent until the receiver has answered it."""
+"""A connection to an HL7 receiver with one message in flight, which is resent until it is acknowledged."""
 
 from __future__ import annotations
 
@@ -31,29 +31,31 @@ from gateway.core.errors import LinkError
 
 _log = logging.getLogger("gateway.documents")
 
-SILENCE_S: Final = 1.0  # the next message waits this long for an answer that may never come
+SILENCE_S: Final = 1.0  # how long the next message waits for an acknowledgement that may never arrive
 ADMISSION_S: Final = 0.2  # a receiver that rejects a new connection is expected to close it within this time
 DRAIN_POLL_S: Final = 0.01
 
 
 class ReceiverConnection:
-    """Made anew when there is something to send and it is lost."""
+    """The connection to a receiver. If it is lost, it is reopened when the next message is sent."""
 
     def __init__(self, model: Hl7Destination, thread: PatientThread, clock: Clock) -> None:
-        """`thread` reads large messages."""
-        self.is_busy = False  # a message is under way
-        self.strangers = 0  # answers to no message under way, such as late ones
-        self.unmatched_refusals = 0  # the negative ones among them
+        """Create the connection state. `thread` reads large messages."""
+        self.is_busy = False  # a message is in flight
+        self.strangers = 0  # acknowledgements that match no message in flight, such as late ones
+        self.unmatched_refusals = 0  # how many of those were negative
         self._model: Final = model
         self._timeout_s: Final = model.timeout_ns / 1e9
         self._accepts_empty_id: Final = model.empty_msa_2 == "accept"
         self._late: Final = LateAnswers()
-        self._unfinished: Final = SentIds[int]()  # copies sent of messages that may be answered again here
-        self._uses: Final = SentIds[IdUses]()  # messages that may be answered at a source
-        self._committed: Final = SentIds[bool]()  # ids with no commit answer due → whether AA is due
-        self._shared: Final = SentIds[bool]()  # ids of several messages that may all still be refused
-        self._has_waited_for_id = False  # a message has waited for an open one with its id
-        self._is_prompt = True  # so far, each AA that was due came within SILENCE_S of its CA
+        # copies sent of messages that may get another acknowledgement on this connection
+        self._unfinished: Final = SentIds[int]()
+        self._uses: Final = SentIds[IdUses]()  # messages that may be acknowledged at a source
+        # IDs with no commit acknowledgement outstanding → whether AA is due
+        self._committed: Final = SentIds[bool]()
+        self._shared: Final = SentIds[bool]()  # IDs shared by several messages that may all still be rejected
+        self._has_waited_for_id = False  # a message has had to wait for an open message with the same ID
+        self._is_prompt = True  # so far, each AA that was due arrived within SILENCE_S of its CA
         self._is_commit_only = True  # so far, the receiver has sent nothing but CA
         self._client: Final = MllpClient(
             model.host,
@@ -66,11 +68,11 @@ class ReceiverConnection:
 
     @property
     def document(self) -> str:
-        """Id of the one whose message has no answer yet; empty where there is none."""
+        """The ID of the document whose message is not yet acknowledged, or an empty string."""
         return "" if self._exchange is None else self._exchange.id
 
     async def send(self, document: OutgoingDocument) -> str | None:
-        """As `DocumentDestination.send`."""
+        """Send a document and wait for its acknowledgement. See `DocumentDestination.send`."""
         self.is_busy = True
         try:
             return await self._send(document)
@@ -82,9 +84,9 @@ class ReceiverConnection:
         finally:
             self.is_busy = False
 
-    def match(self, header: MessageHeader, answer: Answer, sender: str) -> AcknowledgementMatch | None:
-        """Return the message that an application acknowledgement from a source may refer to."""
-        uses = self._uses.get(answer.control_id)
+    def match(self, header: MessageHeader, ack: Answer, sender: str) -> AcknowledgementMatch | None:
+        """Return the message that an application acknowledgement received at a source may refer to."""
+        uses = self._uses.get(ack.control_id)
         if uses is None:
             return None
         is_due = uses.earlier_index(header) is not None
@@ -92,30 +94,31 @@ class ReceiverConnection:
             return None
         exchange = self._exchange
         is_current = (
-            exchange is not None and exchange.was_written and exchange.header.control_id == answer.control_id
+            exchange is not None and exchange.was_written and exchange.header.control_id == ack.control_id
         )
         return AcknowledgementMatch(
             is_same_host=sender in self._client.addresses,
-            is_open=is_due or uses.is_due or is_current or self._late.is_open(answer.control_id),
-            apply=partial(self._take_from_source, uses, header, answer),
+            is_open=is_due or uses.is_due or is_current or self._late.is_open(ack.control_id),
+            apply=partial(self._take_from_source, uses, header, ack),
         )
 
     def close(self) -> None:
-        """End it, where there is one."""
+        """Fail the open messages and close the connection, if there is one."""
         self._late.close(STOPPING)
         self._client.drop(STOPPING)
 
-    # Parts
+    # Helpers
 
     async def _send(self, document: OutgoingDocument) -> str | None:
         model, exchange = self._model, self._exchange
         if exchange is None or exchange.id != document.id:
-            if exchange is not None and exchange.was_written and model.ack_mode != "none":  # it was skipped
+            # the previous document was skipped
+            if exchange is not None and exchange.was_written and model.ack_mode != "none":
                 self._unfinished.add(exchange.header.control_id, exchange.copies + exchange.shares_id or 2)
                 self._committed.discard(exchange.header.control_id)
             self._exchange = None
             message = await self._read(document)
-            if document.file_name or model.line_ends == "cr":  # else it came over MLLP
+            if document.file_name or model.line_ends == "cr":  # otherwise it arrived over MLLP
                 message = as_sent(message)
             try:
                 exchange = Exchange(
@@ -127,11 +130,11 @@ class ReceiverConnection:
             if self._can_share_id(exchange):
                 exchange.shares_id = True
                 self._shared.add(control_id, True)
-                self._unfinished.add(control_id, 2)  # one final answer does not free the id
+                self._unfinished.add(control_id, 2)  # one final acknowledgement does not free the ID
             else:
                 await self._free_control_id(control_id)
             self._exchange = exchange
-        # An answer may have come in the pause before this attempt.
+        # An acknowledgement may have arrived during the delay before this attempt.
         if not exchange.outcome.done() and not exchange.is_stored:
             await self._ask(exchange)
         if not exchange.outcome.done():
@@ -140,10 +143,10 @@ class ReceiverConnection:
         return refusal_of(exchange.outcome.result())
 
     def _can_share_id(self, exchange: Exchange) -> bool:
-        """Return whether to send at once although earlier messages with this id may still be refused.
+        """Return whether to send immediately although earlier messages with this ID may still be rejected.
 
-        They all have their CA, so the next commit answer is unambiguous. An AA that is due is waited for,
-        unless the receiver has shown that it sends none.
+        They all have their CA, so the next commit acknowledgement is unambiguous. An AA that is due is waited
+        for, unless the receiver has shown that it sends none.
         """
         is_aa_due = self._committed.get(exchange.header.control_id)
         if is_aa_due is None or self._late.is_empty or self._accepts_empty_id:
@@ -152,15 +155,17 @@ class ReceiverConnection:
         return exchange.is_committed_first and (sends_no_aa or not is_aa_due)
 
     async def _free_control_id(self, control_id: str) -> None:
-        """Make sure that no answer to an earlier message with this id can count for the next one."""
+        """Ensure that no acknowledgement of an earlier message with this ID can be matched to
+        the next one.
+        """
         self._has_waited_for_id |= self._late.is_open(control_id)
         await self._late.wait_until_free(control_id)
         self._committed.discard(control_id)
         self._shared.discard(control_id)
         if self._unfinished.get(control_id):
             if self._client.is_connected:
-                await self._late.wait_until_empty()  # their refusals would be lost with the connection
-            self._client.drop("a further answer would count for the next message")
+                await self._late.wait_until_empty()  # their rejections would be lost with the connection
+            self._client.drop("a late acknowledgement could be matched to the next message")
             self._unfinished.clear()
 
     async def _read(self, document: OutgoingDocument) -> bytes:
@@ -169,12 +174,15 @@ class ReceiverConnection:
         return await self._thread.run(lambda: b"".join(document.chunks()))
 
     async def _ask(self, exchange: Exchange) -> None:
-        """Send the message, and wait for the first answer if one is due. Raises LinkError or TimeoutError."""
+        """Send the message and wait for the first acknowledgement, if one is due.
+
+        Raises LinkError or TimeoutError.
+        """
         copies = self._model.copies
         if copies and exchange.copies >= copies:
-            exchange.copies = 0  # once somebody has released the queue it begins anew
-            said = f"{self._model.host} did not answer {copies} copies of one message"
-            raise HoldQueue(said + _others(exchange))
+            exchange.copies = 0  # start counting again once an operator has released the queue
+            reason = f"{self._model.host} did not acknowledge {copies} copies of one message"
+            raise HoldQueue(reason + _others(exchange))
         was_connected = self._client.is_connected
         trusts_silence = not exchange.is_answered_always and self._model.ack_mode != "none"
         if trusts_silence and not was_connected:
@@ -191,7 +199,7 @@ class ReceiverConnection:
                 await exchange.wait(pump, min(SILENCE_S, self._timeout_s))
         if exchange.outcome.done() or exchange.is_stored:
             return
-        if exchange.shares_id and not pump.lost.done():  # its own answer may have been ambiguous
+        if exchange.shares_id and not pump.lost.done():  # its own acknowledgement may have been ambiguous
             await self._free_control_id(exchange.header.control_id)
         exchange.shares_id = False  # the next copy gets a new connection
         if exchange.outcome.done() or exchange.is_stored:
@@ -201,16 +209,19 @@ class ReceiverConnection:
         elif pump.lost.done():
             # A receiver that closes with unread data resets the connection instead.
             if not trusts_silence or pump.lost.result() != CLOSED_BY_PEER:
-                raise LinkError(f"{self._model.host}: {pump.lost.result()} before it answered")
+                raise LinkError(
+                    f"{self._model.host}: {pump.lost.result()} before the acknowledgement arrived"
+                )
         elif exchange.is_answered_always:
             if self._accepts_empty_id or not exchange.header.control_id:
-                pump.drop("no answer in time")  # a late answer would count for the next message
+                # a late acknowledgement could be matched to the next message
+                pump.drop("acknowledgement timed out")
             raise TimeoutError(
-                f"{self._model.host}: no answer within {self._timeout_s:g} s{_others(exchange)}"
+                f"{self._model.host}: no acknowledgement within {self._timeout_s:g} s{_others(exchange)}"
             )
 
     def _record_written(self, exchange: Exchange) -> None:
-        """From now on, acknowledgements can refer to this message."""
+        """Record that the message was written, so that acknowledgements can refer to it."""
         exchange.was_written = True
         header = exchange.header
         uses = self._uses.get(header.control_id)
@@ -237,16 +248,16 @@ class ReceiverConnection:
         deadline = loop.time() + self._timeout_s
         while pump.unsent_bytes and not pump.lost.done():
             if loop.time() >= deadline:
-                pump.drop("the receiver does not read")
+                pump.drop("the receiver is not reading")
                 raise TimeoutError(
                     f"{self._model.host}: did not read the message within {self._timeout_s:g} s"
                 )
             await asyncio.wait([pump.lost], timeout=DRAIN_POLL_S)
 
     async def _await_refusal(self, exchange: Exchange) -> str | None:
-        """Handle CA, or silence that may mean success: the receiver has `timeout` to refuse the message.
+        """Handle CA, or silence that may mean success: the receiver has `timeout` to reject the message.
 
-        Raises `ConfirmationFollows` if the next messages can be sent meanwhile.
+        Raises `ConfirmationFollows` if the next messages can be sent in the meantime.
         """
         if self._model.ack_mode == "none" or not (exchange.is_stored or exchange.asks_for_errors):
             self._finish(exchange)
@@ -272,12 +283,12 @@ class ReceiverConnection:
         raise ConfirmationFollows(result, is_stored=lambda: is_stored and is_not_refused(result))
 
     def _blocking_wait_s(self, exchange: Exchange) -> float:
-        """Return how long the next message waits for the final answer to this one."""
-        if self._accepts_empty_id:  # only their order assigns answers to messages
+        """Return how long the next message waits for the final acknowledgement of this one."""
+        if self._accepts_empty_id:  # acknowledgements can be matched to messages only by their order
             return self._timeout_s
         if not exchange.expects_application_ack:
             return 0
-        if self._model.refused == "hold":  # no message may overtake one that is refused
+        if self._model.refused == "hold":  # no message may overtake one that is rejected
             return self._timeout_s if self._is_prompt or not self._is_commit_only else 0
         return min(SILENCE_S, self._timeout_s) if self._is_prompt else 0
 
@@ -294,68 +305,76 @@ class ReceiverConnection:
         if self._accepts_empty_id and self._model.ack_mode != "none":
             is_complete = exchange.outcome.done() and exchange.outcome.result().is_final
             if not is_complete or exchange.copies > 1:
-                self._client.drop("a further answer would count for the next message")
+                self._client.drop("a late acknowledgement could be matched to the next message")
 
-    def _take(self, answer: Answer) -> None:
-        """Handle an answer that came on this connection."""
-        if answer.is_final:
-            if (uses := self._uses.get(answer.control_id)) is not None:
+    def _take(self, ack: Answer) -> None:
+        """Handle an acknowledgement that arrived on this connection."""
+        if ack.is_final:
+            if (uses := self._uses.get(ack.control_id)) is not None:
                 uses.is_due = False
-                if not uses.earlier and not self._shared.get(answer.control_id):
-                    self._uses.discard(answer.control_id)
-            if self._unfinished.get(answer.control_id) == 1:
-                self._unfinished.discard(answer.control_id)
-                self._committed.discard(answer.control_id)
-        self._assign(answer)
+                if not uses.earlier and not self._shared.get(ack.control_id):
+                    self._uses.discard(ack.control_id)
+            if self._unfinished.get(ack.control_id) == 1:
+                self._unfinished.discard(ack.control_id)
+                self._committed.discard(ack.control_id)
+        self._assign(ack)
 
-    def _take_from_source(self, uses: IdUses, header: MessageHeader, answer: Answer) -> None:
-        """Handle an application acknowledgement. Messages with one id are answered oldest first."""
+    def _take_from_source(self, uses: IdUses, header: MessageHeader, ack: Answer) -> None:
+        """Handle an application acknowledgement from a source.
+
+        Messages with the same ID are matched oldest first.
+        """
         index = uses.earlier_index(header)
         if index is None:
             uses.is_due = False
-            self._assign(answer)
+            self._assign(ack)
             return
         del uses.earlier[index]
         self._is_commit_only = False
-        if answer.is_positive or not is_addressed_to(header, uses.application):
-            self._ignore(answer)
+        if ack.is_positive or not is_addressed_to(header, uses.application):
+            self._ignore(ack)
         else:  # the earlier acknowledgement may have been lost
-            self._assign(as_ambiguous(answer))
+            self._assign(as_ambiguous(ack))
 
-    def _assign(self, answer: Answer) -> None:
+    def _assign(self, ack: Answer) -> None:
         exchange = self._exchange
-        if answer.is_final:
+        if ack.is_final:
             self._is_commit_only = False
-        is_shared = bool(self._shared.get(answer.control_id)) and answer.code.startswith("A")
-        if is_shared and not answer.is_positive:
-            answer = as_ambiguous(answer)
-        is_taken = exchange is not None and exchange.take(answer)
+        is_shared = bool(self._shared.get(ack.control_id)) and ack.code.startswith("A")
+        if is_shared and not ack.is_positive:
+            ack = as_ambiguous(ack)
+        is_taken = exchange is not None and exchange.take(ack)
         if is_shared or not is_taken:
-            is_taken |= self._late.take(answer, is_shared=is_shared)
+            is_taken |= self._late.take(ack, is_shared=is_shared)
         if not is_taken:
-            self._ignore(answer)
+            self._ignore(ack)
 
-    def _ignore(self, answer: Answer) -> None:
+    def _ignore(self, ack: Answer) -> None:
         exchange = self._exchange
         self.strangers += 1
         if exchange is not None:
             exchange.strangers += 1
-            exchange.has_empty_ids |= not answer.control_id
-        if not answer.is_positive:
+            exchange.has_empty_ids |= not ack.control_id
+        if not ack.is_positive:
             self.unmatched_refusals += 1
             if is_power_of_ten(self.unmatched_refusals):
-                facts = {**self._facts(), "reason": refusal_of(answer), "answers": self.unmatched_refusals}
-                _log.warning("a refusal came too late or names no open message, and is ignored", extra=facts)
+                facts = {**self._facts(), "reason": refusal_of(ack), "answers": self.unmatched_refusals}
+                _log.warning(
+                    "ignoring a rejection that arrived too late or matches no open message", extra=facts
+                )
         elif is_power_of_ten(self.strangers):
             facts = {**self._facts(), "answers": self.strangers}
-            _log.info("answers to no message under way are ignored", extra=facts)
+            _log.info("ignoring acknowledgements that match no message in flight", extra=facts)
 
     def _facts(self) -> dict[str, str]:
         return {"receiver": str(self._model.host)}
 
 
 def _others(exchange: Exchange) -> str:
-    """Some receivers answer with an id of their own."""
+    """Return a message suffix about unmatched acknowledgements.
+
+    Some receivers acknowledge with an ID of their own.
+    """
     count = exchange.strangers
     hint = "; if the receiver leaves it empty, set `empty_msa_2: accept`" if exchange.has_empty_ids else ""
-    return f", but {count} for another control id (MSA-2){hint}" if count else ""
+    return f", but {count} arrived for another control ID (MSA-2){hint}" if count else ""

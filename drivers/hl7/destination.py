@@ -1,4 +1,4 @@
-"""Sends HL7 v2 messages over MLLP, each until the receiver has answered it."""
+"""Sends HL7 v2 messages over MLLP, retrying each until the receiver acknowledges it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ from gateway.core.document_transport import AcknowledgementMatch, OutgoingDocume
 
 
 class Hl7Destination:
-    """Implements `DocumentDestination`. As many messages are under way as there are connections."""
+    """Destination for an HL7 receiver, with one message in flight per connection.
+
+    Implements `DocumentDestination`.
+    """
 
     def __init__(self, model: DestinationModel, clock: Clock | None = None) -> None:
         assert isinstance(model, Hl7DestinationModel)
@@ -28,34 +31,42 @@ class Hl7Destination:
 
     @property
     def strangers(self) -> int:
-        """Answers to no message under way, such as late ones."""
-        return sum(one.strangers for one in self._connections)
+        """The number of acknowledgements that matched no message in flight, such as late ones."""
+        return sum(connection.strangers for connection in self._connections)
 
     @property
     def counters(self) -> Mapping[str, int]:
-        """As `CountingTransport.counters`."""
-        count = sum(one.unmatched_refusals for one in self._connections)
+        """The count of unmatched rejections. See `CountingTransport.counters`."""
+        count = sum(connection.unmatched_refusals for connection in self._connections)
         return {"refusals that came too late or name no open message": count} if count else {}
 
     def match_acknowledgement(self, data: bytes, *, sender: str) -> AcknowledgementMatch | None:
-        """As `AcknowledgedAtSource.match_acknowledgement`."""
-        answer = read_application_answer(data)
-        if answer is None:
+        """Find the sent message for an acknowledgement received at a source.
+
+        See `AcknowledgedAtSource.match_acknowledgement`.
+        """
+        ack = read_application_answer(data)
+        if ack is None:
             return None
         header = read_header(data)
-        matches = [match for one in self._connections if (match := one.match(header, answer, sender))]
-        if sum(match.is_open for match in matches) > 1:  # one control id on several connections
+        matches = [
+            match for connection in self._connections if (match := connection.match(header, ack, sender))
+        ]
+        if sum(match.is_open for match in matches) > 1:  # the same control ID is open on several connections
             return None
         return max(matches, key=lambda match: match.is_open, default=None)
 
     async def send(self, document: OutgoingDocument) -> str | None:
-        """As `DocumentDestination.send`. Another copy goes where its answer may still come."""
-        free = [one for one in self._connections if not one.is_busy]
-        its_own = next((one for one in free if one.document == document.id), None)
-        return await (its_own or min(free, key=lambda one: one.document)).send(document)
+        """Send a document on a free connection.
+
+        A retry uses the connection on which its acknowledgement may still arrive.
+        """
+        free = [connection for connection in self._connections if not connection.is_busy]
+        previous = next((connection for connection in free if connection.document == document.id), None)
+        return await (previous or min(free, key=lambda connection: connection.document)).send(document)
 
     def close(self) -> None:
-        """As `DocumentDestination.close`."""
+        """Stop the worker thread and close all connections."""
         self._thread.close()
         for connection in self._connections:
             connection.close()

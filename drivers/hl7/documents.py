@@ -1,4 +1,4 @@
-"""HL7 v2 messages for the engine that translates documents. See `core/document.py`."""
+"""HL7 v2 messages as a document kind for the translation engine. See `core/document.py`."""
 
 from __future__ import annotations
 
@@ -36,82 +36,90 @@ from gateway.core.orders import OrderedStep
 from gateway.core.patients import Admission
 
 CHARACTER_SET: Final = "MSH-18"
-# Limit (HL7): Segments that a map's `each` names, times the kinds of segments in the message.
-# Beyond: The message is set aside.
+# Limit (HL7): Segments that a map's `each` selects, times the number of segment types in the message.
+# Beyond: The message is dead-lettered.
 PART_SEGMENTS_MAX: Final = 2_000_000
 
 
 class Part(NamedTuple):
-    """What counts where one stands in a message: of each segment the last one so far."""
+    """A position in a message, with the most recent segment of each name up to that position."""
 
-    segments: Mapping[str, tuple[str, ...]] | None  # None: the first of every name
+    segments: Mapping[str, tuple[str, ...]] | None  # None means the first segment of each name
     message: Message
 
     def segment(self, name: str) -> tuple[str, ...]:
-        """The one that counts here; empty where there is none."""
+        """Return the segment with this name that applies at this position, or an empty tuple."""
         return self.message.first(name) if self.segments is None else self.segments.get(name, ())
 
 
 class Hl7Documents:
-    """Implements `DocumentKind` and its extensions for attachments, wildcards, bodies and conversions."""
+    """The HL7 v2 document kind.
+
+    Implements `DocumentKind` and its extensions for attachments, wildcards, bodies and conversions.
+    """
 
     conversions: Final = body.CONVERSIONS
     zone_place: Final = "MSH-7"  # its offset is the default for the whole message
     admissions_where: Final = MappingProxyType({"MSH-9.1": "ADT"})
 
     def parts(self, data: bytes, each: str) -> Sequence[Part]:
-        """For each segment `each` with those in front of it; for "" the first of every name."""
+        """Return one part for each segment named `each`, with the segments before it.
+
+        An empty `each` gives a single part with the first segment of each name.
+        """
         message = parse(data)
         if not each:
             return [Part(None, message)]
-        so_far: dict[str, tuple[str, ...]] = {}
-        found: list[Part] = []
+        latest: dict[str, tuple[str, ...]] = {}
+        result: list[Part] = []
         for segment in message.segments:
-            so_far[segment[0]] = segment
+            latest[segment[0]] = segment
             if segment[0] == each:
-                found.append(Part(dict(so_far), message))
-                if len(found) * len(so_far) > PART_SEGMENTS_MAX:
+                result.append(Part(dict(latest), message))
+                if len(result) * len(latest) > PART_SEGMENTS_MAX:
                     raise DocumentTooLarge(
-                        f"found more than {len(found)} {each} segments and {len(so_far)} kinds of segments, "
-                        f"expected a product of {PART_SEGMENTS_MAX} at most"
+                        f"found more than {len(result)} {each} segments and {len(latest)} segment types, "
+                        f"expected a product of at most {PART_SEGMENTS_MAX}"
                     )
-        return found
+        return result
 
     def split(self, data: bytes) -> Sequence[bytes]:
-        """As `wire.batches.split`."""
+        """Split a batch into messages. See `wire.batches.split`."""
         return split(data) or [data]
 
     def split_chunks(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
-        """As `StreamingKind.split_chunks`."""
+        """Split a stream of chunks into messages. See `StreamingKind.split_chunks`."""
         return split_chunks(chunks)
 
     def look(self, data: bytes) -> Part:
-        """The first segment of every name. Raises ValueError where there are several messages."""
+        """Parse a message leniently as a single part. Raises ValueError if there are several messages."""
         message = parse(data, is_lenient=True)
         if (count := message.count("MSH")) > 1:
-            raise ValueError(f"found {count} messages, expected one in a document")
+            raise ValueError(f"found {count} messages, expected one per document")
         return Part(None, message)
 
     def without_attachments(self, data: bytes) -> bytes:
-        """As `AttachingKind.without_attachments`."""
+        """Return the message with its long fields shortened. See `AttachingKind.without_attachments`."""
         return with_short_fields(data)
 
     def title(self, part: Part) -> str:
-        """As `MessageHeader.title`."""
+        """Return the title of a message. See `MessageHeader.title`."""
         message = part.message
         return header_of(message.first("MSH"), message.delimiters).title(message.codec)
 
     def readable(self, data: bytes) -> Sequence[ShownPart]:
-        """As `ReadableKind.readable`: all segments, with the fields that say something."""
+        """Return all segments with their non-empty fields, for display. See `ReadableKind.readable`."""
         message = parse(data, is_lenient=True)
         delimiters, codec = message.delimiters, message.codec
-        dividing = {delimiters.component, delimiters.repetition, delimiters.subcomponent}
+        separators = {delimiters.component, delimiters.repetition, delimiters.subcomponent}
 
         def shown(text: str) -> str:
-            """As it stands, if it has parts: what an escaped delimiter means would look like one."""
-            return text if dividing.intersection(text) else unescape(text, delimiters, codec)
+            """Unescape a field unless it has parts, where an unescaped delimiter would look
+            like a real one.
+            """
+            return text if separators.intersection(text) else unescape(text, delimiters, codec)
 
-        found = []
+        result = []
         for segment in message.segments:
             title, names = segment[0], FIELDS.get(segment[0], [])
             fields = [
@@ -123,19 +131,25 @@ class Hl7Documents:
                 for number, text in enumerate(segment)
                 if number and text
             ]
-            found.append(ShownPart(tuple(fields), title, SEGMENTS.get(title, "")))
-        return found
+            result.append(ShownPart(tuple(fields), title, SEGMENTS.get(title, "")))
+        return result
 
     def values(self, data: bytes) -> Iterator[PopulatedValue]:
-        """As `ListingKind.values`."""
+        """Yield the populated values of a message. See `ListingKind.values`."""
         return populated_values(data)
 
     def select(self, path: str) -> Select:
-        """`PID-5.1`: a text, None where it is deleted (two quotation marks)."""
+        """Compile a field path such as `PID-5.1`.
+
+        The selector returns a string, or None for a deleted value (two quotation marks).
+        """
         return self._select(parse_path(path))
 
     def select_all(self, path: str) -> Callable[[Part], Iterator[Leaf | Absent]]:
-        """As `WildcardKind.select_all`: one value for each segment or repetition, also for empty ones."""
+        """Compile a wildcard path that yields one value per segment or repetition, even an empty one.
+
+        See `WildcardKind.select_all`.
+        """
         first, is_any_segment, is_any_repetition = parse_wildcard_path(path)
         name, field, number = first.segment, first.field, first.occurrence or 1
         select = self._select(first._replace(occurrence=None))
@@ -143,34 +157,34 @@ class Hl7Documents:
 
         def find(part: Part) -> Iterator[Leaf | Absent]:
             message = part.message
-            segments = [one for one in message.segments if one[0] == name]
+            segments = [candidate for candidate in message.segments if candidate[0] == name]
             for segment in segments if is_any_segment else segments[number - 1 : number]:
                 text = segment[field] if field < len(segment) else ""
                 before = ("",) * field
-                for one in text.split(message.delimiters.repetition) if is_split else (text,):
-                    yield select(Part({name: (*before, one)}, message))
+                for repetition in text.split(message.delimiters.repetition) if is_split else (text,):
+                    yield select(Part({name: (*before, repetition)}, message))
 
         return find
 
     def _select(self, path: FieldPath) -> Select:
         name, field, repetition, component, subcomponent, occurrence = path
-        is_made_here = name == "MSH" and field in DELIMITER_FIELDS
+        is_delimiter_field = name == "MSH" and field in DELIMITER_FIELDS
         is_first = (repetition, component, subcomponent) == (1, 1, 1)
 
         def find(part: Part) -> Leaf | Absent:
             if occurrence is None:
                 segment = part.segment(name)
             else:
-                alike = (one for one in part.message.segments if one[0] == name)
+                alike = (candidate for candidate in part.message.segments if candidate[0] == name)
                 segment = next(islice(alike, occurrence - 1, None), ())
             if len(segment) <= field:
                 return ABSENT
             text = segment[field]
-            if is_made_here or not text:
+            if is_delimiter_field or not text:
                 return text or ABSENT
             if (
                 is_first and len(text) < BLOCK_BYTES and text.isalnum()
-            ):  # nothing in it divides, or stands for something else
+            ):  # it contains no delimiters or escape sequences
                 return text
             delimiters = part.message.delimiters
             for delimiter, number in (
@@ -179,13 +193,13 @@ class Hl7Documents:
                 (delimiters.subcomponent, subcomponent),
             ):
                 if delimiter in text:
-                    pieces = text.split(delimiter)
-                    if len(pieces) < number:
+                    parts = text.split(delimiter)
+                    if len(parts) < number:
                         return ABSENT
-                    text = pieces[number - 1]
+                    text = parts[number - 1]
                 elif number > 1:
                     return ABSENT
-            text = text.rstrip(" ")  # blanks at the end of a text are optional: chapter 2A, ST
+            text = text.rstrip(" ")  # trailing spaces are optional: chapter 2A, ST
             if not text:
                 return ABSENT
             return None if text == NULL else unescape(text, delimiters, part.message.codec)
@@ -193,40 +207,55 @@ class Hl7Documents:
         return find
 
     def nodes_of(self, data: bytes, each: str) -> Sequence[Node]:
-        """As `NodeKind.nodes_of`."""
-        whole = Node(SegmentGroups(parse(data)))
-        return compile_nodes(f"{each}[*]")(whole) if each else [whole]
+        """Return a node for each segment named `each`, or one for the whole message.
+
+        See `NodeKind.nodes_of`.
+        """
+        root = Node(SegmentGroups(parse(data)))
+        return compile_nodes(f"{each}[*]")(root) if each else [root]
 
     def nodes(self, path: str) -> Callable[[Node], Sequence[Node]]:
-        """As `NodeKind.nodes`: what belongs together says `groups.py`."""
+        """Compile a node path (see `NodeKind.nodes`). `groups.py` defines which segments belong together."""
         return compile_nodes(path)
 
     def value(self, node: Node) -> Leaf | Absent:
-        """As `NodeKind.value`."""
+        """Return the value of a node. See `NodeKind.value`."""
         return value_of(node)
 
     def write_body(self, template: Any) -> Callable[[Any], bytes]:
-        """Segments in their order, as `body.py` has them."""
+        """Return the writer for a template that lists segments in order. See `body.py`."""
         return body.writer(template)
 
     def admissions(self, data: bytes) -> Sequence[Admission]:
-        """As `TellsAdmissions.admissions`."""
+        """Return the admission events in a message. See `TellsAdmissions.admissions`."""
         return AdmissionReader(self, Part).read(data)
 
     def orders(self, data: bytes) -> Sequence[OrderedStep]:
-        """As `TellsOrders.orders`."""
+        """Return the order steps in a message. See `TellsOrders.orders`."""
         return OrderReader(self, Part).read(data)
 
     def write(self, paths: Sequence[str]) -> Callable[[Sequence[Leaf | Absent]], bytes]:
-        """Segments in the order in which they are named, MSH first: `OBX[2]-5` is of a second OBX."""
-        places = [parse_path(path) for path in paths]
-        for path, place in zip(paths, places, strict=True):
-            if place.segment == "MSH" and place.field in DELIMITER_FIELDS:
-                raise ValueError(f"found {path}, which is made here, expected fields of MSH from 3 on")
-        names = list(dict.fromkeys([("MSH", 1), *((one.segment, one.occurrence or 1) for one in places)]))
+        """Return a writer for these field paths. Segments appear in the order of first mention, MSH first.
+
+        `OBX[2]-5` refers to a second OBX.
+        """
+        field_paths = [parse_path(path) for path in paths]
+        for path, field_path in zip(paths, field_paths, strict=True):
+            if field_path.segment == "MSH" and field_path.field in DELIMITER_FIELDS:
+                raise ValueError(
+                    f"found {path}, which is generated automatically, expected MSH fields from 3 upwards"
+                )
+        names = list(
+            dict.fromkeys(
+                [
+                    ("MSH", 1),
+                    *((field_path.segment, field_path.occurrence or 1) for field_path in field_paths),
+                ]
+            )
+        )
 
         def make(values: Sequence[Leaf | Absent]) -> bytes:
-            texts = {place: _text(value) for place, value in zip(places, values, strict=True)}
+            texts = {field_path: _text(value) for field_path, value in zip(field_paths, values, strict=True)}
             codec = codec_of(texts.get(parse_path(CHARACTER_SET), ""))
             segments = [_segment(*name, texts) for name in names]
             message = "".join(segment + END for segment in segments if segment)
@@ -234,17 +263,17 @@ class Hl7Documents:
                 return message.encode(codec)
             except UnicodeEncodeError:
                 raise ValueError(
-                    f"{CHARACTER_SET}: expected a character set that has all characters"
+                    f"{CHARACTER_SET}: expected a character set that can encode all characters of the message"
                 ) from None
 
         return make
 
     def time_from(self, text: str) -> str:
-        """As `DocumentKind.time_from`."""
+        """Convert an HL7 timestamp to ISO 8601."""
         return timestamps.to_iso(text)
 
     def time_to(self, text: str) -> str:
-        """As `DocumentKind.time_to`."""
+        """Convert an ISO 8601 time to an HL7 timestamp."""
         return timestamps.from_iso(text)
 
 
@@ -257,18 +286,18 @@ def _text(value: Leaf | Absent) -> str:
 
 
 def _segment(name: str, occurrence: int, texts: Mapping[FieldPath, str]) -> str:
-    own = {
-        place: text
-        for place, text in texts.items()
-        if (place.segment, place.occurrence or 1) == (name, occurrence) and text
+    segment_texts = {
+        field_path: text
+        for field_path, text in texts.items()
+        if (field_path.segment, field_path.occurrence or 1) == (name, occurrence) and text
     }
     fields = [
         _joined(
-            {place: text for place, text in own.items() if place.field == number},
+            {field_path: text for field_path, text in segment_texts.items() if field_path.field == number},
             (("repetition", DEFAULT.repetition), ("component", DEFAULT.component),
              ("subcomponent", DEFAULT.subcomponent)),
         )
-        for number in range(3 if name == "MSH" else 1, max((place.field for place in own), default=0) + 1)
+        for number in range(3 if name == "MSH" else 1, max((field_path.field for field_path in segment_texts), default=0) + 1)
     ]  # fmt: skip
     if name == "MSH":
         return DEFAULT.field.join(["MSH", DEFAULT.encoding, *fields])
@@ -276,13 +305,16 @@ def _segment(name: str, occurrence: int, texts: Mapping[FieldPath, str]) -> str:
 
 
 def _joined(texts: Mapping[FieldPath, str], levels: Sequence[tuple[str, str]]) -> str:
-    """One field out of its pieces, however deep they lie."""
+    """Join the repetitions, components and subcomponents of one field."""
     if not levels:
         return next(iter(texts.values()), "")
     (level, delimiter), *deeper = levels
-    count = max((getattr(place, level) for place in texts), default=0)
+    count = max((getattr(field_path, level) for field_path in texts), default=0)
     return delimiter.join(
-        _joined({place: text for place, text in texts.items() if getattr(place, level) == number}, deeper)
+        _joined(
+            {field_path: text for field_path, text in texts.items() if getattr(field_path, level) == number},
+            deeper,
+        )
         for number in range(1, count + 1)
     )
 

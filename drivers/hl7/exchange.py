@@ -13,22 +13,24 @@ _ON_SUCCESS: Final = frozenset({"AL", "SU"})  # values of MSH-15 and MSH-16 (tab
 
 
 class Exchange:
-    """A message in flight, and what its receiver has answered."""
+    """A message in flight, and the acknowledgements received for it."""
 
     def __init__(
         self, id_: str, message: bytes, *, mode: AckMode = "auto", accepts_empty_id: bool = False
     ) -> None:
-        """Raises ValueError if `message` is not an HL7 message."""
+        """Create the exchange. Raises ValueError if `message` is not an HL7 message."""
         self.id: Final = id_
         self.message: Final = message
         self.header: Final = read_header(message)
-        self.copies = 0  # sent so far
+        self.copies = 0  # copies sent so far
         self.was_written = False  # unlike `copies`, this is never reset
-        self.shares_id = False  # earlier messages with this id got CA on the connection, and may be refused
-        self.strangers = 0  # answers to other messages that came meanwhile
+        # earlier messages with this ID got CA on the connection and may still be rejected
+        self.shares_id = False
+        self.strangers = 0  # acknowledgements of other messages that arrived in the meantime
         self.has_empty_ids = False  # some of them had no MSA-2
         self.is_stored = False  # the receiver sent CA, and an application acknowledgement may follow
-        self.has_final_answer = False  # an answer other than CA came, even if CA had decided the outcome
+        # an acknowledgement other than CA arrived, even if CA had decided the outcome
+        self.has_final_answer = False
         self.outcome: Final[asyncio.Future[Answer]] = asyncio.get_running_loop().create_future()
         self._mode: Final = mode
         self._accepts_empty_id: Final = accepts_empty_id
@@ -44,17 +46,17 @@ class Exchange:
 
     @property
     def is_accepted(self) -> bool:
-        """Whether the receiver has acknowledged the message and not refused it so far."""
+        """Whether the receiver has acknowledged the message and not rejected it so far."""
         return self.outcome.result().is_positive if self.outcome.done() else self.is_stored
 
     @property
     def expects_application_ack(self) -> bool:
-        """Whether MSH-16 asks for AA after CA."""
+        """Whether MSH-16 requests AA after CA."""
         return self.header.application_answer in _ON_SUCCESS
 
     @property
     def asks_for_errors(self) -> bool:
-        """Whether MSH-15 or MSH-16 asks for an answer on errors only."""
+        """Whether MSH-15 or MSH-16 requests an acknowledgement only on errors."""
         return "ER" in {self.header.accept_answer, self.header.application_answer}
 
     @property
@@ -70,22 +72,22 @@ class Exchange:
             ends.append(self._commit)
         await asyncio.wait(ends, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
 
-    def take(self, answer: Answer) -> bool:
-        """Record the answer if it belongs to this message, and return whether it does."""
-        if answer.control_id != self.header.control_id and (answer.control_id or not self._accepts_empty_id):
+    def take(self, ack: Answer) -> bool:
+        """Record the acknowledgement if it belongs to this message, and return whether it does."""
+        if ack.control_id != self.header.control_id and (ack.control_id or not self._accepts_empty_id):
             return False
         if not self.was_written:
             return False
-        may_be_for_earlier = self.shares_id and answer.code.startswith("A")
-        if may_be_for_earlier and (answer.is_positive or not self.is_stored):
+        may_be_for_earlier = self.shares_id and ack.code.startswith("A")
+        if may_be_for_earlier and (ack.is_positive or not self.is_stored):
             return False
-        self.has_final_answer |= answer.is_final
-        if answer.code == "CA" and self._may_follow_commit:
+        self.has_final_answer |= ack.is_final
+        if ack.code == "CA" and self._may_follow_commit:
             self.is_stored = True
             if self._commit is not None and not self._commit.done():
                 self._commit.set_result(None)
         elif not self.outcome.done():
-            self.outcome.set_result(answer)
+            self.outcome.set_result(ack)
         return True
 
     @property

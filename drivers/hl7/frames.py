@@ -23,20 +23,20 @@ class Inspected(NamedTuple):
 
     message: bytes
     header: MessageHeader
-    answer: Answer | None = None  # if it is an application acknowledgement
-    fault: Fault | None = None  # if it is refused
-    outcome: str = ERROR  # of a refusal
+    answer: Answer | None = None  # set if the message is an application acknowledgement
+    fault: Fault | None = None  # set if the message is rejected
+    outcome: str = ERROR  # the outcome to acknowledge for a rejection
 
 
 def with_default_character_set(message: bytes, header: MessageHeader, name: str | None) -> bytes:
-    """Write the source's character set into a message that names none."""
+    """Write the source's character set into a message that specifies none."""
     if name and not header.character_set:
         return with_character_set(message, header.delimiters, name)
     return message
 
 
 def inspect(frame: bytes, *, accepts_queries: bool, character_set: str | None) -> Iterator[Inspected]:
-    """Yield each message of a frame. For a large frame, iterate on a thread."""
+    """Yield each message of a frame. For a large frame, iterate in a worker thread."""
     messages = each_message(frame)
     first = list(islice(messages, 2))
     if not first or first == [frame.removeprefix(MARK)]:
@@ -46,12 +46,12 @@ def inspect(frame: bytes, *, accepts_queries: bool, character_set: str | None) -
             with isolated(Refused, ValueError):
                 header = accepted_header(message, accepts_queries=accepts_queries)
                 complete = with_default_character_set(message, header, character_set)
-                found = Inspected(complete, header, read_application_answer(complete))
-        except Refused as refused:
-            found = Inspected(b"", refused.header, fault=refused.fault, outcome=refused.outcome)
+                inspected = Inspected(complete, header, read_application_answer(complete))
+        except Refused as rejection:
+            inspected = Inspected(b"", rejection.header, fault=rejection.fault, outcome=rejection.outcome)
         except ValueError as error:
-            found = Inspected(b"", _header_or_default(message), fault=Fault(str(error)))
-        yield found
+            inspected = Inspected(b"", _header_or_default(message), fault=Fault(str(error)))
+        yield inspected
 
 
 def _header_or_default(message: bytes) -> MessageHeader:
@@ -62,23 +62,23 @@ def _header_or_default(message: bytes) -> MessageHeader:
 
 
 class HeldAnswers:
-    """The acknowledgements for one frame, which wait until all its messages are on disk.
+    """The acknowledgements for one frame, held back until all its messages are on disk.
 
-    Some senders take the first one for that of the whole batch. Together they can be several times larger
-    than the batch, so they are held compressed.
+    Some senders treat the first acknowledgement as that of the whole batch. Together they can be several
+    times larger than the batch, so they are held compressed.
     """
 
     def __init__(self) -> None:
-        self.last: list[bytes] = []  # the answers that are not in a block
+        self.last: list[bytes] = []  # the latest acknowledgements, not yet compressed into a block
         self._blocks: Final[list[bytes]] = []
 
-    def add(self, answers: list[bytes]) -> None:
-        """Append the answers to one message."""
-        self.last += answers
+    def add(self, acks: list[bytes]) -> None:
+        """Append the acknowledgements for one message."""
+        self.last += acks
         if len(self.last) >= ANSWERS_PER_BLOCK:
             self._blocks.append(zlib.compress(b"".join(map(framed, self.last)), 1))
             self.last = []
 
     def blocks(self) -> Iterator[bytes]:
-        """Yield the answers that precede `last`, already framed."""
+        """Yield the acknowledgements that precede `last`, already framed."""
         return map(zlib.decompress, self._blocks)

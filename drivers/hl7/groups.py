@@ -1,6 +1,6 @@
-"""Which segments of a message belong together (HL7 v2, chapters 3, 4 and 7): those of a patient, of an order.
+"""Groups the segments of a message by patient and by order (HL7 v2, chapters 3, 4 and 7).
 
-A result is of the patient and the order in front of it, and never of those of another one.
+A result belongs to the patient and the order that precede it, and never to any other.
 """
 
 from __future__ import annotations
@@ -12,23 +12,24 @@ from typing import Final
 from drivers.hl7.wire.message import Message
 
 PATIENT: Final = "PID"
-_ORDER: Final = ("ORC", "OBR")  # both begin one; where they stand together, they are of the same
-_ATTACHED: Final = frozenset({"NTE", "PRT", "ROL", "CTD"})  # about the segment in front of them
-_CONTINUED: Final = frozenset({"PD1", "PV2"})  # between a segment and those about it
-_KEPT_MAX: Final = 10_000  # answers; a message may have 100,000 segments
+# either starts an order; an ORC and the OBR that follows it belong to the same one
+_ORDER: Final = ("ORC", "OBR")
+_ATTACHED: Final = frozenset({"NTE", "PRT", "ROL", "CTD"})  # these annotate the preceding segment
+_CONTINUED: Final = frozenset({"PD1", "PV2"})  # these may come between a segment and its annotations
+_KEPT_MAX: Final = 10_000  # cached lookups; a message may have 100,000 segments
 _Span = tuple[int, int]
 
 
 class SegmentGroups:
-    """Of one message. Segments have their positions in it; -1 stands for the whole message."""
+    """The segment groups of one message. Segments are identified by position; -1 means the whole message."""
 
     def __init__(self, message: Message) -> None:
         self.message: Final = message
         self._positions: Final[dict[str, list[int]]] = {}
         self._first: Final[dict[tuple[str, int], int | None]] = {}
         self._patients: Final[list[int]] = []
-        self._orders: Final[list[int]] = []  # where each begins
-        has_request = True  # the order that is open has its OBR
+        self._orders: Final[list[int]] = []  # start position of each order
+        has_request = True  # the current order already has its OBR
         for position, segment in enumerate(message.segments):
             name = segment[0]
             self._positions.setdefault(name, []).append(position)
@@ -42,21 +43,25 @@ class SegmentGroups:
                 has_request = True
 
     def number(self, position: int) -> int:
-        """Of a segment among those of its name, from 1 on."""
+        """Return a segment's number among the segments with the same name, starting at 1."""
         name = self.message.segments[position][0]
         return bisect_right(self._positions[name], position)
 
     def all(self, name: str, at: int) -> Sequence[int]:
-        """The segments of this name that belong to the segment `at`, else to what that belongs to."""
+        """Return the positions of the segments with this name in the group of segment `at`, or else in an
+        enclosing group.
+        """
         for start, stop in self._spans(name, at):
-            if found := self._between(name, start, stop):
-                return found
+            if positions := self._between(name, start, stop):
+                return positions
         return ()
 
     def first(self, name: str, at: int) -> int | None:
-        """The one that counts for the segment `at`, which may be itself."""
+        """Return the position of the segment with this name that applies to segment `at`, which may be `at`
+        itself.
+        """
         key = name, at
-        if key not in self._first:  # asked for with each field
+        if key not in self._first:  # cached because it is needed for every field
             if len(self._first) > _KEPT_MAX:
                 self._first.clear()
             is_itself = at >= 0 and self.message.segments[at][0] == name
@@ -64,7 +69,7 @@ class SegmentGroups:
         return self._first[key]
 
     def _spans(self, name: str, at: int) -> Sequence[_Span]:
-        """Where to look, the nearest first."""
+        """Return the position ranges to search, nearest first."""
         count = len(self.message.segments)
         if at < 0:
             return [(0, count)]
@@ -79,11 +84,12 @@ class SegmentGroups:
             start, stop = patient, _next(self._patients, at, count)
         if at == patient:
             return [(start, stop), header]
-        own = (start, _next(self._orders, start, stop))  # of the patient, in front of the orders
+        # the patient's segments before the first order
+        patient_span = (start, _next(self._orders, start, stop))
         order = _last(self._orders, at)
         if order is None or order < start:
-            return [own, header]
-        return [(order, _next(self._orders, at, stop)), own, header]
+            return [patient_span, header]
+        return [(order, _next(self._orders, at, stop)), patient_span, header]
 
     def _end_of_attached(self, at: int) -> int:
         segments = self.message.segments
@@ -98,12 +104,12 @@ class SegmentGroups:
 
 
 def _last(positions: Sequence[int], at: int) -> int | None:
-    """The last one up to there."""
+    """Return the last position at or before `at`, or None."""
     count = bisect_right(positions, at)
     return positions[count - 1] if count else None
 
 
 def _next(positions: Sequence[int], at: int, stop: int) -> int:
-    """The first one behind it, in front of `stop`."""
+    """Return the first position after `at`, but at most `stop`."""
     count = bisect_right(positions, at)
     return min(positions[count], stop) if count < len(positions) else stop

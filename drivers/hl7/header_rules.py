@@ -1,4 +1,4 @@
-"""The segment MSH, by which the others are read: what it says, and what is wrong with it."""
+"""Parses and validates the MSH segment, which determines how the other segments are read."""
 
 from __future__ import annotations
 
@@ -19,22 +19,25 @@ from drivers.hl7.wire.value_types import VALUE_TYPES
 from gateway.core.validation import Finding
 
 CONTROL_ID_CHARACTERS_MAX: Final = 199
-ENCODING_CHARACTERS_MAX: Final = 5  # the last one since version 2.7: text was cut off
+ENCODING_CHARACTERS_MAX: Final = 5  # the fifth is the truncation character, since version 2.7
 _CODE: Final = re.compile(r"[A-Z][A-Z0-9]{2}")
-_DATED_SINCE: Final = VERSIONS.index("2.4")  # MSH-7 is required from there on
+_DATED_SINCE: Final = VERSIONS.index("2.4")  # MSH-7 is required from this version on
 
 
 class Header(NamedTuple):
-    """What the rest of a message is read by."""
+    """The MSH settings with which the rest of a message is read."""
 
-    delimiters: Delimiters | None  # None: nothing more can be read
-    title: str = ""  # ADT^A01
+    delimiters: Delimiters | None  # None if the rest of the message cannot be read
+    title: str = ""  # such as ADT^A01
     version: str = ""
     character_set: str = ""
     codec: str = "ascii"
 
     def decoded(self, data: bytes) -> tuple[str, int | None]:
-        """A segment as text, and where it has the first byte that is not of its character set."""
+        """Decode a segment.
+
+        Return its text and the offset of the first byte that is invalid in the character set, or None.
+        """
         try:
             return data.decode(self.codec), None
         except UnicodeDecodeError as error:
@@ -42,12 +45,12 @@ class Header(NamedTuple):
 
 
 def judged_header(line: int, data: bytes) -> tuple[Header, list[Finding]]:
-    """What a segment MSH says, and what is wrong with it."""
+    """Parse an MSH segment and return its header settings and findings."""
     start = data.decode("latin-1")
     try:
         delimiters = delimiters_of(f"{start}    "[:16])
     except ValueError:
-        expected = "different characters that are no letters or digits, such as |^~\\&"
+        expected = "distinct characters that are not letters or digits, such as |^~\\&"
         return Header(None), [Finding(line=line, place="MSH-2", found=shown(start[3:11]), expected=expected)]
     # MSH-1 is the separator itself.
     fields = [delimiters.field, *start.split(delimiters.field)]
@@ -65,36 +68,38 @@ def judged_header(line: int, data: bytes) -> tuple[Header, list[Finding]]:
 
 
 def _faults(line: int, fields: Sequence[str], header: Header, delimiters: Delimiters) -> Iterator[Finding]:
-    def fault(place: str, found: str, expected: str) -> Finding:
-        return Finding(line=line, place=place, found=shown(found) if found else "nothing", expected=expected)
+    def finding(path: str, found: str, expected: str) -> Finding:
+        return Finding(line=line, place=path, found=shown(found) if found else "nothing", expected=expected)
 
     encoding = fields[2]
     if len(encoding) > ENCODING_CHARACTERS_MAX or delimiters.escape * 2 in encoding:
-        yield fault("MSH-2", encoding, "four characters such as ^~\\&")
+        yield finding("MSH-2", encoding, "four characters such as ^~\\&")
     for number, type_ in FIELD_TYPES["MSH"]:
         if number < len(fields):
             yield from judged_values(line, f"MSH-{number}", fields[number], VALUE_TYPES[type_], delimiters)
     is_dated = header.version in VERSIONS and VERSIONS.index(header.version) >= _DATED_SINCE
     if is_dated and not _at(fields, 7):
-        yield fault("MSH-7", "", f"the time of the message, required since version {VERSIONS[_DATED_SINCE]}")
+        yield finding("MSH-7", "", f"the message time, required since version {VERSIONS[_DATED_SINCE]}")
     type_, trigger = _components(fields, 9, delimiters)[:2]
     if not _CODE.fullmatch(type_):
-        yield fault("MSH-9.1", type_, "the type of the message, such as ADT")
+        yield finding("MSH-9.1", type_, "a message type such as ADT")
     elif trigger and not _CODE.fullmatch(trigger):
-        yield fault("MSH-9.2", trigger, "the event, such as A01")
+        yield finding("MSH-9.2", trigger, "a trigger event such as A01")
     control_id = _at(fields, 10)
     if not control_id or len(control_id) > CONTROL_ID_CHARACTERS_MAX:
-        yield fault(
-            "MSH-10", control_id, f"an id of at most {CONTROL_ID_CHARACTERS_MAX} characters, for the answer"
+        yield finding(
+            "MSH-10",
+            control_id,
+            f"a control ID of at most {CONTROL_ID_CHARACTERS_MAX} characters, for the acknowledgement",
         )
     processing = _components(fields, 11, delimiters)[0]
     if processing not in PROCESSING_IDS:
-        yield fault("MSH-11", processing, "P for production, T for training or D for debugging")
+        yield finding("MSH-11", processing, "P for production, T for training or D for debugging")
     if header.version not in VERSIONS:
-        yield fault("MSH-12", header.version, f"a version of the standard, {VERSIONS[0]} to {VERSIONS[-1]}")
+        yield finding("MSH-12", header.version, f"a version of the standard, {VERSIONS[0]} to {VERSIONS[-1]}")
     for number in (15, 16):
-        if (when := _at(fields, number)) and when not in WHEN_TO_ANSWER:
-            yield fault(f"MSH-{number}", when, f"one of {', '.join(WHEN_TO_ANSWER)}")
+        if (condition := _at(fields, number)) and condition not in WHEN_TO_ANSWER:
+            yield finding(f"MSH-{number}", condition, f"one of {', '.join(WHEN_TO_ANSWER)}")
     yield from _character_set(line, header.character_set)
     for number, field in enumerate(fields[3:], 3):
         yield from judged_text(line, f"MSH-{number}", field, delimiters.escape)
@@ -103,13 +108,13 @@ def _faults(line: int, fields: Sequence[str], header: Header, delimiters: Delimi
 def _character_set(line: int, name: str) -> Iterator[Finding]:
     if name in CHARACTER_SETS:
         return
-    known = ", ".join(filter(None, CHARACTER_SETS))
+    supported = ", ".join(filter(None, CHARACTER_SETS))
     if name in OTHER_CHARACTER_SETS:
-        expected = f"one that the gateway can read: {known}"
+        expected = f"one that the gateway can read: {supported}"
         yield Finding(line=line, place="MSH-18", found=shown(name), expected=expected, is_warning=True)
     else:
         yield Finding(
-            line=line, place="MSH-18", found=shown(name), expected=f"a name of table 0211: {known} …"
+            line=line, place="MSH-18", found=shown(name), expected=f"a name from table 0211: {supported} …"
         )
 
 
@@ -122,5 +127,5 @@ def _part(fields: Sequence[str], number: int, delimiter: str) -> str:
 
 
 def _components(fields: Sequence[str], number: int, delimiters: Delimiters) -> list[str]:
-    """At least two."""
-    return [*(one.strip() for one in _at(fields, number).split(delimiters.component)), ""]
+    """Return the components of a field, padded to at least two."""
+    return [*(component.strip() for component in _at(fields, number).split(delimiters.component)), ""]

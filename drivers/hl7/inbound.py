@@ -40,10 +40,11 @@ WAITING_BYTES_MAX: Final = 1 << 20
 # Limit (HL7): Acknowledgements that are queued for a sender that does not read them.
 # Beyond: Its next message waits.
 UNSENT_BYTES_MAX: Final = 1 << 20
-INLINE_BYTES_MAX: Final = 20_000  # a larger frame is inspected on a thread
-INSPECTED_AT_ONCE: Final = 200  # messages of a batch
+INLINE_BYTES_MAX: Final = 20_000  # a larger frame is inspected in a worker thread
+INSPECTED_AT_ONCE: Final = 200  # messages of a batch per inspection step
 DRAIN_POLL_S: Final = 0.02
-APART_S: Final = 0.02  # between CA and AA: some clients take one answer at a time, and would miss the second
+# delay between CA and AA: some clients read one acknowledgement at a time and would miss the second
+APART_S: Final = 0.02
 LOOK_S: Final = 1.0
 
 
@@ -73,7 +74,7 @@ class Receiver(Protocol):
 
 
 class MessageSender:
-    """One connection. Its messages are stored and answered one after the other."""
+    """Handler for one sender's connection. Its messages are stored and acknowledged one at a time."""
 
     def __init__(
         self,
@@ -90,20 +91,20 @@ class MessageSender:
         self._tasks: Final = tasks
         self._waiting: Final[deque[bytes]] = deque()
         self._waiting_bytes = 0
-        self._busy_bytes = 0  # of the frame that is being stored
+        self._busy_bytes = 0  # size of the frame that is being stored
         self._is_holding = False  # registered with the read-ahead budget
         self._is_looping = False  # `_go_on` is running
-        self._is_busy = False  # one is being stored or answered
+        self._is_busy = False  # a message is being stored or acknowledged
         self._is_open = True
-        self._is_last = False  # the sender closed its side, and may still wait for answers
+        self._is_last = False  # the sender closed its side and may still be waiting for acknowledgements
 
-    # Owner
+    # Owner interface
 
     def link_up(self) -> None:
-        """The sender begins."""
+        """Do nothing, because the sender transmits first."""
 
     def link_events(self, events: list[bytes]) -> None:
-        """Messages."""
+        """Queue the received frames and start processing them."""
         if not self._connection.is_valid and any(b"MSH" in event[:512] for event in events):
             self._connection.mark_valid()
         self._waiting.extend(events)
@@ -118,24 +119,30 @@ class MessageSender:
         return Phase.RECEIVING if self.session.held_bytes else Phase.IDLE
 
     def link_closing(self) -> None:
-        """MLLP has no farewell."""
+        """Do nothing, because MLLP has no closing handshake."""
 
     def link_down(self, reason: str) -> None:
-        """The connection is closed. The sender repeats unacknowledged messages."""
+        """Discard the queued messages after the connection has closed.
+
+        The sender repeats unacknowledged messages.
+        """
         if self.session.is_broken and self._receiver.is_log_due(self._connection.peer.host, reason):
             facts = {"peer": self._connection.peer.host, "reason": reason}
-            _log.warning("a connection for HL7 messages was closed", extra=facts)
+            _log.warning("an incoming HL7 connection was closed", extra=facts)
         self._is_open = False
         self._waiting.clear()
         self._waiting_bytes = 0
         self._regulate()
 
     def link_half_closed(self) -> bool:
-        """Whether there are answers to come: `nc` and scripts close their side behind the last message."""
+        """Return whether acknowledgements are pending.
+
+        `nc` and scripts close their side after the last message.
+        """
         self._is_last = True
         return self._is_busy
 
-    # Parts
+    # Helpers
 
     def _regulate(self) -> None:
         """Pause or resume reading, according to what this connection and the others hold in memory."""
@@ -145,7 +152,7 @@ class MessageSender:
         if ahead_bytes + self._busy_bytes >= LARGE_BYTES:
             self._is_holding = True
             budget.hold(self._regulate, ahead_bytes + self._busy_bytes, is_complete=self._is_busy)
-            # A little is always read behind a complete message, to notice that its sender has given up.
+            # Always read a little past a complete message, to notice if its sender has disconnected.
             may_read = may_read and (ahead_bytes < LARGE_BYTES or budget.may_read(self._regulate))
         elif self._is_holding:
             self._release()
@@ -161,8 +168,8 @@ class MessageSender:
         self._receiver.read_ahead.release(self._regulate)
 
     def _go_on(self) -> None:
-        """Start on the next message. A short one needs no task if there is room for it."""
-        if self._is_looping:  # a repeated message is on disk already, so its callback runs at once
+        """Start processing the next message. A short one needs no task if it can be stored immediately."""
+        if self._is_looping:  # a duplicate message is already on disk, so its callback runs immediately
             return
         self._is_looping, count = True, 0
         try:
@@ -179,7 +186,11 @@ class MessageSender:
             self._is_looping = False
 
     def _store_short(self, received: bytes) -> bool:
-        """Whether `_stored` follows. False: it may be several, too long, refused, or there is no room."""
+        """Try the fast path for a short message, and return whether `_stored` will be called.
+
+        Return False if the frame may hold several messages, is too long or is rejected, or if storage is
+        full.
+        """
         if (
             len(received) > INLINE_BYTES_MAX
             or not received.startswith(b"MSH")
@@ -194,7 +205,7 @@ class MessageSender:
                 message = with_default_character_set(received, header, self._receiver.model.character_set)
         except (Refused, ValueError):
             return False
-        if not header.control_id:  # two that are alike may be two
+        if not header.control_id:  # without a control ID, identical messages may be distinct
             return False
         return self._intake.accept_short(
             message,
@@ -210,42 +221,42 @@ class MessageSender:
         if error is not None:
             self._tasks.create_task(self._take_long(message))
             return
-        answers = self._receiver.accepted(header, message)
-        if len(answers) > 1:
-            self._tasks.create_task(self._answer_apart(answers))
+        acks = self._receiver.accepted(header, message)
+        if len(acks) > 1:
+            self._tasks.create_task(self._answer_apart(acks))
             return
-        for answer in answers:
-            self.session.send(answer)
+        for ack in acks:
+            self.session.send(ack)
         self._done()
 
     async def _take_long(self, received: bytes) -> None:
         await self._drained()
-        answers = await self._take(received)
-        for block in answers.blocks():
+        acks = await self._take(received)
+        for block in acks.blocks():
             if self._is_open:
                 self.session.send_framed(block)
                 self._connection.flush()
                 await asyncio.sleep(0)
                 await self._drained()
-        await self._answer_apart(answers.last)
+        await self._answer_apart(acks.last)
 
     async def _drained(self) -> None:
-        """Wait until the sender has read most of its answers, or is gone."""
+        """Wait until the sender has read most of its acknowledgements, or has disconnected."""
         while self._is_open and self.session.queued_bytes >= UNSENT_BYTES_MAX:  # noqa: ASYNC110 - rare
             await asyncio.sleep(DRAIN_POLL_S)
 
-    async def _answer_apart(self, answers: Sequence[bytes]) -> None:
-        if len(answers) == 2:
-            self.session.send(answers[0])
+    async def _answer_apart(self, acks: Sequence[bytes]) -> None:
+        if len(acks) == 2:
+            self.session.send(acks[0])
             self._connection.flush()
             await asyncio.sleep(APART_S)
-            answers = answers[1:]
-        for answer in answers:
-            self.session.send(answer)
+            acks = acks[1:]
+        for ack in acks:
+            self.session.send(ack)
         self._done()
 
     def _done(self) -> None:
-        """With this message. Its answer goes out, and the next one is taken."""
+        """Finish the current message: flush its acknowledgement and start on the next one."""
         self._is_busy, self._busy_bytes = False, 0
         if self._is_holding:
             self._release()  # its next large message queues behind those of other connections
@@ -256,62 +267,61 @@ class MessageSender:
         self._regulate()
 
     async def _take(self, received: bytes) -> HeldAnswers:
-        """Store the message or messages of one frame, and return their answers."""
-        receiver, answers, pacer = self._receiver, HeldAnswers(), Pacer()
+        """Store the message or messages of one frame, and return their acknowledgements."""
+        receiver, acks, pacer = self._receiver, HeldAnswers(), Pacer()
         messages = inspect(
             received, accepts_queries=self._accepts_queries, character_set=receiver.model.character_set
         )
         is_large = len(received) > INLINE_BYTES_MAX
         while batch := await receiver.thread.run(partial(_next, messages)) if is_large else _next(messages):
             stored = await self._store_together(batch, pacer) if len(batch) > 1 else set()
-            for number, (message, header, answer, refusal, outcome) in enumerate(batch):
-                fault = refusal
+            for number, (message, header, ack, rejection, outcome) in enumerate(batch):
+                fault = rejection
                 try:
-                    if (
-                        fault is None
-                        and number not in stored
-                        and not await self._store(message, header, answer)
-                    ):
-                        return answers
+                    if fault is None and number not in stored and not await self._store(message, header, ack):
+                        return acks
                 except ValueError as error:  # counted by the intake
                     fault = Fault(str(error))
                 if fault is None:
-                    answers.add(receiver.accepted(header, message))
+                    acks.add(receiver.accepted(header, message))
                 else:
-                    receiver.refused += refusal is not None
+                    receiver.refused += rejection is not None
                     receiver.log_refusal(self._connection.peer.host, fault)
-                    answers.add(receiver.answers(header, outcome, fault))
+                    acks.add(receiver.answers(header, outcome, fault))
                 await pacer.pause()
-        return answers
+        return acks
 
     async def _store_together(self, batch: Sequence[Inspected], pacer: Pacer) -> set[int]:
         """Store the leading short messages with shared commits, and return their positions."""
         commits: dict[int, asyncio.Future[StorageError | None]] = {}
-        for number, (message, header, answer, fault, _) in enumerate(batch):
+        for number, (message, header, ack, fault, _) in enumerate(batch):
             if fault is not None:
                 continue
-            if answer is not None or not header.control_id:
+            if ack is not None or not header.control_id:
                 break
             commit: asyncio.Future[StorageError | None] = asyncio.get_running_loop().create_future()
-            sender, then = self._connection.peer.host, partial(_settle, commit)
-            if not self._intake.accept_short(message, sender=sender, label=_label(header), then=then):
+            sender, on_commit = self._connection.peer.host, partial(_settle, commit)
+            if not self._intake.accept_short(message, sender=sender, label=_label(header), then=on_commit):
                 break
             commits[number] = commit
             await pacer.pause()
         return {number for number, commit in commits.items() if await commit is None}
 
-    async def _store(self, message: bytes, header: MessageHeader, answer: Answer | None) -> bool:
-        """Whether it is on disk. Without room the sender waits for its answer, until it gives up."""
+    async def _store(self, message: bytes, header: MessageHeader, ack: Answer | None) -> bool:
+        """Store a message and return whether it is on disk.
+
+        While storage is full, retry until the sender disconnects.
+        """
         intake, sender, label = self._intake, self._connection.peer.host, _label(header)
         has_id = bool(header.control_id)
         while True:
             try:
-                if answer is None or not isinstance(intake, AcknowledgementIntake):
+                if ack is None or not isinstance(intake, AcknowledgementIntake):
                     await intake.accept(message, sender=sender, is_repetition_possible=has_id, label=label)
                 elif not await intake.accept_acknowledgement(
                     message, sender=sender, is_repetition_possible=has_id, label=label
                 ):
-                    self._report_unmatched(answer)
+                    self._report_unmatched(ack)
             except StorageError as error:
                 self._receiver.storage_trouble = str(error)
                 await asyncio.sleep(LOOK_S)
@@ -321,13 +331,13 @@ class MessageSender:
                 self._receiver.storage_trouble = ""
                 return True
 
-    def _report_unmatched(self, answer: Answer) -> None:
-        if answer.is_positive:
+    def _report_unmatched(self, ack: Answer) -> None:
+        if ack.is_positive:
             return
         self._receiver.unmatched_refusals += 1
         if is_power_of_ten(total := self._receiver.unmatched_refusals):
-            facts = {"peer": self._connection.peer.host, "reason": refusal_of(answer), "answers": total}
-            _log.warning("a refusal at a source matches no sent message, or several", extra=facts)
+            facts = {"peer": self._connection.peer.host, "reason": refusal_of(ack), "answers": total}
+            _log.warning("a rejection received at a source matches no sent message, or several", extra=facts)
 
 
 def _settle(commit: asyncio.Future[StorageError | None], error: StorageError | None) -> None:
@@ -340,6 +350,8 @@ def _next(messages: Iterator[Inspected]) -> list[Inspected]:
 
 
 def _label(header: MessageHeader) -> str:
-    """Of its document; empty where the message's character set has to be known for it."""
+    """Return the label of a message's document, or an empty string if it depends on the message's character
+    set.
+    """
     title = header.title("ascii")
     return title if title.isascii() else ""

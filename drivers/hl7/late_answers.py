@@ -1,4 +1,4 @@
-"""Messages that the receiver may still refuse while the next ones are sent."""
+"""Tracks messages that the receiver may still reject while the next ones are sent."""
 
 from __future__ import annotations
 
@@ -9,35 +9,38 @@ from drivers.hl7.wire.answers import Answer
 from gateway.core.errors import LinkError
 
 
-def refusal_of(answer: Answer) -> str | None:
+def refusal_of(ack: Answer) -> str | None:
     """Return the reason for a negative acknowledgement, without patient data, or None for a positive one."""
-    if answer.is_positive:
+    if ack.is_positive:
         return None
-    return f"the receiver answered {answer.code}{answer.reason and f': {answer.reason}'}"
+    return f"the receiver responded with {ack.code}{ack.reason and f': {ack.reason}'}"
 
 
-def as_ambiguous(answer: Answer) -> Answer:
-    """Add to the reason that the refusal may be meant for another message."""
-    note = "possibly for another message with the same control id"
-    if note in answer.reason:
-        return answer
-    return answer._replace(reason=f"{answer.reason}; {note}" if answer.reason else note)
+def as_ambiguous(ack: Answer) -> Answer:
+    """Add a note to the reason that the rejection may be meant for another message."""
+    note = "possibly for another message with the same control ID"
+    if note in ack.reason:
+        return ack
+    return ack._replace(reason=f"{ack.reason}; {note}" if ack.reason else note)
 
 
 def is_not_refused(result: asyncio.Future[str | None]) -> bool:
-    """Return whether a future of `LateAnswers.expect` is still open or ended with success."""
+    """Return whether a future from `LateAnswers.expect` is still pending or completed successfully."""
     return not result.done() or (
         not result.cancelled() and not result.exception() and result.result() is None
     )
 
 
 def is_power_of_ten(count: int) -> bool:
-    """Limit logging to the 1st, 10th, 100th … event: some receivers never stop."""
+    """Return whether a count is 1, 10, 100 and so on.
+
+    This limits logging, because some receivers never stop.
+    """
     return str(count).strip("0") == "1"
 
 
 class LateAnswers:
-    """The open messages of one connection, by control id. The queue limits their number."""
+    """The open messages of one connection, by control ID. The queue limits their number."""
 
     def __init__(self) -> None:
         self._open: Final[dict[str, dict[asyncio.Future[str | None], asyncio.TimerHandle]]] = {}
@@ -48,7 +51,10 @@ class LateAnswers:
         return not self._open
 
     def expect(self, control_id: str, wait_s: float) -> asyncio.Future[str | None]:
-        """Return a future for the reason of a refusal. Its result is None after AA or `wait_s` of silence."""
+        """Return a future for the reason of a rejection.
+
+        Its result is None after AA, or after `wait_s` without a response.
+        """
         loop = asyncio.get_running_loop()
         result: asyncio.Future[str | None] = loop.create_future()
         timer = loop.call_later(wait_s, self._settle, control_id, result, None)
@@ -56,7 +62,7 @@ class LateAnswers:
         return result
 
     async def wait_until_free(self, control_id: str) -> None:
-        """Wait until no open message has this id."""
+        """Wait until no open message has this ID."""
         for result in list(self._open.get(control_id, ())):
             await asyncio.wait([result])
             self._settle(control_id, result, None)  # still listed if the future was cancelled
@@ -67,18 +73,18 @@ class LateAnswers:
             await self.wait_until_free(control_id)
 
     def is_open(self, control_id: str) -> bool:
-        """Return whether a message with this id waits for its answer."""
+        """Return whether a message with this ID awaits its acknowledgement."""
         return control_id in self._open
 
-    def take(self, answer: Answer, *, is_shared: bool = False) -> bool:
-        """Record the answer if it belongs to an open message, and return whether it does.
+    def take(self, ack: Answer, *, is_shared: bool = False) -> bool:
+        """Record the acknowledgement if it belongs to an open message, and return whether it does.
 
-        If several messages share the id, a refusal applies to all open ones and AA to none.
+        If several messages share the ID, a rejection applies to all open ones and AA to none.
         """
-        results = list(self._open.get(answer.control_id, ()))
-        if answer.is_final and not (is_shared and answer.is_positive):
+        results = list(self._open.get(ack.control_id, ()))
+        if ack.is_final and not (is_shared and ack.is_positive):
             for result in results:
-                self._settle(answer.control_id, result, refusal_of(answer))
+                self._settle(ack.control_id, result, refusal_of(ack))
         return bool(results)
 
     def close(self, reason: str) -> None:
@@ -91,11 +97,11 @@ class LateAnswers:
                     result.exception()  # at shutdown there may be no task left to retrieve it
         self._open.clear()
 
-    def _settle(self, control_id: str, result: asyncio.Future[str | None], refusal: str | None) -> None:
+    def _settle(self, control_id: str, result: asyncio.Future[str | None], rejection: str | None) -> None:
         timers = self._open.get(control_id, {})
         if result in timers:
             timers.pop(result).cancel()
             if not timers:
                 del self._open[control_id]
             if not result.done():
-                result.set_result(refusal)
+                result.set_result(rejection)

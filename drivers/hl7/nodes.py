@@ -1,4 +1,4 @@
-"""Pieces of messages for bodies of maps: `OBX[*]`, `PID-3[*]`, `CX.4.1`. See `NodeKind`."""
+"""Selects parts of a message for map bodies: `OBX[*]`, `PID-3[*]`, `CX.4.1`. See `NodeKind`."""
 
 from __future__ import annotations
 
@@ -18,33 +18,34 @@ _PATH: Final = re.compile(
     r"(?:\.(?P<component>\*|[1-9]\d{0,2}(?:\.(?:[1-9]\d{0,2}|\*))?))?)?",
     re.ASCII,
 )
-_CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")  # in no text that people write
+# control characters, which do not occur in ordinary text
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
 _PIECE: Final = re.compile(r"(?:[A-Z][A-Z0-9]{1,2})?\.(\*|[1-9]\d{0,2}(?:\.(?:[1-9]\d{0,2}|\*))?)?", re.ASCII)
-_SEGMENT, _REPETITION, _COMPONENT, _SUBCOMPONENT = range(4)  # how deep a node lies
+_SEGMENT, _REPETITION, _COMPONENT, _SUBCOMPONENT = range(4)  # the possible depths of a node
 
 
 class Node(NamedTuple):
-    """A piece of a message."""
+    """A part of a message: the message itself, a segment, a repetition, a component or a subcomponent."""
 
     groups: SegmentGroups
-    at: int = -1  # position of the segment; -1: the whole message
+    at: int = -1  # position of the segment; -1 for the whole message
     depth: int = _SEGMENT
-    text: str = ""  # as it stands there; of a segment nothing
+    text: str = ""  # the raw text; empty for a segment
 
 
 def compile_nodes(path: str) -> Callable[[Node], Sequence[Node]]:
-    """As `NodeKind.nodes`. Raises ValueError, for people."""
-    if piece := _PIECE.fullmatch(path):
-        own = _numbers(piece[1])
-        return lambda node: _inner([node], own)
-    found = _PATH.fullmatch(path)
-    if found is None:
-        raise ValueError(f"found {path!r}, expected a place such as PID-5.1, PID-3[*], OBX[*] or CX.4.1")
-    name, occurrence, repetition = found["segment"], found["occurrence"], found["repetition"] or "1"
-    field = int(found["field"] or 0)
-    numbers = _numbers(found["component"])
+    """Compile a node path (see `NodeKind.nodes`). Raises ValueError with a message for the user."""
+    if relative := _PIECE.fullmatch(path):
+        relative_numbers = _numbers(relative[1])
+        return lambda node: _inner([node], relative_numbers)
+    match = _PATH.fullmatch(path)
+    if match is None:
+        raise ValueError(f"found {path!r}, expected a field path such as PID-5.1, PID-3[*], OBX[*] or CX.4.1")
+    name, occurrence, repetition = match["segment"], match["occurrence"], match["repetition"] or "1"
+    field = int(match["field"] or 0)
+    numbers = _numbers(match["component"])
     start = 0 if repetition == _EACH else int(repetition.rstrip(".")) - 1
-    wanted = slice(start, start + 1 if repetition.isdecimal() else None)
+    selection = slice(start, start + 1 if repetition.isdecimal() else None)
 
     def find_first(node: Node) -> Sequence[Node]:
         groups = node.groups
@@ -54,9 +55,9 @@ def compile_nodes(path: str) -> Callable[[Node], Sequence[Node]]:
         if not field:
             return (Node(groups, position),)
         segment = groups.message.segments[position]
-        if field >= len(segment) or not segment[field]:  # as most of them
+        if field >= len(segment) or not segment[field]:  # most fields are empty
             return ()
-        return _inner(_repetitions(groups, position, field, wanted), numbers)
+        return _inner(_repetitions(groups, position, field, selection), numbers)
 
     def find_several(node: Node) -> Sequence[Node]:
         groups = node.groups
@@ -66,51 +67,60 @@ def compile_nodes(path: str) -> Callable[[Node], Sequence[Node]]:
             positions = groups.all(name, -1)[int(occurrence) - 1 : int(occurrence)]
         if not field:
             return [Node(groups, position) for position in positions]
-        nodes = [one for position in positions for one in _repetitions(groups, position, field, wanted)]
+        nodes = [
+            child for position in positions for child in _repetitions(groups, position, field, selection)
+        ]
         return _inner(nodes, numbers)
 
     return find_first if occurrence is None else find_several
 
 
-def _repetitions(groups: SegmentGroups, position: int, field: int, wanted: slice) -> Sequence[Node]:
-    """Return the wanted repetitions of a field, without the empty ones."""
+def _repetitions(groups: SegmentGroups, position: int, field: int, selection: slice) -> Sequence[Node]:
+    """Return the selected repetitions of a field, without the empty ones."""
     segment = groups.message.segments[position]
     text = segment[field] if field < len(segment) else ""
     divider = groups.message.delimiters.repetition
     if divider not in text or (segment[0] == "MSH" and field in DELIMITER_FIELDS):
-        return (Node(groups, position, _REPETITION, text),) if text and not wanted.start else ()
-    return [Node(groups, position, _REPETITION, one) for one in text.split(divider)[wanted] if one]
+        return (Node(groups, position, _REPETITION, text),) if text and not selection.start else ()
+    return [
+        Node(groups, position, _REPETITION, repetition)
+        for repetition in text.split(divider)[selection]
+        if repetition
+    ]
 
 
 def _numbers(text: str | None) -> Sequence[int]:
-    """Of component and subcomponent; 0 for `*`, all of them as one text."""
-    return [0 if one == _EACH else int(one) for one in text.split(".")] if text else ()
+    """Parse component and subcomponent numbers. `*` becomes 0, which selects all of them as one string."""
+    return [0 if part == _EACH else int(part) for part in text.split(".")] if text else ()
 
 
 def _inner(nodes: Sequence[Node], numbers: Sequence[int]) -> Sequence[Node]:
-    """Components and subcomponents by their numbers."""
+    """Descend to the components and subcomponents with these numbers."""
     for number in numbers:
-        found = []
+        children = []
         for groups, at, depth, text in nodes:
             delimiters = groups.message.delimiters
             if not number:  # trailing separators of a component are padding
-                whole = text.rstrip(delimiters.subcomponent) if depth == _COMPONENT else text
-                found.append(Node(groups, at, _SUBCOMPONENT, whole))
+                joined = text.rstrip(delimiters.subcomponent) if depth == _COMPONENT else text
+                children.append(Node(groups, at, _SUBCOMPONENT, joined))
                 continue
             divider = delimiters.component if depth == _REPETITION else delimiters.subcomponent
             if depth == _SUBCOMPONENT or divider not in text:
-                piece = text if number == 1 else ""
+                part = text if number == 1 else ""
             else:
-                pieces = text.split(divider, number)
-                piece = pieces[number - 1] if number <= len(pieces) else ""
-            if piece:
-                found.append(Node(groups, at, min(depth + 1, _SUBCOMPONENT), piece))
-        nodes = found
+                parts = text.split(divider, number)
+                part = parts[number - 1] if number <= len(parts) else ""
+            if part:
+                children.append(Node(groups, at, min(depth + 1, _SUBCOMPONENT), part))
+        nodes = children
     return nodes
 
 
 def value_of(node: Node) -> Leaf | Absent:
-    """Its first piece, as text; None where it is deleted (two quotation marks). Of a segment: `OBX[2]`."""
+    """Return a node's first subcomponent as text, or None if it is deleted (two quotation marks).
+
+    For a segment, return its name and number, such as `OBX[2]`.
+    """
     if node.depth == _SEGMENT:
         if node.at < 0:
             return ABSENT
@@ -122,7 +132,7 @@ def value_of(node: Node) -> Leaf | Absent:
         text = text.split(message.delimiters.subcomponent, 1)[0]
     if text == NULL:
         return None
-    if len(text) > BLOCK_BYTES:  # an attachment: one call for all of it would stop the event loop
+    if len(text) > BLOCK_BYTES:  # an attachment: processing it in one call would block the event loop
         text = unescape(text.rstrip(" "), message.delimiters, message.codec)
         starts = range(0, len(text), BLOCK_BYTES)
         if any(_CONTROL.search(text, start, start + BLOCK_BYTES) for start in starts):

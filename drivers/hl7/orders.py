@@ -1,4 +1,4 @@
-"""What messages say about orders (HL7 v2, chapter 4, "Order Entry"): ORM^O01, OMG^O19 and OMI^O23."""
+"""Extracts orders from ORM^O01, OMG^O19 and OMI^O23 messages (HL7 v2, chapter 4, "Order Entry")."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ from gateway.core.orders import OrderControl, OrderedStep
 TYPES: Final = frozenset({"ORM^O01", "OMG^O19", "OMI^O23"})
 CONTROLS: Final[Mapping[str, OrderControl]] = {
     "NW": OrderControl.ENTER,
-    "RO": OrderControl.ENTER,  # takes the place of one that RP ends
+    "RO": OrderControl.ENTER,  # replaces an order that RP has ended
     "XO": OrderControl.CHANGE,
     "XX": OrderControl.CHANGE,
     **dict.fromkeys(("CA", "OC", "CR", "DC", "OD", "DR", "RP", "RU"), OrderControl.CANCEL),
 }
-"""Of ORC-1, table 0119."""
+"""The action for each order control code (ORC-1, table 0119)."""
 ENDED: Final[Mapping[str, OrderControl]] = {
     "CM": OrderControl.COMPLETE,
     "CA": OrderControl.CANCEL,
     "DC": OrderControl.CANCEL,
 }
-"""Of ORC-5, table 0038: with it a change or a status (SC) ends the order."""
+"""Order statuses (ORC-5, table 0038) with which a change or status message (SC) ends the order."""
 STATUS: Final = "SC"
-NUMBERS: Final = ("ORC-2", "OBR-2", "ORC-3", "OBR-3")  # of the placer, else of the filler
-STUDY: Final = "ZDS"  # IHE: stands once, behind all orders of a message
-_REPEATED: Final = ("OBR", "IPC")  # each one more is a step more
+NUMBERS: Final = ("ORC-2", "OBR-2", "ORC-3", "OBR-3")  # the placer order number, or else the filler's
+STUDY: Final = "ZDS"  # IHE: occurs once, after all orders of a message
+_REPEATED: Final = ("OBR", "IPC")  # each further occurrence starts another step
 _Segments: TypeAlias = dict[str, tuple[str, ...]]
 
 
 class OrderReader:
-    """Reads the steps of orders."""
+    """Reader that extracts the steps of orders from messages."""
 
     def __init__(self, kind: DocumentKind, part: Callable[[_Segments, Message], Any]) -> None:
         self._part: Final = part
@@ -41,7 +41,7 @@ class OrderReader:
         self._selects: Final = {name: kind.select(name) for name in names}
 
     def read(self, data: bytes) -> Sequence[OrderedStep]:
-        """As `TellsOrders.orders`."""
+        """Return the order steps in a message. See `TellsOrders.orders`."""
         first = self._look(data)
         if f"{self._text(first, 'MSH-9.1')}^{self._text(first, 'MSH-9.2')}" not in TYPES:
             return ()
@@ -56,29 +56,29 @@ class OrderReader:
         ]
 
     def _control(self, part: Any) -> OrderControl | None:
-        """None where nothing changes."""
+        """Return the action for an order, or None if it changes nothing."""
         code, ended = self._text(part, "ORC-1"), ENDED.get(self._text(part, "ORC-5"))
         if code == STATUS:
             return ended
         control = CONTROLS.get(code)
         if control is None:
             expected = ", ".join((*CONTROLS, STATUS))
-            raise ValueError(f"found another order control at ORC-1, expected {expected}")
+            raise ValueError(f"found an unsupported order control code in ORC-1, expected {expected}")
         return ended if control is OrderControl.CHANGE and ended is not None else control
 
     def _order(self, part: Any) -> str:
-        number = next(filter(None, (self._text(part, place) for place in NUMBERS)), "")
+        number = next(filter(None, (self._text(part, path) for path in NUMBERS)), "")
         if not number:
-            raise ValueError("found no ORC-2 and no ORC-3, expected the number of the order")
+            raise ValueError("found neither ORC-2 nor ORC-3, expected an order number")
         return f"{self._text(part, 'MSH-4') or self._text(part, 'MSH-3')} {number}"
 
-    def _text(self, part: Any, place: str) -> str:
-        found = self._selects[place](part)
-        return found if isinstance(found, str) else ""
+    def _text(self, part: Any, path: str) -> str:
+        value = self._selects[path](part)
+        return value if isinstance(value, str) else ""
 
 
 def _steps(message: Message) -> Sequence[_Segments]:
-    """For each step the segments that are about it; those in front of the first ORC are about all."""
+    """Return the segments of each step. Segments before the first ORC apply to all steps."""
     header, steps = _Segments(), list[_Segments]()
     for segment in message.segments:
         name = segment[0]
@@ -88,10 +88,10 @@ def _steps(message: Message) -> Sequence[_Segments]:
             header.setdefault(name, segment)
         elif name in _REPEATED and name in steps[-1]:
             before = steps[-1]
-            in_front = list(before)[: list(before).index(name)]
-            steps.append({**{one: before[one] for one in in_front}, name: segment})
+            preceding = list(before)[: list(before).index(name)]
+            steps.append({**{key: before[key] for key in preceding}, name: segment})
         else:
             steps[-1].setdefault(name, segment)
-    studies = [one[STUDY] for one in steps if STUDY in one]
+    studies = [step[STUDY] for step in steps if STUDY in step]
     shared = {STUDY: studies[0]} if len(studies) == 1 and STUDY in steps[-1] else {}
-    return [{**header, **shared, **one} for one in steps]
+    return [{**header, **shared, **step} for step in steps]

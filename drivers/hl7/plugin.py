@@ -1,4 +1,4 @@
-"""HL7 version 2 messages: sent and received over MLLP, read, written and judged."""
+"""HL7 version 2 plug-in: sends and receives messages over MLLP, and reads, writes and validates them."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ if TYPE_CHECKING:
 
 
 class Hl7Plugin(DriverPlugin):
-    """See `gateway.core.plugin`."""
+    """The HL7 driver's plug-in. See `gateway.core.plugin`."""
 
     contract = 1
     document_types = ("hl7v2",)
 
-    def document(self, kind: str) -> DocumentKind:  # noqa: ARG002 - there is one
+    def document(self, kind: str) -> DocumentKind:  # noqa: ARG002 - there is only one kind
         from drivers.hl7.documents import KIND
 
         return KIND
@@ -68,7 +68,7 @@ class Hl7Plugin(DriverPlugin):
         return validate
 
     def recognises(self, start: bytes) -> bool:
-        """As `DriverPlugin.recognises`."""
+        """Return whether these first bytes look like an HL7 v2 message or batch."""
         text = start.removeprefix(b"\xef\xbb\xbf").lstrip(b"\x0b\r\n ")
         return text[:3] in {b"MSH", b"FHS", b"BHS"} and not text[3:4].isalnum()
 

@@ -1,4 +1,4 @@
-"""Takes HL7 v2 messages over MLLP, and answers each once it is on disk."""
+"""Receives HL7 v2 messages over MLLP, and acknowledges each once it is on disk."""
 
 from __future__ import annotations
 
@@ -40,9 +40,9 @@ READ_AHEAD_BYTES_MAX: Final = 32 << 20
 # Limit (HL7): Extra memory for large messages behind slow senders, or twice `message_max` if that is more.
 # Beyond: Other large messages wait for the oldest one, and the source reports it.
 SLOW_BYTES_MAX: Final = 96 << 20
-KNOWN_MAX: Final = 10_000  # control ids that are remembered
-CONTENT_BYTES: Final = 65_536  # by which messages with one of them are told apart
-SAME_ID_MAX: Final = 8  # messages with one of them
+KNOWN_MAX: Final = 10_000  # control IDs that are remembered
+CONTENT_BYTES: Final = 65_536  # leading bytes by which messages with the same control ID are distinguished
+SAME_ID_MAX: Final = 8  # messages remembered per control ID
 RETRY_S: Final = 5.0
 _BLOCKED: Final = "large messages are delayed: incomplete messages of slow senders fill the receive memory"
 _NUMBER: Final = re.compile(r"\d+")
@@ -54,14 +54,15 @@ def _time(seconds: int) -> str:
 
 
 class KnownIds:
-    """Control ids of messages that came lately, with what was in them."""
+    """The control IDs of recent messages, with hashes of their content."""
 
     def __init__(self) -> None:
         self._known: Final[OrderedDict[int, tuple[int, ...]]] = OrderedDict()
 
     def is_reused(self, header: MessageHeader, message: bytes) -> bool:
-        """Whether the sender gave this id to another message before, and never to this one."""
-        key = hash((header.application, header.facility, header.control_id))  # these may be long
+        """Return whether the sender has used this ID before, but only for different messages."""
+        # hashed because these fields may be long
+        key = hash((header.application, header.facility, header.control_id))
         content = hash((len(message), message[:CONTENT_BYTES]))
         before = self._known.pop(key, ())
         self._known[key] = before if content in before else (*before[1 - SAME_ID_MAX :], content)
@@ -71,12 +72,15 @@ class KnownIds:
 
 
 class Hl7Receiver:
-    """Implements `DocumentSource`, `CountingTransport` and `RefusingSource`."""
+    """The MLLP listener as a document source.
+
+    Implements `DocumentSource`, `CountingTransport` and `RefusingSource`.
+    """
 
     def __init__(self, model: SourceModel, clock: Clock | None = None) -> None:
         assert isinstance(model, Hl7Source)
         self.trouble = ""
-        self.storage_trouble = ""  # why nothing can be stored now
+        self.storage_trouble = ""  # why messages cannot be stored at the moment
         self.model: Final = model
         self.listener: Listener | None = None
         self.known: Final = KnownIds()
@@ -89,25 +93,26 @@ class Hl7Receiver:
         self.thread: Final = PatientThread("hl7-in")  # starts with the first large frame
         self._peer_log: Final = PeerLog()
         self._clock: Final = clock or SystemClock()
-        self._numbers: Final = count(self._clock.wall_ns() // 1_000_000)  # also differ after a restart
+        # start from the time, so that IDs stay unique after a restart
+        self._numbers: Final = count(self._clock.wall_ns() // 1_000_000)
 
     @property
     def counters(self) -> Mapping[str, int]:
-        """As `CountingTransport.counters`."""
+        """The counts of reused control IDs and unmatched rejections. See `CountingTransport.counters`."""
         counters = {"other messages with a used control id": self.reused}
         if self.unmatched_refusals:
             counters["refusals that match no sent message"] = self.unmatched_refusals
         return counters
 
     async def run(self, intake: DocumentIntake) -> None:
-        """As `DocumentSource.run`."""
+        """Listen for messages until cancelled. See `DocumentSource.run`."""
         model = self.model
         tls = None
         while model.transport == "tls" and tls is None:
             try:
                 tls = server_context(tls_files(model))
-            except TlsFault as fault:
-                self.trouble = str(fault)
+            except TlsFault as error:
+                self.trouble = str(error)
                 await asyncio.sleep(RETRY_S)
         limits = Limits(
             connections_max=model.connections,
@@ -131,11 +136,13 @@ class Hl7Receiver:
             await listener.serve()
 
     def close(self) -> None:
-        """As `DocumentSource.close`."""
+        """Stop the worker thread."""
         self.thread.close()
 
     def answers(self, header: MessageHeader, outcome: str, fault: Fault | None = None) -> list[bytes]:
-        """What the sender of a message is told: one answer, two, or nothing, as it wants."""
+        """Build the acknowledgements for a message: none, one or two, depending on the mode and the sender's
+        request.
+        """
         time = _time(self._clock.wall_ns() // 1_000_000_000)
         return [
             make_answer(header, code, control_id=f"A{next(self._numbers)}", time=time, fault=fault)
@@ -143,22 +150,22 @@ class Hl7Receiver:
         ]
 
     def accepted(self, header: MessageHeader, message: bytes) -> list[bytes]:
-        """The answers to a message that is on disk."""
+        """Build the acknowledgements for a message that is on disk."""
         self.reused += self.known.is_reused(header, message)
         return self.answers(header, ACCEPTED)
 
     def log_refusal(self, host: str, fault: Fault) -> None:
-        """Log why a message was refused, once an hour for each peer and reason."""
+        """Log why a message was rejected, once an hour for each peer and reason."""
         if self.is_log_due(host, fault.place + fault.text):
             facts = {"peer": host, "place": fault.place, "reason": fault.text}
-            _log.warning("an HL7 message was refused", extra=facts)
+            _log.warning("an HL7 message was rejected", extra=facts)
 
     def is_log_due(self, host: str, reason: str) -> bool:
         """Return whether to log this event. Reasons that differ only in numbers count as one."""
         return self._peer_log.is_due(host, _NUMBER.sub("", reason), self._clock.monotonic_ns())
 
     async def _watch(self, listener: Listener) -> None:
-        """Look for slow senders, and report why messages cannot be received."""
+        """Check for slow senders, and report why messages cannot be received."""
         while True:
             self.read_ahead.review()
             blocked = _BLOCKED if self.read_ahead.is_blocked else ""

@@ -43,9 +43,10 @@ class SentIds(Generic[T]):
 class IdUses:
     """The written messages with one control id that may be acknowledged at a source."""
 
-    application: str = ""  # MSH-3 of the latest
-    is_due: bool = False  # the latest asked for AA, and has no application acknowledgement yet
-    earlier: list[str] = field(default_factory=list)  # MSH-3 of earlier ones for which one is due
+    application: str = ""  # MSH-3 of the latest message
+    is_due: bool = False  # the latest message requested AA and has no application acknowledgement yet
+    # MSH-3 of earlier messages whose acknowledgement is still due
+    earlier: list[str] = field(default_factory=list)
 
     def add(self, header: MessageHeader) -> None:
         """Record a further message."""
@@ -56,7 +57,14 @@ class IdUses:
 
     def earlier_index(self, acknowledgement: MessageHeader) -> int | None:
         """Return the index of the oldest earlier message that this acknowledgement may refer to."""
-        return next((i for i, one in enumerate(self.earlier) if is_addressed_to(acknowledgement, one)), None)
+        return next(
+            (
+                i
+                for i, application in enumerate(self.earlier)
+                if is_addressed_to(acknowledgement, application)
+            ),
+            None,
+        )
 
 
 def is_addressed_to(acknowledgement: MessageHeader, application: str) -> bool:

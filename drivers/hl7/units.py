@@ -29,11 +29,11 @@ def _is_power(base: str, exponent: str) -> bool:
 def _component(index: int, text: str) -> str | Absent:
     """Return a component after joining the powers in the code and in the text."""
     components: list[str] = []
-    for piece in text.split("\t"):
-        if piece and 0 < len(components) <= _SYSTEM and _is_power(components[-1], piece):
-            components[-1] += f"^{piece}"
+    for part in text.split("\t"):
+        if part and 0 < len(components) <= _SYSTEM and _is_power(components[-1], part):
+            components[-1] += f"^{part}"
         else:
-            components.append(piece)
+            components.append(part)
     return components[index] if index < len(components) and components[index] else ABSENT
 
 

@@ -1,6 +1,7 @@
-"""Judges files of HL7 v2 messages by the rules of chapter 2, "Control", and by the types of their values.
+"""Validates files of HL7 v2 messages against the rules of chapter 2, "Control", and the types of their
+values.
 
-Which segments a type of message must have is not judged: sites agree on that.
+Required segments are not checked, because sites agree on those individually.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from gateway.core.figures import counted
 from gateway.core.validation import Finding, Verdict
 
 _UTF_16: Final = b"\xff\xfe", b"\xfe\xff"
-_FRAME: Final = b"\x0b", b"\x1c"  # of MLLP
+_FRAME: Final = b"\x0b", b"\x1c"  # the MLLP start and end bytes
 _NAME: Final = re.compile(r"[A-Z][A-Z0-9]{2}")
 _HEADS: Final = ("FHS", "BHS")
 _ENDS: Final = {"BTS": "messages", "FTS": "batches"}
@@ -32,22 +33,22 @@ class _Line(NamedTuple):
 
 
 def validate(data: bytes) -> Verdict:
-    """As `gateway.core.validation.Validate`."""
-    judge = _Judge()
-    findings = tuple(judge.findings(data))
-    return Verdict(findings=findings, summary=judge.summary())
+    """Validate a file of messages. See `gateway.core.validation.Validate`."""
+    validator = _Judge()
+    findings = tuple(validator.findings(data))
+    return Verdict(findings=findings, summary=validator.summary())
 
 
 class _Judge:
-    """Goes through one file."""
+    """Validator for one file."""
 
     def __init__(self) -> None:
         self._headers: list[Header] = []
         self._segments = 0
-        self._counts = {"messages": 0, "batches": 0}  # since the last end of a batch or file
+        self._counts = {"messages": 0, "batches": 0}  # counted since the last batch or file trailer
 
     def summary(self) -> str:
-        """What the file has."""
+        """Return a one-line description of the file's content."""
         if not self._headers:
             return "no message"
         if len(self._headers) > 1:
@@ -57,9 +58,11 @@ class _Judge:
         return f"{header.title or 'a message'}, version {header.version or '?'}, {segments}"
 
     def findings(self, data: bytes) -> Iterator[Finding]:
-        """In their order."""
+        """Yield the findings in file order."""
         if data.startswith(_UTF_16):
-            yield Finding(line=0, found="text in UTF-16", expected="UTF-8, or what MSH-18 names")
+            yield Finding(
+                line=0, found="text in UTF-16", expected="UTF-8, or the character set that MSH-18 specifies"
+            )
             return
         lines = list(_lines(data))
         if not lines:
@@ -69,8 +72,8 @@ class _Judge:
         for line in lines:
             name = line.data[:3].decode("latin-1")
             if name == "MSH" and (len(line.data) < 4 or not line.data[3:4].isalnum()):
-                header, found = judged_header(line.number, line.data)
-                yield from found
+                header, header_findings = judged_header(line.number, line.data)
+                yield from header_findings
                 self._headers.append(header)
                 self._segments += 1
                 self._counts["messages"] += 1
@@ -84,22 +87,22 @@ class _Judge:
                 yield Finding(
                     line=line.number, found=shown(_text(line.data)), expected="MSH, the start of a message"
                 )
-                if not self._headers:  # it is no HL7 at all
+                if not self._headers:  # the file is not HL7 at all
                     return
             elif header.delimiters is not None:
                 self._segments += 1
                 yield from _judged_segment(line, header)
 
     def _judged_end(self, line: _Line, name: str) -> Iterator[Finding]:
-        what = _ENDS[name]
-        count, self._counts[what] = self._counts[what], 0
-        said = re.split(rb"[^0-9A-Za-z ]", line.data[4:])[0].decode("latin-1").strip()
-        if said and said != str(count):
+        unit = _ENDS[name]
+        count, self._counts[unit] = self._counts[unit], 0
+        declared = re.split(rb"[^0-9A-Za-z ]", line.data[4:])[0].decode("latin-1").strip()
+        if declared and declared != str(count):
             yield Finding(
                 line=line.number,
                 place=f"{name}-1",
-                found=shown(said),
-                expected=f"{count}, the number of {what}",
+                found=shown(declared),
+                expected=f"{count}, the number of {unit}",
             )
 
 
@@ -111,21 +114,23 @@ def _judged_segment(line: _Line, header: Header) -> Iterator[Finding]:
     name = fields[0].rstrip()
     if not _NAME.fullmatch(name):
         expected = (
-            f"a segment, or {delimiters.escape}.br{delimiters.escape} for a new line in the field before"
+            f"a segment, or {delimiters.escape}.br{delimiters.escape} for a line break in the preceding field"
         )
         yield Finding(line=line.number, found=shown(text), expected=expected)
         return
     if bad is not None:
-        place = f"{name}-{line.data[:bad].count(delimiters.field.encode('latin-1'))}"
-        found = f"the byte {line.data[bad]:02X}, which is not {header.character_set or 'ASCII'}"
+        path = f"{name}-{line.data[:bad].count(delimiters.field.encode('latin-1'))}"
+        actual = f"the byte {line.data[bad]:02X}, which is not {header.character_set or 'ASCII'}"
         expected = (
-            "the character set at MSH-18" if header.character_set else "ASCII, or a character set at MSH-18"
+            "the character set specified in MSH-18"
+            if header.character_set
+            else "ASCII, or a character set in MSH-18"
         )
-        yield Finding(line=line.number, place=place, found=found, expected=expected)
+        yield Finding(line=line.number, place=path, found=actual, expected=expected)
     if name not in SEGMENTS and not name.startswith("Z"):
         near = sorted(difflib.get_close_matches(name, sorted(SEGMENTS), n=2))
         hint = f" (did you mean {' or '.join(near)}?)" if near else ""
-        expected = f"one of the standard, or one of your own, which begins with Z{hint}"
+        expected = f"a standard segment, or a custom one that starts with Z{hint}"
         yield Finding(line=line.number, found=f"the segment {name}", expected=expected, is_warning=True)
     for number, field in enumerate(fields[1:], 1):
         if field:
@@ -140,7 +145,7 @@ def _judged_segment(line: _Line, header: Header) -> Iterator[Finding]:
 
 
 def _judged_observation(line: int, fields: list[str], delimiters: Delimiters) -> Iterator[Finding]:
-    """OBX-2 says the type of OBX-5."""
+    """Check the value in OBX-5 against the type that OBX-2 specifies."""
     type_, value = (fields[number].strip() if number < len(fields) else "" for number in (2, 5))
     if not type_:
         if value and value != NULL:
@@ -153,18 +158,18 @@ def _judged_observation(line: int, fields: list[str], delimiters: Delimiters) ->
         return
     if not re.fullmatch(r"[A-Z][A-Z0-9]{1,2}", type_):
         yield Finding(
-            line=line, place="OBX-2", found=shown(type_), expected="a type of values, such as NM, ST or CWE"
+            line=line, place="OBX-2", found=shown(type_), expected="a value type such as NM, ST or CWE"
         )
     elif type_ in VALUE_TYPES:
         yield from judged_values(
-            line, "OBX-5", value, VALUE_TYPES[type_], delimiters, why=f" ({type_}, as OBX-2 says)"
+            line, "OBX-5", value, VALUE_TYPES[type_], delimiters, why=f" ({type_}, according to OBX-2)"
         )
 
 
 def _lines(data: bytes) -> Iterator[_Line]:
-    """Segments and what stands between them, with the frames of MLLP and a byte order mark left out.
+    """Yield the non-blank lines of a file, without MLLP framing or byte order marks.
 
-    As the gateway reads messages: where there is a CR anywhere, it ends segments; else LF does.
+    As when the gateway reads messages, CR ends segments if it occurs anywhere; otherwise LF does.
     """
     without_frames = data.replace(_FRAME[1] + b"\r", _FRAME[1])
     end = b"\r" if b"\r" in without_frames else b"\n"

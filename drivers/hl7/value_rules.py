@@ -1,4 +1,4 @@
-"""What is wrong with the values of HL7 v2 fields, each with its place and what was expected there."""
+"""Validates the values of HL7 v2 fields. Each finding has the field path and what was expected."""
 
 from __future__ import annotations
 
@@ -16,32 +16,32 @@ _HEX: Final = re.compile(r"(?:[0-9A-Fa-f]{2})+")
 _CHARACTERS_SHOWN: Final = 40
 
 
-def judged_text(line: int, place: str, field: str, escape: str) -> Iterator[Finding]:
+def judged_text(line: int, path: str, field: str, escape: str) -> Iterator[Finding]:
     if (control := _CONTROL.search(field)) is not None:
-        found = f"the control character {ord(control[0]):02X}"
-        yield Finding(line=line, place=place, found=found, expected=f"{escape}X{ord(control[0]):02X}{escape}")
+        actual = f"the control character {ord(control[0]):02X}"
+        yield Finding(line=line, place=path, found=actual, expected=f"{escape}X{ord(control[0]):02X}{escape}")
     if f"{escape}X" in field:
         for code in field.split(escape)[1::2]:
             if code.startswith("X") and not _HEX.fullmatch(code[1:]):
-                found = shown(f"{escape}{code}{escape}")
+                actual = shown(f"{escape}{code}{escape}")
                 yield Finding(
-                    line=line, place=place, found=found, expected="pairs of hexadecimal digits behind X"
+                    line=line, place=path, found=actual, expected="pairs of hexadecimal digits after X"
                 )
                 return
 
 
 def judged_values(
-    line: int, place: str, field: str, type_: ValueType, delimiters: Delimiters, *, why: str = ""
+    line: int, path: str, field: str, type_: ValueType, delimiters: Delimiters, *, why: str = ""
 ) -> Iterator[Finding]:
-    """Each repetition of a field whose values have a type."""
+    """Check each repetition of a field against a value type."""
     repetitions = field.split(delimiters.repetition)
-    for number, one in enumerate(repetitions, 1):
-        text = one.split(delimiters.component)[0].strip()
+    for number, repetition in enumerate(repetitions, 1):
+        text = repetition.split(delimiters.component)[0].strip()
         if text and text != NULL and not type_.is_valid(text):
-            where = f"{place}[{number}]" if len(repetitions) > 1 else place
-            yield Finding(line=line, place=where, found=shown(text), expected=f"{type_.expected}{why}")
+            location = f"{path}[{number}]" if len(repetitions) > 1 else path
+            yield Finding(line=line, place=location, found=shown(text), expected=f"{type_.expected}{why}")
 
 
 def shown(text: str) -> str:
-    """In quotes, without control characters, and not too long."""
+    """Quote and shorten text for a message, escaping control characters."""
     return repr(shortened(text, _CHARACTERS_SHOWN))

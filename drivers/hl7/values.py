@@ -11,11 +11,14 @@ from gateway.core.document_values import PopulatedValue, Step
 
 
 def populated_values(data: bytes) -> Iterator[PopulatedValue]:
-    """As `ListingKind.values`. Delimiters, blanks and deletions (two quotation marks) are not values."""
+    """Yield the populated values (see `ListingKind.values`).
+
+    Delimiters, blanks and deletions (two quotation marks) are not values.
+    """
     message = parse(data)
     delimiters = message.delimiters
     lines = [_line(segment, message) for segment in message.segments]
-    whole = END.join(lines) + END
+    full_text = END.join(lines) + END
     seen: Counter[str] = Counter()
     line_start = 0
     for segment, line in zip(message.segments, lines, strict=True):
@@ -27,21 +30,21 @@ def populated_values(data: bytes) -> Iterator[PopulatedValue]:
             for repetition, component, subcomponent, suffix, raw in _pieces(field_text, message):
                 text = unescape(raw.rstrip(" "), delimiters, message.codec)
                 if text.strip() and raw != NULL:
-                    place = f"{name}{_index(seen[name])}-{field}{_index(repetition)}{suffix}"
+                    path = f"{name}{_index(seen[name])}-{field}{_index(repetition)}{suffix}"
                     steps = (
                         Step(name, seen[name]),
                         Step(str(field), repetition),
                         Step(str(component)),
                         Step(str(subcomponent)),
                     )
-                    replaced = partial(_replaced, message, whole, start, start + len(raw))
-                    yield PopulatedValue(place, steps, text, replaced)
+                    replaced = partial(_replaced, message, full_text, start, start + len(raw))
+                    yield PopulatedValue(path, steps, text, replaced)
                 start += len(raw) + 1
         line_start += len(line) + 1
 
 
 def _line(segment: tuple[str, ...], message: Message) -> str:
-    """MSH-1 is the field separator itself."""
+    """Join the fields of a segment. MSH-1 is skipped, because it is the field separator itself."""
     return message.delimiters.field.join(segment[:1] + segment[2:] if segment[0] == "MSH" else segment)
 
 
@@ -51,15 +54,21 @@ def _pieces(field: str, message: Message) -> Iterator[tuple[int, int, int, str, 
     for repetition, repeated in enumerate(field.split(delimiters.repetition), 1):
         components = repeated.split(delimiters.component)
         for component, text in enumerate(components, 1):
-            pieces = text.split(delimiters.subcomponent) if delimiters.subcomponent else [text]
-            outer = f".{component}" if len(components) > 1 or len(pieces) > 1 else ""
-            for number, piece in enumerate(pieces, 1):
-                yield repetition, component, number, f"{outer}.{number}" if len(pieces) > 1 else outer, piece
+            subcomponents = text.split(delimiters.subcomponent) if delimiters.subcomponent else [text]
+            outer = f".{component}" if len(components) > 1 or len(subcomponents) > 1 else ""
+            for number, subcomponent in enumerate(subcomponents, 1):
+                yield (
+                    repetition,
+                    component,
+                    number,
+                    f"{outer}.{number}" if len(subcomponents) > 1 else outer,
+                    subcomponent,
+                )
 
 
 def _index(number: int) -> str:
     return f"[{number}]" if number > 1 else ""
 
 
-def _replaced(message: Message, whole: str, start: int, end: int, text: str) -> bytes:
-    return (whole[:start] + escape(text, message.delimiters) + whole[end:]).encode(message.codec)
+def _replaced(message: Message, full_text: str, start: int, end: int, text: str) -> bytes:
+    return (full_text[:start] + escape(text, message.delimiters) + full_text[end:]).encode(message.codec)

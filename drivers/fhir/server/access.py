@@ -1,4 +1,4 @@
-"""Who may see and write what: a token whose scopes name the types (SMART App Launch, "Scopes")."""
+"""Access control with bearer tokens whose scopes name the resource types (SMART App Launch, "Scopes")."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
 KEYS_BYTES_MAX: Final = 1 << 20
-FRESH_NS: Final = 3600 * 1_000_000_000  # how long keys of an issuer are used without asking again
-PAUSE_NS: Final = 30 * 1_000_000_000  # between two questions to the issuer
+FRESH_NS: Final = 3600 * 1_000_000_000  # how long an issuer's keys are cached
+PAUSE_NS: Final = 30 * 1_000_000_000  # minimum interval between requests to the issuer
 READ: Final = "read"
 SEARCH: Final = "search"
 CREATE: Final = "create"
@@ -32,27 +32,38 @@ DISCOVERY: Final = (".well-known/openid-configuration", ".well-known/oauth-autho
 
 
 class Client(NamedTuple):
-    """Who holds a token, and what it may: (type or `*`, letters of `cruds`)."""
+    """An authenticated client.
+
+    Each of its scopes is a pair: a resource type or `*`, and letters from `cruds`.
+    """
 
     name: str
     scopes: tuple[tuple[str, str], ...]
 
     def may(self, did: str, type_: str) -> bool:
-        """`did`: `READ`, `SEARCH`, `CREATE` or `UPDATE`."""
-        return any(one in {type_, "*"} and _LETTERS[did] in letters for one, letters in self.scopes)
+        """Return whether the client may perform an action (`READ`, `SEARCH`, `CREATE` or `UPDATE`) on a
+        resource type.
+        """
+        return any(
+            scope_type in {type_, "*"} and _LETTERS[did] in letters for scope_type, letters in self.scopes
+        )
 
 
 def read_scopes(claims: Mapping[str, Any]) -> Iterable[tuple[str, str]]:
-    """Those that count. One with a condition, or for the patient of a launch, would be more than it says."""
-    found = claims.get("scope", claims.get("scp", ""))
-    for one in found.split() if isinstance(found, str) else found if isinstance(found, list) else ():
-        scope = _SCOPE.fullmatch(one) if isinstance(one, str) else None
+    """Yield the supported scopes of a token.
+
+    Scopes with a condition or for a launch's patient are ignored, because they would grant more than they
+    specify.
+    """
+    claim = claims.get("scope", claims.get("scp", ""))
+    for text in claim.split() if isinstance(claim, str) else claim if isinstance(claim, list) else ():
+        scope = _SCOPE.fullmatch(text) if isinstance(text, str) else None
         if scope is not None and scope[2]:
             yield scope[1], _WORDS.get(scope[2], scope[2])
 
 
 class AccessControl:
-    """Knows the keys of the issuer that is configured. For the event loop."""
+    """Token validation with the keys of the configured issuer. Use it only on the event loop."""
 
     def __init__(self, model: FhirSource, clock: Clock) -> None:
         self._model: Final = model
@@ -60,26 +71,32 @@ class AccessControl:
         self._verifier: TokenVerifier | None = None
         self._asked_ns: int | None = None
         self._asking: Final = asyncio.Lock()
-        self.trouble = ""  # why no token can be checked
+        self.trouble = ""  # why tokens cannot be verified; empty if they can
 
     async def client(self, authorization: str) -> Client:
-        """Who shows this header field. Raises `TokenRefused`, and `LinkError` where no keys are known."""
+        """Authenticate the client from its Authorization header.
+
+        Raises `TokenRefused`, or `LinkError` if no keys are available.
+        """
         scheme, _, token = authorization.partition(" ")
         if scheme.lower() != "bearer" or not token.strip():
-            raise TokenRefused("there is none")
+            raise TokenRefused("the request has none")
         token = token.strip()
         verifier = await self._keys_for(token)
         claims = verifier.verify(token, self._clock.wall_ns() // 1_000_000_000)
         names = (claims.get(key) for key in ("client_id", "azp", "sub"))
-        name = next((one for one in names if isinstance(one, str) and one and one.isprintable()), "")
+        name = next(
+            (value for value in names if isinstance(value, str) and value and value.isprintable()), ""
+        )
         if not name:
-            raise TokenRefused("it does not say whose it is")
+            raise TokenRefused("it does not identify a client")
         return Client(name[:128], tuple(read_scopes(claims)))
 
     async def _keys_for(self, token: str) -> TokenVerifier:
-        """Asked anew where the token names one that is not there: issuers change their keys.
+        """Return a verifier, reloading the keys if the token names an unknown one, because issuers rotate
+        keys.
 
-        While one caller waits for an issuer, those whose keys are known do not.
+        While one request waits for the issuer, requests with known keys are not blocked.
         """
         verifier = self._verifier
         if verifier is not None and self._asking.locked() and verifier.knows(token):
@@ -94,7 +111,7 @@ class AccessControl:
                     verifier = self._verifier = await self._loaded()
                     self.trouble = ""
                 except (LinkError, TimeoutError, ValueError, OSError) as error:
-                    self.trouble = f"tokens cannot be checked: {error}"
+                    self.trouble = f"cannot verify tokens: {error}"
             if verifier is None:
                 raise LinkError(self.trouble)
             return verifier
@@ -102,38 +119,39 @@ class AccessControl:
     async def _loaded(self) -> TokenVerifier:
         model = self._model
         if model.keys_file is not None:
-            found = json.loads(read_whole(Path(model.keys_file), KEYS_BYTES_MAX))
+            key_set = json.loads(read_whole(Path(model.keys_file), KEYS_BYTES_MAX))
         else:
             issuer = read_address(model.issuer)
-            found = await self._get(await self._keys_address(issuer))
-        if not isinstance(found, dict):
-            raise ValueError("found no JWK set")
-        return TokenVerifier(found, issuer=model.issuer, audience=model.audience)
+            key_set = await self._get(await self._keys_address(issuer))
+        if not isinstance(key_set, dict):
+            raise ValueError("the keys are not a JWK set")
+        return TokenVerifier(key_set, issuer=model.issuer, audience=model.audience)
 
     async def _keys_address(self, issuer: WebAddress) -> WebAddress:
-        for place in DISCOVERY:
-            found = await self._get(WebAddress(issuer.scheme, issuer.host, f"{issuer.path}/{place}"))
-            if not isinstance(found.get("jwks_uri"), str):
+        for path in DISCOVERY:
+            metadata = await self._get(WebAddress(issuer.scheme, issuer.host, f"{issuer.path}/{path}"))
+            if not isinstance(metadata.get("jwks_uri"), str):
                 continue
-            if found.get("issuer") != self._model.issuer:
+            if metadata.get("issuer") != self._model.issuer:
                 raise LinkError(
-                    f"{issuer} calls itself {found.get('issuer')!s:.200}: write `issuer` as it does"
+                    f"{issuer} identifies itself as {metadata.get('issuer')!s:.200}: set `issuer` to exactly "
+                    "that value"
                 )
-            address = read_address(found["jwks_uri"])
+            address = read_address(metadata["jwks_uri"])
             if not is_private(address):
-                raise LinkError(f"{issuer} has its keys at {address}, expected https://")
+                raise LinkError(f"{issuer} publishes its keys at {address}, expected https://")
             return address
-        raise LinkError(f"{issuer} does not say where its keys are: write `keys_file`")
+        raise LinkError(f"{issuer} does not publish the location of its keys: set `keys_file`")
 
     async def _get(self, address: WebAddress) -> dict[str, Any]:
-        """Empty where there is no such place. Raises `LinkError`, TimeoutError and ValueError."""
+        """Fetch a JSON object; a 404 gives an empty one. Raises `LinkError`, TimeoutError or ValueError."""
         ca = None if self._model.issuer_ca is None else Path(self._model.issuer_ca)
-        answer = await ask_once(
+        response = await ask_once(
             "GET", address, {"Accept": "application/json"}, b"", tls=TlsFiles(ca=ca), clock=self._clock
         )
-        if answer.status == 404:
+        if response.status == 404:
             return {}
-        if answer.status != 200:
-            raise LinkError(f"{address} answers {answer.status_text}")
-        found = json.loads(answer.body)
-        return found if isinstance(found, dict) else {}
+        if response.status != 200:
+            raise LinkError(f"{address} responded with {response.status_text}")
+        parsed = json.loads(response.body)
+        return parsed if isinstance(parsed, dict) else {}

@@ -1,4 +1,4 @@
-"""What the FHIR server answers: resources, search results, and an OperationOutcome for each fault."""
+"""The FHIR server's responses: resources, search results, and an OperationOutcome for each error."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _ISSUES: Final = {
 
 
 class Refused(Exception):
-    """Why a request is not done, for its caller."""
+    """A request is rejected. The error carries the HTTP status and the OperationOutcome for the client."""
 
     def __init__(
         self,
@@ -38,39 +38,39 @@ class Refused(Exception):
         headers: Sequence[tuple[str, str]] = (),
         details: Mapping[str, Any] | None = None,
     ) -> None:
-        """`details`: the whole OperationOutcome, where there is more to say than `text`."""
+        """Create the error. Pass `details`, a complete OperationOutcome, if `text` is not enough."""
         super().__init__(text)
         self.status: Final = status
         self.headers: Final = headers
         self.outcome: Final = details or outcome(_ISSUES.get(status, "processing"), text, place=place)
 
 
-def refusal(refused: Refused) -> Response:
-    """The answer."""
-    return content(write_json(refused.outcome), status=refused.status, headers=refused.headers)
+def refusal(error: Refused) -> Response:
+    """Return the error response for a rejected request."""
+    return content(write_json(error.outcome), status=error.status, headers=error.headers)
 
 
 def content(body: bytes, *, status: int = 200, headers: Sequence[tuple[str, str]] = ()) -> Response:
-    """`body`: JSON."""
+    """Return a response with a FHIR JSON body."""
     return Response(status=status, body=body, headers=[(TYPE, f"{JSON}; charset=utf-8"), *headers])
 
 
 def as_xml(response: Response) -> Response:
-    """The same in XML. Blocks: a large one takes a second."""
+    """Convert a JSON response to XML. This blocks, for about a second if the response is large."""
     from drivers.fhir.xml.writing import UnwritableResource
 
     try:
         body = in_xml(response.body)
-    except UnwritableResource:  # its text may have a patient's data
-        why = f"found something that XML cannot have, expected a request for {JSON}"
-        return as_xml(refusal(Refused(406, why)))
-    headers = [(name, one) for name, one in response.headers if name != TYPE]
+    except UnwritableResource:  # the error's text may contain patient data
+        reason = f"found content that XML cannot represent, expected a request for {JSON}"
+        return as_xml(refusal(Refused(406, reason)))
+    headers = [(name, value) for name, value in response.headers if name != TYPE]
     fields = [(TYPE, f"{XML}; charset=utf-8"), *headers]
     return msgspec.structs.replace(response, body=body, headers=fields)
 
 
 def base_of(request: Request, bound: tuple[str, int]) -> str:
-    """Address of the server as its caller wrote it."""
+    """Return the server's base URL as the client addressed it."""
     host = request.headers.get("host", "")
     if not _HOST.fullmatch(host):
         name, port = bound
@@ -78,38 +78,46 @@ def base_of(request: Request, bound: tuple[str, int]) -> str:
     return f"https://{host}/{BASE}"
 
 
-def resource(held: StoredResource, *, status: int = 200, headers: Sequence[tuple[str, str]] = ()) -> Response:
-    """One, with its version."""
-    return content(held.content, status=status, headers=[*version_fields(held), *headers])
+def resource(
+    stored: StoredResource, *, status: int = 200, headers: Sequence[tuple[str, str]] = ()
+) -> Response:
+    """Return a response with one resource and its version headers."""
+    return content(stored.content, status=status, headers=[*version_fields(stored), *headers])
 
 
-def version_fields(held: StoredResource) -> list[tuple[str, str]]:
-    """ETag and Last-Modified."""
-    modified = formatdate(held.updated_ns // 1_000_000_000, usegmt=True)
-    return [("ETag", f'W/"{held.version}"'), ("Last-Modified", modified)]
+def version_fields(stored: StoredResource) -> list[tuple[str, str]]:
+    """Return the ETag and Last-Modified headers for a resource."""
+    modified = formatdate(stored.updated_ns // 1_000_000_000, usegmt=True)
+    return [("ETag", f'W/"{stored.version}"'), ("Last-Modified", modified)]
 
 
 def search_set(page: Page, query: Query, base: str) -> bytes:
-    """A Bundle. Resources go into it as they are stored."""
+    """Return a searchset Bundle for a page. The stored resources are embedded without being parsed."""
     links = [{"relation": "self", "url": f"{base}/{query.link()}"}]
     if page.following is not None:
         links.append({"relation": "next", "url": f"{base}/{query.link(page.following)}"})
     entries: list[dict[str, Any]] = [
-        {"fullUrl": f"{base}/{one.name}", "resource": msgspec.Raw(one.content), "search": {"mode": "match"}}
-        for one in page.resources
+        {
+            "fullUrl": f"{base}/{stored.name}",
+            "resource": msgspec.Raw(stored.content),
+            "search": {"mode": "match"},
+        }
+        for stored in page.resources
     ]
     if query.ignored:
-        said = outcome("not-supported", f"ignored: {', '.join(query.ignored)}", severity="warning")
-        entries.append({"resource": said, "search": {"mode": "outcome"}})
+        warning = outcome(
+            "not-supported", f"ignored parameters: {', '.join(query.ignored)}", severity="warning"
+        )
+        entries.append({"resource": warning, "search": {"mode": "outcome"}})
     return bundle("searchset", page.total, links, entries)
 
 
 def bundle(
     type_: str, total: int | None, links: Sequence[Mapping[str, str]], entries: Iterable[Mapping[str, Any]]
 ) -> bytes:
-    """FHIR allows no empty list."""
-    found: dict[str, Any] = {"resourceType": "Bundle", "type": type_}
+    """Serialise a Bundle. `entry` is omitted if there are no entries, because FHIR forbids empty lists."""
+    fields: dict[str, Any] = {"resourceType": "Bundle", "type": type_}
     if total is not None:
-        found["total"] = total
+        fields["total"] = total
     listed = list(entries)
-    return msgspec.json.encode({**found, "link": links, **({"entry": listed} if listed else {})})
+    return msgspec.json.encode({**fields, "link": links, **({"entry": listed} if listed else {})})

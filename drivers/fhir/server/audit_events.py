@@ -1,4 +1,4 @@
-"""The audit of documents as FHIR AuditEvents: who sent, got, looked at and searched what."""
+"""The document audit log as FHIR AuditEvents: who sent, received, viewed or searched for what."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _IMPORT: Final = (DICOM, "110107", "Import")
 _QUERY: Final = (DICOM, "110112", "Query")
 _RECORD: Final = (DICOM, "110110", "Patient Record")
 _TYPES: Final[Mapping[str, tuple[tuple[str, str, str], str]]] = {
-    # what was done → its type and action
+    # Audit action → AuditEvent type and action code
     "received": (_IMPORT, "C"),
     "delivered": (_EXPORT, "R"),
     "send": (_EXPORT, "R"),
@@ -46,7 +46,7 @@ _INTERACTIONS: Final = frozenset({"read", "search", "create", "update"})
 
 
 class AuditPage(NamedTuple):
-    """`following`: the query of the next page; empty where there is none."""
+    """One page of AuditEvents. `following` is the query for the next page, or empty on the last page."""
 
     events: list[dict[str, Any]]
     query: str
@@ -54,30 +54,33 @@ class AuditPage(NamedTuple):
 
 
 class Span(NamedTuple):
-    """What somebody asks for: texts of times, as the lines have them."""
+    """The requested time range and page. The times are strings in the format of the audit records."""
 
     since: str
     until: str
     page_size: int
-    behind: int  # lines of `since` that were on the page before
+    behind: int  # records with the time `since` that earlier pages already returned
 
 
 def read_page(state: Path, text: str, now_ns: int) -> AuditPage:
-    """Blocks. Raises ValueError, for people, and `GatewayError`. Without `date` it is the last day."""
+    """Read one page of an AuditEvent search. Without `date`, the search covers the last 24 hours.
+
+    This blocks. Raises ValueError with a message for the client, or `GatewayError`.
+    """
     pairs = [pair for pair in parse_qsl(text, max_num_fields=50) if pair[0] not in IGNORED]
     if not any(name == "date" for name, _ in pairs):
         pairs.append(("date", f"ge{rfc3339(now_ns - DAY_NS)}"))
     span = _span(pairs)
     lines = _within(state, span)
-    found = list(islice(lines, span.behind, span.behind + span.page_size + 1))
-    shown = found[: span.page_size]
+    records = list(islice(lines, span.behind, span.behind + span.page_size + 1))
+    page_records = records[: span.page_size]
     following = ""
-    if len(found) > len(shown) and shown:
-        last = shown[-1][0]
-        behind = sum(at == last for at, _ in shown) + (span.behind if last == span.since else 0)
-        page = (PAGE, page_text([last, behind]))
+    if len(records) > len(page_records) and page_records:
+        last = page_records[-1][0]
+        skip = sum(at == last for at, _ in page_records) + (span.behind if last == span.since else 0)
+        page = (PAGE, page_text([last, skip]))
         following = urlencode([*(pair for pair in pairs if pair[0] != PAGE), page])
-    return AuditPage([audit_event(line) for _, line in shown], urlencode(pairs), following)
+    return AuditPage([audit_event(line) for _, line in page_records], urlencode(pairs), following)
 
 
 def _within(state: Path, span: Span) -> Iterator[tuple[str, bytes]]:
@@ -89,97 +92,100 @@ def _within(state: Path, span: Span) -> Iterator[tuple[str, bytes]]:
 
 
 def _span(pairs: list[tuple[str, str]]) -> Span:
-    since, until, count, behind = "0", "9", COUNT, 0
+    since, until, count, skip = "0", "9", COUNT, 0
     for name, value in pairs:
         if name == "_count" and value.isascii() and value.isdigit():
             count = min(int(value[:9]), COUNT_MAX)
         elif name == PAGE:
-            since, behind = _page(value)
+            since, skip = _page(value)
         elif name == "date":
             low, high = _times(value)
             since, until = max(since, low), min(until, high)
         else:
             raise ValueError(f"AuditEvent cannot be searched by {name}={value:.40}, expected date and _count")
-    return Span(since, until, count, behind)
+    return Span(since, until, count, skip)
 
 
 def _times(value: str) -> tuple[str, str]:
     prefix = value[:2] if value[:2].isalpha() else "eq"
     range_ = time_range(value.removeprefix(prefix))
     if range_ is None or prefix not in {"eq", "ge", "gt", "le", "lt", "sa", "eb"}:
-        raise ValueError("date: found no time, expected one such as ge2026-05-01")
-    low, high = (rfc3339(one) or "" for one in range_)
+        raise ValueError("date: found an invalid time, expected one such as ge2026-05-01")
+    low, high = (rfc3339(time_ns) or "" for time_ns in range_)
     return {"eq": (low, high), "ge": (low, "9"), "gt": (high, "9"), "sa": (high, "9")}.get(
         prefix, ("0", high if prefix == "le" else low)
     )
 
 
 def _page(value: str) -> tuple[str, int]:
-    last, behind = read_page_text(value, 2)
-    if not isinstance(last, str) or type(behind) is not int or behind < 0:
-        raise ValueError("_page: found no page, expected the link of the page before it")
-    return last, behind
+    last, skip = read_page_text(value, 2)
+    if not isinstance(last, str) or type(skip) is not int or skip < 0:
+        raise ValueError("_page: found an invalid value, expected the next link of the previous page")
+    return last, skip
 
 
 def audit_page(page: AuditPage, base: str) -> bytes:
-    """A Bundle. How many there are is not counted: the audit can be long. A single one has no address."""
+    """Return a page as a Bundle.
+
+    It has no total, because the audit log can be long, and its events have no URLs.
+    """
     links = [{"relation": "self", "url": f"{base}/AuditEvent?{page.query}"}]
     if page.following:
         links.append({"relation": "next", "url": f"{base}/AuditEvent?{page.following}"})
     entries = [
-        {"fullUrl": f"urn:uuid:{one['id']}", "resource": one, "search": {"mode": "match"}}
-        for one in page.events
+        {"fullUrl": f"urn:uuid:{event['id']}", "resource": event, "search": {"mode": "match"}}
+        for event in page.events
     ]
     return bundle("searchset", None, links, entries)
 
 
 def audit_event(line: bytes) -> dict[str, Any]:
-    """One line as a resource."""
-    said: dict[str, Any] = msgspec.json.decode(line)
-    did = str(said.get("did", ""))
-    (system, code, display), action = _TYPES.get(did, (_ACTIVITY, "E"))
+    """Convert one audit record to an AuditEvent."""
+    record: dict[str, Any] = msgspec.json.decode(line)
+    audit_action = str(record.get("did", ""))
+    (system, code, display), action = _TYPES.get(audit_action, (_ACTIVITY, "E"))
     event: dict[str, Any] = {
         "resourceType": "AuditEvent",
         "id": str(uuid.UUID(bytes=hashlib.sha256(line).digest()[:16])),
         "type": {"system": system, "code": code, "display": display},
     }
-    if "resources" in said and did in _INTERACTIONS:
+    if "resources" in record and audit_action in _INTERACTIONS:
         event["type"] = {"system": REST, "code": "rest", "display": "RESTful Operation"}
-        event["subtype"] = [{"system": INTERACTION, "code": did}]
-    event |= {"action": action, "recorded": said["time"], "outcome": "0"}
-    if did == "refused" or said.get("outcome") == "failed":
+        event["subtype"] = [{"system": INTERACTION, "code": audit_action}]
+    event |= {"action": action, "recorded": record["time"], "outcome": "0"}
+    if audit_action == "refused" or record.get("outcome") == "failed":
         event["outcome"] = "4"
-    if reason := said.get("reason") or said.get("why"):
+    if reason := record.get("reason") or record.get("why"):
         event["outcomeDesc"] = reason
-    event["agent"] = list(_agents(said))
+    event["agent"] = list(_agents(record))
     event["source"] = {"observer": {"display": "Edge Gateway"}}
-    if entities := list(_entities(said)):
+    if entities := list(_entities(record)):
         event["entity"] = entities
     return event
 
 
-def _agents(said: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-    """Who asked for it, and the other system."""
-    who = said.get("by") or said.get("sender")
-    name, _, address = str(who or "").rpartition(" at ")
-    if who:
-        agent: dict[str, Any] = {"name": name or str(who), "requestor": True}
+def _agents(record: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    """Yield the agents of an audit record: the requestor and the other system."""
+    requestor = record.get("by") or record.get("sender")
+    name, _, address = str(requestor or "").rpartition(" at ")
+    if requestor:
+        agent: dict[str, Any] = {"name": name or str(requestor), "requestor": True}
         if address and name:
             agent["network"] = {"address": address, "type": "2"}  # an IP address
         yield agent
-    place = said.get("destination") or said.get("source") or said.get("device")
-    if place or not who:
-        yield {"name": str(place or "Edge Gateway"), "requestor": not who}
+    system = record.get("destination") or record.get("source") or record.get("device")
+    if system or not requestor:
+        yield {"name": str(system or "Edge Gateway"), "requestor": not requestor}
 
 
-def _entities(said: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-    for name in said.get("resources", ()):
+def _entities(record: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    for name in record.get("resources", ()):
         yield {"what": {"reference": name}} if "/" in name else {"name": name}
-    for id_ in filter(None, (said.get("id"), *said.get("ids", ()))):
+    for id_ in filter(None, (record.get("id"), *record.get("ids", ()))):
         identifier = {"system": "urn:edge-gateway:documents", "value": id_}
         entity: dict[str, Any] = {"what": {"identifier": identifier}}
-        if label := said.get("label"):
+        if label := record.get("label"):
             entity["description"] = label
         yield entity
-    if places := said.get("places"):
-        yield {"description": f"searched by {', '.join(places)}"}
+    if search_fields := record.get("places"):
+        yield {"description": f"searched by {', '.join(search_fields)}"}

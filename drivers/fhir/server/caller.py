@@ -1,4 +1,4 @@
-"""One connection to a web server: its requests are answered one after the other."""
+"""One client connection to an HTTP server. Its requests are handled one at a time."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from gateway.core.admission import Phase
 
 _log = logging.getLogger("gateway.documents")
 
-LINGER_S: Final = 1.0  # of silence, after which the rest of a refused request is no longer expected
+LINGER_S: Final = 1.0  # idle time after which the rest of a rejected request is no longer expected
 
 
 class RequestHandler(Protocol):
-    """What is behind the connections."""
+    """The application that handles the requests of all connections."""
 
     async def answer(self, request: Request, host: str, bound: tuple[str, int]) -> Response:
-        """`host`: of the caller; `bound`: where the server listens."""
+        """Handle a request. `host` is the client's address and `bound` is the server's listening address."""
         ...
 
 
 class Caller:
-    """An `Owner`."""
+    """Handler for one client connection. Implements `Owner`."""
 
     def __init__(
         self,
@@ -35,7 +35,10 @@ class Caller:
         bound: Callable[[], tuple[str, int]],
         check_token: Callable[[Request], Awaitable[Response | None]] | None = None,
     ) -> None:
-        """`check_token` returns the refusal of a long request whose body is still arriving, or None."""
+        """Create a handler.
+
+        `check_token` returns the rejection of a long request whose body is still arriving, or None.
+        """
         self.session: Final = ServerSession(checks_token=check_token is not None)
         self._check_token: Final = check_token
         self._connection: Final = connection
@@ -47,53 +50,53 @@ class Caller:
         self._is_lingering = False
 
     def link_up(self) -> None:
-        """The caller begins."""
+        """Do nothing, because the client sends first."""
 
     def link_events(self, events: list[Request]) -> None:
-        """One at most: the next one comes once this is answered."""
-        for one in events:
-            if one.is_partial:
+        """Start handling a request. There is at most one: the next is delivered after this one's response."""
+        for request in events:
+            if request.is_partial:
                 self._connection.pause_reading()
-            self._task = self._tasks.create_task(self._answer(one, self._task))
+            self._task = self._tasks.create_task(self._answer(request, self._task))
 
     def link_phase(self) -> Phase:
-        """Return whether a request is in progress."""
+        """Return whether the connection is idle, receiving a request or responding."""
         if self.link_half_closed():
             return Phase.ANSWERING
         return Phase.RECEIVING if self.session.is_receiving else Phase.IDLE
 
     def link_closing(self) -> None:
-        """HTTP has no farewell."""
+        """Do nothing, because HTTP has no closing handshake."""
 
-    def link_down(self, reason: str) -> None:  # noqa: ARG002 - as the interface has it
-        """Nobody is there to be answered; a write that has begun is done all the same."""
+    def link_down(self, reason: str) -> None:  # noqa: ARG002 - required by the interface
+        """Record that the client has disconnected. A write in progress is still completed."""
         self._is_gone = True
 
     def link_half_closed(self) -> bool:
-        """Whether there is an answer to come."""
+        """Return whether a response is still pending."""
         return self._task is not None and not self._task.done() and not self._is_lingering
 
     async def _answer(self, request: Request, before: asyncio.Task[None] | None) -> None:
         try:
             if before is not None and not before.done():  # the token check of this request
                 await before
-            del before  # or each task would keep all earlier ones
+            del before  # otherwise each task would keep all earlier ones alive
             await self._answer_all(request)
-        except Exception:  # noqa: BLE001 - one connection must not end the others
-            _log.exception("a connection to the FHIR server failed: a fault of the gateway itself")
+        except Exception:  # noqa: BLE001 - a failure on one connection must not affect the others
+            _log.exception("internal error on a connection to the FHIR server")
             await self._connection.close()
 
     async def _answer_all(self, request: Request) -> None:
         following: list[Request] = [request]
         while following:
-            one = following[0]
-            if one.is_partial:
-                await self._check(one)
+            current = following[0]
+            if current.is_partial:
+                await self._check(current)
                 break
             try:
-                response = await self._requests.answer(one, self._connection.peer.host, self._bound())
-            except Exception:  # noqa: BLE001 - one request must not end the others
-                _log.exception("a request to the FHIR server failed: a fault of the gateway itself")
+                response = await self._requests.answer(current, self._connection.peer.host, self._bound())
+            except Exception:  # noqa: BLE001 - a failure in one request must not affect the others
+                _log.exception("internal error in a request to the FHIR server")
                 response = Response(status=500)
             if response.status < 400:
                 self._connection.mark_valid()
@@ -107,19 +110,21 @@ class Caller:
             await self._connection.close()
 
     async def _check(self, request: Request) -> None:
-        """Continue to read a long request only if its token is valid."""
+        """Continue reading a long request only if its token is valid."""
         assert self._check_token is not None  # otherwise there are no partial requests
         self._connection.pause_reading()
-        refusal = await self._check_token(request)
-        if refusal is None:
+        rejection = await self._check_token(request)
+        if rejection is None:
             self._connection.mark_valid()
         elif self.session.is_receiving:
-            self.session.refuse(refusal)
+            self.session.refuse(rejection)
             self._connection.flush()
         self._connection.resume_reading()
 
     async def _linger(self) -> None:
-        """Discard the rest of a refused request: a reset could destroy the answer (RFC 9112, 9.6)."""
+        """Discard the rest of a rejected request, because a TCP reset could destroy the response (RFC 9112,
+        9.6).
+        """
         self._is_lingering = True
         traffic = self._connection.traffic
         for _ in range(int(WHOLE_NS / 1e9 / LINGER_S)):

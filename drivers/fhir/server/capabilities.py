@@ -1,4 +1,4 @@
-"""What the FHIR server says that it can: its CapabilityStatement."""
+"""The CapabilityStatement of the FHIR server."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ _SECURITY: Final = "http://terminology.hl7.org/CodeSystem/restful-security-servi
 
 
 _ACCESS: Final = (
-    "Everything but this statement needs an access token of the issuer that is configured. Its scopes name "
-    "the types, as in SMART App Launch: system/Observation.read"
+    "Everything except this statement requires an access token from the configured issuer. The token's "
+    "scopes name the resource types, as in SMART App Launch: system/Observation.read"
 )
 
 
 def capability_statement(base: str, *, writable: Collection[str], since_ns: int) -> dict[str, Any]:
-    """`since_ns`: when it began to be so."""
+    """Return the CapabilityStatement. `since_ns` is the time from which it applies."""
     resources = [_resource(type_, is_writable=type_ in writable) for type_ in PARAMETERS]
     audit = {
         "type": AUDIT,
@@ -36,24 +36,24 @@ def capability_statement(base: str, *, writable: Collection[str], since_ns: int)
         "date": instant(since_ns),
         "kind": "instance",
         "software": {"name": "Edge Gateway"},
-        "implementation": {"description": "What this gateway holds", "url": base},
+        "implementation": {"description": "Resources stored in this gateway", "url": base},
         "fhirVersion": "4.0.1",
         "format": [JSON, XML],
         "rest": [
             {
                 "mode": "server",
                 "security": {"service": [service], "description": _ACCESS},
-                "resource": sorted([*resources, audit], key=lambda one: str(one["type"])),
+                "resource": sorted([*resources, audit], key=lambda resource: str(resource["type"])),
             }
         ],
     }
 
 
 def _resource(type_: str, *, is_writable: bool) -> dict[str, Any]:
-    able = ["read", "search-type", *(["create", "update"] if is_writable else [])]
+    interactions = ["read", "search-type", *(["create", "update"] if is_writable else [])]
     return {
         "type": type_,
-        "interaction": [{"code": one} for one in able],
+        "interaction": [{"code": code} for code in interactions],
         "versioning": "versioned-update" if is_writable else "versioned",
         "readHistory": False,
         "updateCreate": is_writable,

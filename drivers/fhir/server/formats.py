@@ -1,4 +1,4 @@
-"""In which format a resource comes and goes: JSON or XML (FHIR R4, "Content Types and encodings")."""
+"""Content negotiation between JSON and XML (FHIR R4, "Content Types and encodings")."""
 
 from __future__ import annotations
 
@@ -26,33 +26,37 @@ _NAMES: Final[Mapping[str, str]] = {
 }
 
 
-def wanted_format(request: Request, asked: str | None) -> str | None:
-    """Of the answer. `asked`: the parameter _format, which counts before Accept. None: no such format."""
-    if asked is not None:
-        return _NAMES.get(_plain(asked.replace(" ", "+")))  # a plus that was not escaped
-    accepted = [_plain(one) for one in request.headers.get("accept", "").split(",")]
-    return next((_NAMES[one] for one in accepted if one in _NAMES), None)
+def wanted_format(request: Request, requested: str | None) -> str | None:
+    """Return the response format, or None if it is unsupported.
+
+    `requested` is the _format parameter, which overrides Accept.
+    """
+    if requested is not None:
+        # an unescaped plus sign was decoded as a space
+        return _NAMES.get(_plain(requested.replace(" ", "+")))
+    accepted = [_plain(media_type) for media_type in request.headers.get("accept", "").split(",")]
+    return next((_NAMES[media_type] for media_type in accepted if media_type in _NAMES), None)
 
 
 def read_body(request: Request) -> Resource:
-    """The resource that came. Raises `UnreadableResource`."""
+    """Parse the resource in the request body. Raises `UnreadableResource`."""
     named = _plain(request.headers.get("content-type", ""))
     format_ = _NAMES.get(named)
     if format_ == XML:
         from drivers.fhir.xml.reading import read_xml
 
-        found = read_xml(request.body, standard_definitions())
-        if found.findings:
-            first = found.findings[0]
+        parsed = read_xml(request.body, standard_definitions())
+        if parsed.findings:
+            first = parsed.findings[0]
             raise UnreadableResource(first.found, first.expected, line=first.line, place=first.place)
-        return found.resource
+        return parsed.resource
     if format_ is None:
         raise UnreadableResource("another Content-Type", f"{JSON} or {XML}")
     return read_json(request.body)
 
 
 def in_xml(content: bytes) -> bytes:
-    """A resource in JSON as XML."""
+    """Convert a resource from JSON to XML."""
     from drivers.fhir.xml.writing import write_xml
 
     return write_xml(read_json(content), standard_definitions())

@@ -1,4 +1,4 @@
-"""The limits of the FHIR server on an HTTP connection, as a `Session` for the listener. No I/O."""
+"""An HTTP connection with the FHIR server's limits, as a `Session` for the listener. It does no I/O."""
 
 from __future__ import annotations
 
@@ -27,76 +27,83 @@ WHOLE_NS: Final = 30_000_000_000
 
 
 class Request(msgspec.Struct, frozen=True, kw_only=True):
-    """What a caller asks. Names of header fields are in lower case."""
+    """An HTTP request. Header names are in lower case."""
 
     method: str
     target: str
     headers: Mapping[str, str]
     body: bytes = b""
-    fault: int = 0  # the status of its refusal, where it could not be read
+    fault: int = 0  # error status if the request could not be read, otherwise 0
     is_partial: bool = False  # only the head, so that the token is checked before more of the body is read
 
     @property
     def fault_text(self) -> str:
-        """The explanation of `fault` for the caller."""
+        """The explanation of `fault` for the client."""
         if self.fault == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
             limit = f"{BODY_BYTES_MAX} bytes ({BODY_BYTES_MAX / (1 << 20):g} MiB)"
             return f"found a request body that is too long, expected at most {limit}"
         if self.fault == HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE:
             return f"found a request header that is too long, expected at most {HEADER_BYTES_MAX} bytes"
-        return "found no request that can be read, expected HTTP/1.1"
+        return "found a malformed request, expected HTTP/1.1"
 
 
 class Response(msgspec.Struct, frozen=True, kw_only=True):
-    """What it is told."""
+    """An HTTP response."""
 
     status: int
     body: bytes = b""
     headers: Sequence[tuple[str, str]] = ()
-    told: Callable[[], None] | None = None  # called once it went out on a connection that still stood
+    # called after the response was sent on a connection that was still open
+    told: Callable[[], None] | None = None
 
 
 class ServerSession:
-    """Implements `Session`, whose events are requests. The next one comes once the last one is answered."""
+    """A `Session` whose events are HTTP requests.
+
+    The next request is delivered after the previous response.
+    """
 
     ignores_sent = True
 
     def __init__(self, *, checks_token: bool = False) -> None:
-        """With `checks_token`, a long request is announced by a partial one. See `Request.is_partial`."""
+        """Create a session.
+
+        With `checks_token`, a long request is announced by a partial one. See `Request.is_partial`.
+        """
         self._checks_token: Final = checks_token
         self._is_announced = False
         self._http: Final = server_session.ServerSession(header_bytes_max=HEADER_BYTES_MAX)
         self._to_send: list[bytes] = []
         self._head: RequestHead | None = None
         self._ends_ns: int | None = None
-        self._is_waiting = False  # for its answer
-        self._is_refused = False  # nothing more is read
+        self._is_waiting = False  # a request awaits its response
+        self._is_refused = False  # no more input is read
 
     @property
     def is_over(self) -> bool:
-        """Whether nothing more can be said on this connection."""
+        """Whether the connection can carry no more requests or responses."""
         return self._http.is_over
 
     @property
     def is_receiving(self) -> bool:
-        """Whether a request is incomplete."""
+        """Whether a request has been partly received."""
         return self._ends_ns is not None
 
     @property
     def is_refused(self) -> bool:
-        """Whether the rest of a request is discarded."""
+        """Whether a request was rejected and the rest of it is being discarded."""
         return self._is_refused
 
     def refuse(self, response: Response) -> None:
-        """Answer a partial request, and discard the rest of it."""
+        """Respond to a partial request and discard the rest of it."""
         self._ends_ns, self._is_refused = None, True
         self._head = None
         self.answer(response)
 
     def answer(self, response: Response) -> list[Request]:
-        """Queue an answer. Returns the request that had come behind it, where there is one.
+        """Queue a response and return the next pipelined request, if there is one.
 
-        The connection ends with the answer to a request that was not read to its end.
+        The connection is closed after the response to a request that was not read completely.
         """
         headers = [
             ("Content-Length", str(len(response.body))),
@@ -107,41 +114,42 @@ class ServerSession:
         self._is_waiting = False
         return [] if self.is_over else self._events(None)
 
-    # Session
+    # Session interface
 
-    def receive(self, data: bytes, now_ns: int, source: object = None) -> list[Request]:  # noqa: ARG002 - as the interface has it
-        """As `Session.receive`."""
+    # as the interface has it
+    def receive(self, data: bytes, now_ns: int, source: object = None) -> list[Request]:  # noqa: ARG002
+        """Process received bytes and return the request that they complete, if any."""
         if self._is_refused or self.is_over:
             return []  # the rest of an oversized request, or bytes after the last response
         self._http.receive(data)
         if self._is_waiting:
             if self._http.buffered_bytes > HEADER_BYTES_MAX:
-                raise RemoteProtocolError("more requests than one at a time")
+                raise RemoteProtocolError("too much data was sent before the previous response")
             return []
         return self._events(now_ns)
 
-    def to_send(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - as above
-        """As `Session.to_send`."""
+    def to_send(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - required by the interface
+        """Return the queued responses."""
         queued, self._to_send = self._to_send, []
         return queued
 
-    def sent(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - as above
+    def sent(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - required by the interface
         """Never called: see `ignores_sent`."""
         return []
 
-    def lost(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - as above
-        """Nobody is there to be answered."""
+    def lost(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - required by the interface
+        """Return no events: after a disconnect there is nothing to respond to."""
         return []
 
     def deadline_ns(self) -> int | None:
-        """Of a request that has begun."""
+        """Return the deadline for the request that is being received."""
         return self._ends_ns
 
-    def on_deadline(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - as above
-        """Who sends so slowly holds a place that others need."""
-        raise RemoteProtocolError(f"a request was not complete within {WHOLE_NS // 1_000_000_000} s")
+    def on_deadline(self, now_ns: int) -> list[Request]:  # noqa: ARG002 - required by the interface
+        """Raise to close the connection, because a slow client occupies a slot that others need."""
+        raise RemoteProtocolError(f"the request was not complete within {WHOLE_NS // 1_000_000_000} s")
 
-    # Parts
+    # Helpers
 
     def _events(self, now_ns: int | None) -> list[Request]:
         if now_ns is not None and self._ends_ns is None:
@@ -188,5 +196,5 @@ class ServerSession:
     def _complete(self, request: Request) -> list[Request]:
         self._ends_ns, self._is_waiting, self._is_refused = None, True, bool(request.fault)
         self._head = None
-        self._http.take_body()  # release the body of a refused request now
+        self._http.take_body()  # release the body of a rejected request now
         return [request]

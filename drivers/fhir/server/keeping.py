@@ -1,7 +1,8 @@
-"""Resources that routes bring to the gateway's own FHIR server.
+"""The destination that stores routed resources for the gateway's own FHIR server.
 
-A Bundle says which resource each of its own is about. Any other is the one that is there with its id, or else
-with its identifier. Of results that share the identifier of an order, each code is a result of its own.
+A Bundle specifies which stored resource each of its entries refers to. Any other resource replaces the stored
+one with the same id, or else the same identifier. Results that share an order's identifier are distinguished
+by their code.
 """
 
 from __future__ import annotations
@@ -38,11 +39,15 @@ from gateway.core.document_transport import OutgoingDocument
 from gateway.core.errors import LinkError, StorageError
 
 _CODED: Final = frozenset({"Observation", "DiagnosticReport", "ServiceRequest"})
-_ORIGIN: Final = uuid.UUID("6b0f7c56-0d8c-4d4e-8c8e-0f3f1b1f7d55")  # of ids that are made of documents
+# UUID namespace for resource ids derived from documents
+_ORIGIN: Final = uuid.UUID("6b0f7c56-0d8c-4d4e-8c8e-0f3f1b1f7d55")
 
 
 class KeepingDestination:
-    """Implements `DocumentDestination` and `KeepsFiles`."""
+    """Destination that writes to the gateway's resource store.
+
+    Implements `DocumentDestination` and `KeepsFiles`.
+    """
 
     def __init__(self, clock: Clock | None = None) -> None:
         self._clock: Final = clock or SystemClock()
@@ -52,13 +57,13 @@ class KeepingDestination:
         self._studies: Final = StudyBatcher(self._keep_bytes, self._thread.run)
 
     def store_in(self, state: Path) -> None:
-        """As `KeepsFiles.store_in`."""
+        """Set the state directory. See `KeepsFiles.store_in`."""
         self._folder = state / "fhir"
 
     async def send(self, document: OutgoingDocument) -> str | None:
-        """As `DocumentDestination.send`."""
+        """Store the resources of a document. See `DocumentDestination.send`."""
         if document.document.size_bytes > BYTES_MAX:
-            return f"found {document.document.size_bytes} bytes, expected {BYTES_MAX} at most"
+            return f"found {document.document.size_bytes} bytes, expected at most {BYTES_MAX}"
         data, origin = document.document.data, document.origin or document.id
         if data is None:
             data = await self._thread.run(lambda: b"".join(document.chunks()))
@@ -67,20 +72,20 @@ class KeepingDestination:
         return await self._keep_bytes(data, [origin])
 
     async def _keep_bytes(self, data: bytes, origins: Sequence[str]) -> str | None:
-        """`origins`: of the documents that are in the data."""
+        """Store data in the worker thread. `origins` identifies the documents that it contains."""
         try:
             return await self._thread.run(lambda: self._keep(data, origins[0]))
         except StorageError as error:
             raise LinkError(str(error)) from error
 
     def close(self) -> None:
-        """As `DocumentDestination.close`."""
+        """Stop batching and close the store."""
         self._studies.close()
         self._thread.close()
         if self._store is not None:
             self._store.close()
 
-    # On the thread
+    # Methods that run in the worker thread
 
     def _keep(self, data: bytes, origin: str) -> str | None:
         try:
@@ -94,9 +99,9 @@ class KeepingDestination:
         except (UnreadableResource, UpdateRefused) as error:
             return str(error)
         except RecursionError:
-            return f"found too many levels, expected {LEVELS_MAX} at most"
+            return f"found too many levels of nesting, expected at most {LEVELS_MAX}"
         except WrongQuery as error:
-            return f"a condition cannot be searched here: {error}"
+            return f"unsupported search condition: {error}"
 
     def _opened(self) -> ResourceStore:
         if self._store is None:
@@ -105,41 +110,45 @@ class KeepingDestination:
 
     def _keep_all(self, resource: Resource, origin: str) -> str | None:
         entries = list(_entries(resource))
-        strange = [one.type for one in entries if not is_held(one.type)]
-        if strange or not entries:
-            known = sorted({one for one in strange if isinstance(one, str) and one in RESOURCE_TYPES})
-            named = ", ".join(known) or "no resource of FHIR R4"
-            return f"found {named}, expected what the gateway holds: {', '.join(PARAMETERS)}"
-        if any(one.method not in {"POST", "PUT"} for one in entries):
-            return "found a Bundle that deletes or reads, expected POST and PUT"
+        unsupported = [entry.type for entry in entries if not is_held(entry.type)]
+        if unsupported or not entries:
+            known_types = sorted(
+                {type_ for type_ in unsupported if isinstance(type_, str) and type_ in RESOURCE_TYPES}
+            )
+            named = ", ".join(known_types) or "no FHIR R4 resource"
+            return f"found {named}, expected a type that the gateway stores: {', '.join(PARAMETERS)}"
+        if any(entry.method not in {"POST", "PUT"} for entry in entries):
+            return "found a Bundle that deletes or reads, expected only POST and PUT"
         store = self._opened()
-        places: dict[str, str] = {}
+        paths: dict[str, str] = {}
         new: list[Resource] = []
-        for number, one in enumerate(entries):
-            there = self._there(one)
-            id_ = there or str(uuid.uuid5(_ORIGIN, f"{origin} {number}"))
-            places[one.address] = f"{one.type}/{id_}"
-            if "id" in one.resource:
-                places.setdefault(f"{one.type}/{one.resource['id']}", f"{one.type}/{id_}")
-            if there is None or one.method == "PUT":
-                resource = with_objects_of(one.resource, {}) if has_objects(one.resource) else one.resource
+        for number, entry in enumerate(entries):
+            stored_id = self._there(entry)
+            id_ = stored_id or str(uuid.uuid5(_ORIGIN, f"{origin} {number}"))
+            paths[entry.address] = f"{entry.type}/{id_}"
+            if "id" in entry.resource:
+                paths.setdefault(f"{entry.type}/{entry.resource['id']}", f"{entry.type}/{id_}")
+            if stored_id is None or entry.method == "PUT":
+                resource = (
+                    with_objects_of(entry.resource, {}) if has_objects(entry.resource) else entry.resource
+                )
                 new.append({**resource, "id": id_})
-            elif has_objects(one.resource) and (held := store.get(TYPE, there)):
-                study, subject = read_json(held.content), subject_of(one.resource)
-                if is_of_other_patient(study, places.get(subject, subject)):
+            elif has_objects(entry.resource) and (stored := store.get(TYPE, stored_id)):
+                study, subject = read_json(stored.content), subject_of(entry.resource)
+                if is_of_other_patient(study, paths.get(subject, subject)):
                     return OTHER_PATIENT
-                if lacks_objects_of(study, one.resource):
-                    new.append(with_objects_of(study, one.resource))
-        store.put([self._with_references(one, places) for one in new], self._clock.wall_ns())
+                if lacks_objects_of(study, entry.resource):
+                    new.append(with_objects_of(study, entry.resource))
+        store.put([self._with_references(item, paths) for item in new], self._clock.wall_ns())
         return None
 
     def _there(self, entry: Entry) -> str | None:
-        """The id of the resource that it is about, where that is known."""
-        given, query = entry.resource.get("id"), entry.query
+        """Return the id of the resource that an entry refers to, or None if it is new."""
+        given_id, query = entry.resource.get("id"), entry.query
         if query is None and entry.method == "POST":
-            return None  # a new one, whatever its id (R4, "create")
-        if query is None and isinstance(given, str):
-            return given
+            return None  # always a new resource, whatever its id (R4, "create")
+        if query is None and isinstance(given_id, str):
+            return given_id
         query = query or own_query(entry.resource)
         if query is None:
             return None
@@ -148,29 +157,32 @@ class KeepingDestination:
         page = self._store.search(newest)
         return page.resources[0].id if page.resources else None
 
-    def _with_references(self, value: Any, places: Mapping[str, str]) -> Any:
-        """`urn:uuid:…` and `Patient?identifier=…` lead to what is here; else the identifier stays as one."""
+    def _with_references(self, value: Any, paths: Mapping[str, str]) -> Any:
+        """Resolve `urn:uuid:…` and `Patient?identifier=…` references to stored resources.
+
+        A search without a unique match becomes a reference by identifier.
+        """
         if isinstance(value, list):
-            return [self._with_references(one, places) for one in value]
+            return [self._with_references(item, paths) for item in value]
         if not isinstance(value, dict):
             return value
-        found = {name: self._with_references(one, places) for name, one in value.items()}
-        reference = found.get("reference")
+        resolved = {name: self._with_references(child, paths) for name, child in value.items()}
+        reference = resolved.get("reference")
         if not isinstance(reference, str):
-            return found
-        if reference in places:
-            return {**found, "reference": places[reference]}
-        type_, question, query = reference.partition("?")
-        if question and is_held(type_):
+            return resolved
+        if reference in paths:
+            return {**resolved, "reference": paths[reference]}
+        type_, separator, query = reference.partition("?")
+        if separator and is_held(type_):
             assert self._store is not None
             page = self._store.search(read_query(type_, f"{query}&_count=2", is_lenient=True))
             if len(page.resources) == 1:
-                return {**found, "reference": page.resources[0].name}
+                return {**resolved, "reference": page.resources[0].name}
             identifier = _identifier_in(query)
-            if identifier is not None:  # nobody is here yet: the number alone says who it is
-                del found["reference"]
-                return {**found, "type": type_, "identifier": identifier}
-        return found
+            if identifier is not None:  # no unique match is stored, so refer to it by identifier alone
+                del resolved["reference"]
+                return {**resolved, "type": type_, "identifier": identifier}
+        return resolved
 
 
 def _identifier_in(query: str) -> dict[str, str] | None:
@@ -179,7 +191,7 @@ def _identifier_in(query: str) -> dict[str, str] | None:
 
 
 def own_query(resource: Resource) -> str | None:
-    """By which a resource is found that comes without a Bundle; None: it says nothing that is its own."""
+    """Return the search that finds a resource sent without a Bundle, or None if nothing identifies it."""
     query, code = business_query(resource), resource.get("code")
     if query is None or resource.get("resourceType") not in _CODED:
         return query
@@ -191,16 +203,16 @@ def own_query(resource: Resource) -> str | None:
 
 
 class Entry(NamedTuple):
-    """A resource, alone or in a Bundle, with what the Bundle says of it."""
+    """A resource, alone or from a Bundle, with the Bundle's request for it."""
 
     resource: Resource
-    address: str  # by which the others refer to it
+    address: str  # the fullUrl by which other entries refer to it
     method: str
-    query: str | None  # by which it is found
+    query: str | None  # the search that finds the stored resource
 
     @property
     def type(self) -> object:
-        """As it says."""
+        """The `resourceType` that the resource declares."""
         return self.resource.get("resourceType")
 
 

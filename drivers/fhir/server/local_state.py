@@ -11,39 +11,48 @@ from drivers.fhir.updates.completion import complete
 
 
 class LocalState:
-    """Implements `ServerState`. Methods never suspend, and raise `StorageError` and `WrongQuery`."""
+    """`ServerState` for the local store.
+
+    Its methods never suspend, and raise `StorageError` or `WrongQuery`.
+    """
 
     def __init__(self, store: ResourceStore) -> None:
         self._store: Final = store
 
     async def search(self, type_: str, query: str) -> list[Resource]:
-        """As `ServerState.search`."""
+        """Return all results of a search. See `ServerState.search`."""
         return self._all(type_, query) if is_held(type_) else []
 
     async def matching(self, type_: str, condition: str) -> list[Resource]:
-        """As `ServerState.matching`. Of several resources, the newest is updated."""
+        """Return the newest resource that matches a condition, which is the one to update.
+
+        See `ServerState.matching`.
+        """
         if not is_held(type_):
             return []
         newest = read_query(type_, f"{condition}&_sort=-_lastUpdated&_count=1", is_lenient=False)
         return [read_json(resource.content) for resource in self._store.search(newest).resources]
 
     async def read(self, type_: str, id_: str) -> Resource | None:
-        """As `ServerState.read`."""
-        held = self._store.get(type_, id_)
-        return None if held is None else read_json(held.content)
+        """Read a resource by its id. Return None if it does not exist."""
+        stored = self._store.get(type_, id_)
+        return None if stored is None else read_json(stored.content)
 
     def _all(self, type_: str, query: str) -> list[Resource]:
-        asked = read_query(type_, query, is_lenient=True)
-        page = self._store.search(asked)
-        found = list(page.resources)
+        parsed = read_query(type_, query, is_lenient=True)
+        page = self._store.search(parsed)
+        results = list(page.resources)
         while page.following is not None:
-            page = self._store.search(asked._replace(cursor=page.following))
-            found += page.resources
-        return [read_json(one.content) for one in found]
+            page = self._store.search(parsed._replace(cursor=page.following))
+            results += page.resources
+        return [read_json(stored.content) for stored in results]
 
 
 def complete_locally(bundle: Resource, store: ResourceStore, *, now_s: float) -> Resource:
-    """Return the completed transaction. Call this on the store's thread. Raises also `UpdateRefused`."""
+    """Return the completed transaction.
+
+    Call this on the store's thread. It may also raise `UpdateRefused`.
+    """
     completion = complete(bundle, LocalState(store), now_s=now_s)
     try:
         completion.send(None)

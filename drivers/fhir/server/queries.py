@@ -1,4 +1,4 @@
-"""Searches as FHIR R4 writes them ("Search"), compiled to SQL on the index of `store.py`."""
+"""Compiles FHIR R4 searches ("Search") to SQL on the index in `store.py`."""
 
 from __future__ import annotations
 
@@ -22,11 +22,12 @@ from drivers.fhir.server.search_parameters import (
 COUNT: Final = 50
 COUNT_MAX: Final = 1000
 PARAMETERS_MAX: Final = 50
-VALUES_MAX: Final = 200  # in one parameter, with commas
+VALUES_MAX: Final = 200  # comma-separated values in one parameter
 PAGE: Final = "_page"
 IGNORED: Final = frozenset({"_format", "_pretty", "_total"})
 _PREFIXES: Final = {
-    # (low, high) of what is searched → (condition, values). A target is from i.low to i.high.
+    # Prefix → (SQL condition, indexes into the searched (low, high) range). A stored value spans i.low to
+    # i.high.
     "eq": ("i.low >= ? AND i.high <= ?", (0, 1)),
     "ne": ("NOT (i.low >= ? AND i.high <= ?)", (0, 1)),
     "gt": ("i.high > ?", (1,)),
@@ -50,7 +51,7 @@ _PREFIX: Final = re.compile(r"([a-z]{2})(?=-?\d)")
 
 
 class WrongQuery(ValueError):
-    """What cannot be searched, in words for people. `place`: the parameter."""
+    """A search is invalid or unsupported. The message is for the client, and `place` names the parameter."""
 
     def __init__(self, text: str, place: str) -> None:
         super().__init__(text)
@@ -58,30 +59,33 @@ class WrongQuery(ValueError):
 
 
 class Condition(NamedTuple):
-    """`sql` is about `r.number` of a table `resources r`."""
+    """An SQL condition on the table `resources r`, with its parameter values."""
 
     sql: str
     values: tuple[Any, ...]
-    looks_into: str = ""  # the other type whose content decides, as in `patient.birthdate`
+    looks_into: str = ""  # the other resource type that a chained search reads, as in `patient.birthdate`
 
 
 class Order(NamedTuple):
-    """`key`: what is sorted by, besides the number."""
+    """A sort order. Results are sorted by `key`, then by row number."""
 
-    key: str  # SQL; empty: in the order in which they came
+    key: str  # an SQL expression; empty for insertion order
     is_falling: bool
 
 
 class Cursor(NamedTuple):
-    """Where the next page begins. Resources that came after the first page do not get in between."""
+    """The start of the next page. Resources added after the first page are excluded from later pages."""
 
-    until: int  # the newest resource when the first page was made
-    number: int  # of the last one that was shown
-    key: Any = None  # what it was sorted by
+    until: int  # the highest row number when the first page was built
+    number: int  # row number of the last resource returned
+    key: Any = None  # sort key of that resource
 
 
 class Query(NamedTuple):
-    """One search. `used`: what counted of it, for the link to itself; `ignored`: the rest."""
+    """A parsed search.
+
+    `used` holds the applied parameters, for the self link, and `ignored` names the rest.
+    """
 
     type: str
     conditions: tuple[Condition, ...]
@@ -93,7 +97,7 @@ class Query(NamedTuple):
     ignored: tuple[str, ...]
 
     def link(self, cursor: Cursor | None = None) -> str:
-        """`Patient?name=doe`, or a later page of it."""
+        """Return the relative URL of the search, such as `Patient?name=doe`, or of a later page."""
         pairs = [pair for pair in self.used if pair[0] != PAGE]
         if cursor is not None:
             pairs.append((PAGE, page_text(cursor)))
@@ -101,34 +105,37 @@ class Query(NamedTuple):
 
     @property
     def names(self) -> tuple[str, ...]:
-        """Of what was searched, for the audit: the values may be a patient's."""
+        """The names of the search parameters, for the audit log. Their values may be patient data."""
         return tuple(name for name, _ in self.used if name != PAGE)
 
     @property
     def types(self) -> tuple[str, ...]:
-        """Whose content the answer tells: its caller needs the right to search each of them."""
-        others = (one.looks_into for one in self.conditions if one.looks_into)
+        """The resource types whose content the result reveals. The client needs permission to search each."""
+        others = (condition.looks_into for condition in self.conditions if condition.looks_into)
         return tuple(dict.fromkeys((self.type, *others)))
 
 
 def read_query(type_: str, text: str, *, is_lenient: bool) -> Query:
-    """Raises `WrongQuery`. `is_lenient`: unknown parameters are ignored, as the client wants it."""
+    """Parse a search.
+
+    Raises `WrongQuery`. With `is_lenient`, which the client requests, unknown parameters are ignored.
+    """
     try:
         pairs = parse_qsl(text, keep_blank_values=False, max_num_fields=PARAMETERS_MAX, errors="strict")
     except ValueError:
-        raise WrongQuery(f"expected {PARAMETERS_MAX} parameters at most, in UTF-8", "") from None
+        raise WrongQuery(f"expected at most {PARAMETERS_MAX} parameters, in UTF-8", "") from None
     conditions: list[Condition] = []
     used: list[tuple[str, str]] = []
     ignored: list[str] = []
-    order, count, cursor, is_count_wanted = Order("", is_falling=False), COUNT, None, False
+    order, count, cursor, is_count_only = Order("", is_falling=False), COUNT, None, False
     for name, value in pairs:
         if name in IGNORED:
             continue
         if name == "_count":
             count = _whole(name, value)
-            is_count_wanted |= count == 0
+            is_count_only |= count == 0
         elif name == "_summary" and value == "count":
-            is_count_wanted = True
+            is_count_only = True
         elif name == "_sort":
             order = _order(type_, value)
         elif name == PAGE:
@@ -137,9 +144,9 @@ def read_query(type_: str, text: str, *, is_lenient: bool) -> Query:
             condition = _condition(type_, name, value)
             if condition is None:
                 if not is_lenient:
-                    known = ", ".join(sorted([*PARAMETERS[type_], "_id", "_lastUpdated"]))
+                    supported = ", ".join(sorted([*PARAMETERS[type_], "_id", "_lastUpdated"]))
                     raise WrongQuery(
-                        f"{type_} cannot be searched by {name!r}, expected one of: {known}", name
+                        f"{type_} cannot be searched by {name!r}, expected one of: {supported}", name
                     )
                 ignored.append(name)
                 continue
@@ -151,7 +158,7 @@ def read_query(type_: str, text: str, *, is_lenient: bool) -> Query:
         order,
         min(count, COUNT_MAX),
         cursor,
-        is_count_wanted,
+        is_count_only,
         tuple(used),
         tuple(ignored),
     )
@@ -159,7 +166,7 @@ def read_query(type_: str, text: str, *, is_lenient: bool) -> Query:
 
 def _whole(name: str, value: str) -> int:
     if not (value.isascii() and value.isdigit() and len(value) < 10):
-        raise WrongQuery(f"found no whole number, expected {name}=50", name)
+        raise WrongQuery(f"found an invalid number, expected an integer such as {name}=50", name)
     return int(value)
 
 
@@ -170,105 +177,110 @@ def _order(type_: str, value: str) -> Order:
         return Order("r.updated_ns", is_falling=value.startswith("-"))
     if parameter is not None and parameter.kind == Kind.DATE:
         return Order(_FIRST_TIME.format(name), is_falling=value.startswith("-"))
-    able = [one for one, found in PARAMETERS[type_].items() if found.kind == Kind.DATE]
+    sortable = [
+        date_name for date_name, candidate in PARAMETERS[type_].items() if candidate.kind == Kind.DATE
+    ]
     raise WrongQuery(
-        f"cannot be sorted by {name!r}, expected one of: {', '.join([*able, '_lastUpdated'])}", "_sort"
+        f"cannot sort by {name!r}, expected one of: {', '.join([*sortable, '_lastUpdated'])}", "_sort"
     )
 
 
-def page_text(place: Sequence[object]) -> str:
-    """Where a page begins, for the parameter `_page` of its link."""
-    text = json.dumps(place, separators=(",", ":"))
+def page_text(position: Sequence[object]) -> str:
+    """Encode the start of a page for the `_page` parameter of its link."""
+    text = json.dumps(position, separators=(",", ":"))
     return base64.urlsafe_b64encode(text.encode()).decode().rstrip("=")
 
 
 def read_page_text(text: str, size: int) -> Sequence[Any]:
-    """The `size` values that `page_text` was given; None for each where it is another text."""
+    """Decode the `size` values that `page_text` encoded. For invalid text, return None for each."""
     try:
-        found = json.loads(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)))
+        values = json.loads(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)))
     except (ValueError, RecursionError):
-        found = None
-    return found if isinstance(found, list) and len(found) == size else [None] * size
+        values = None
+    return values if isinstance(values, list) and len(values) == size else [None] * size
 
 
 def _cursor(value: str) -> Cursor:
     until, number, key = read_page_text(value, 3)
     if not (_is_stored(until) and _is_stored(number) and (key is None or _is_stored(key))):
-        raise WrongQuery("found no page, expected the link of the page before it", PAGE)
+        raise WrongQuery("found an invalid page, expected the next link of the previous page", PAGE)
     return Cursor(until, number, key)
 
 
 def _is_stored(value: object) -> bool:
-    """Whether the database can have such a number."""
+    """Return whether a value is an integer that fits in the database's 64 bits."""
     return type(value) is int and -(1 << 63) <= value < 1 << 63
 
 
 def _condition(type_: str, name: str, value: str) -> Condition | None:
-    """None: there is no such parameter."""
-    plain, _, modifier = name.partition(":")
-    if plain == "_id":
+    """Compile one search parameter. Return None if it is unknown."""
+    base_name, _, modifier = name.partition(":")
+    if base_name == "_id":
         if modifier:
             raise _wrong_modifier(name, modifier)
         ids = _pieces(value, ",")
         if len(ids) > COUNT_MAX:
-            raise WrongQuery(f"found {len(ids)} values, expected {COUNT_MAX} at most", name)
+            raise WrongQuery(f"found {len(ids)} values, expected at most {COUNT_MAX}", name)
         return Condition(f"r.id IN ({_marks(ids)})", tuple(ids))
-    if plain == "_lastUpdated":
-        return _any(name, value, lambda one: _moment(name, one, "r.updated_ns", "r.updated_ns + 1"))
+    if base_name == "_lastUpdated":
+        return _any(name, value, lambda text: _moment(name, text, "r.updated_ns", "r.updated_ns + 1"))
     chain, dot, further = name.partition(".")
     if dot:
         return _chained(type_, name, chain, further, value)
-    parameter = PARAMETERS[type_].get(plain)
+    parameter = PARAMETERS[type_].get(base_name)
     if parameter is None:
         return None
-    return _on_index(name, plain, parameter, modifier, value)
+    return _on_index(name, base_name, parameter, modifier, value)
 
 
-def _on_index(name: str, plain: str, parameter: Parameter, modifier: str, value: str) -> Condition:
+def _on_index(name: str, base_name: str, parameter: Parameter, modifier: str, value: str) -> Condition:
     if modifier == "missing":
         if value not in {"true", "false"}:
             raise WrongQuery("expected true or false", name)
-        there = "EXISTS (SELECT 1 FROM indexed i WHERE i.number = r.number AND i.name IN (?, ?))"
-        return Condition(f"NOT {there}" if value == "true" else there, (plain, f"{plain}:identifier"))
+        exists = "EXISTS (SELECT 1 FROM indexed i WHERE i.number = r.number AND i.name IN (?, ?))"
+        return Condition(
+            f"NOT {exists}" if value == "true" else exists, (base_name, f"{base_name}:identifier")
+        )
     if parameter.kind == Kind.REFERENCE and modifier == "identifier":
-        plain, modifier, parameter = f"{plain}:identifier", "", Parameter(Kind.TOKEN, ())
+        base_name, modifier, parameter = f"{base_name}:identifier", "", Parameter(Kind.TOKEN, ())
     is_not = parameter.kind == Kind.TOKEN and modifier == "not"
     match parameter.kind:
         case Kind.TOKEN if modifier in {"", "not"}:
-            found = _any(name, value, _token)
+            condition = _any(name, value, _token)
         case Kind.STRING if modifier in {"", "exact", "contains"}:
-            found = _any(name, value, lambda one: _text(one, modifier))
+            condition = _any(name, value, lambda text: _text(text, modifier))
         case Kind.URI if not modifier:
-            found = _any(name, value, lambda one: Condition("i.value = ?", (_plain(one),)))
+            condition = _any(name, value, lambda text: Condition("i.value = ?", (_plain(text),)))
         case Kind.DATE if not modifier:
-            found = _any(name, value, lambda one: _moment(name, one, "i.low", "i.high"))
+            condition = _any(name, value, lambda text: _moment(name, text, "i.low", "i.high"))
         case Kind.QUANTITY if not modifier:
-            found = _any(name, value, lambda one: _quantity(name, one))
+            condition = _any(name, value, lambda text: _quantity(name, text))
         case Kind.REFERENCE if not modifier or modifier in PARAMETERS:
-            found = _any(name, value, lambda one: _reference(one, modifier or parameter.target))
+            condition = _any(name, value, lambda text: _reference(text, modifier or parameter.target))
         case _:
             raise _wrong_modifier(name, modifier)
-    sql = _INDEXED.format(found.sql)
-    return Condition(f"NOT {sql}" if is_not else sql, (plain, *found.values))
+    sql = _INDEXED.format(condition.sql)
+    return Condition(f"NOT {sql}" if is_not else sql, (base_name, *condition.values))
 
 
 def _wrong_modifier(name: str, modifier: str) -> WrongQuery:
-    return WrongQuery(f"does not support :{modifier}", name)
+    return WrongQuery(f"the modifier :{modifier} is not supported", name)
 
 
 def _any(name: str, value: str, read: Any) -> Condition:
-    """One of the values between commas is enough."""
-    pieces = _pieces(value, ",")
-    if len(pieces) > VALUES_MAX:
-        raise WrongQuery(f"found {len(pieces)} values, expected {VALUES_MAX} at most", name)
-    found: Sequence[Condition] = [read(piece) for piece in pieces]
+    """Return a condition that matches any of the comma-separated values."""
+    alternatives = _pieces(value, ",")
+    if len(alternatives) > VALUES_MAX:
+        raise WrongQuery(f"found {len(alternatives)} values, expected at most {VALUES_MAX}", name)
+    conditions: Sequence[Condition] = [read(alternative) for alternative in alternatives]
     return Condition(
-        " OR ".join(f"({one.sql})" for one in found), tuple(v for one in found for v in one.values)
+        " OR ".join(f"({condition.sql})" for condition in conditions),
+        tuple(v for condition in conditions for v in condition.values),
     )
 
 
 def _token(text: str) -> Condition:
-    """`code`, `system|code`, `|code` (without a system) or `system|`."""
+    """Compile a token search: `code`, `system|code`, `|code` (without a system) or `system|`."""
     system, *code = _pieces(text, "|")
     if not code:
         return Condition("i.value = ?", (system,))
@@ -280,48 +292,55 @@ def _token(text: str) -> Condition:
 def _text(text: str, modifier: str) -> Condition:
     if modifier == "exact":
         return Condition("i.system = ?", (_plain(text),))
-    wanted = folded(_plain(text))
+    needle = folded(_plain(text))
     if modifier == "contains":
-        return Condition("instr(i.value, ?) > 0", (wanted,))
-    return Condition("substr(i.value, 1, ?) = ?", (len(wanted), wanted))
+        return Condition("instr(i.value, ?) > 0", (needle,))
+    return Condition("substr(i.value, 1, ?) = ?", (len(needle), needle))
 
 
 def _moment(name: str, text: str, low: str, high: str) -> Condition:
-    found = _PREFIX.match(text)
-    prefix = found[1] if found else "eq"
-    range_ = time_range(text[2:] if found else text)
+    prefix_match = _PREFIX.match(text)
+    prefix = prefix_match[1] if prefix_match else "eq"
+    range_ = time_range(text[2:] if prefix_match else text)
     if range_ is None or prefix not in _PREFIXES:
-        raise WrongQuery("found no time, expected one such as ge2026-05-01 or 2026-05-01T08:00:00Z", name)
-    sql, places = _PREFIXES[prefix]
-    return Condition(sql.replace("i.low", low).replace("i.high", high), tuple(range_[one] for one in places))
+        raise WrongQuery(
+            "found an invalid time, expected one such as ge2026-05-01 or 2026-05-01T08:00:00Z", name
+        )
+    sql, indexes = _PREFIXES[prefix]
+    return Condition(
+        sql.replace("i.low", low).replace("i.high", high), tuple(range_[index] for index in indexes)
+    )
 
 
 def _quantity(name: str, text: str) -> Condition:
-    """`5.4`, `gt5.4|http://unitsofmeasure.org|mmol/L` or `5.4||mmol/L`; without a prefix as written."""
+    """Compile a quantity search such as `5.4`, `gt5.4|http://unitsofmeasure.org|mmol/L` or `5.4||mmol/L`.
+
+    Without a prefix, the number matches to the precision with which it is written.
+    """
     number, *unit = _pieces(text, "|")
-    found = _PREFIX.match(number)
-    prefix = found[1] if found else "eq"
-    wanted = _NUMBER.fullmatch(number[2:] if found else number)
-    if wanted is None or prefix not in _PREFIXES:
-        raise WrongQuery("found no number, expected one such as gt5.4 or 5.4||mmol/L", name)
-    value = int(Decimal(wanted[0]) * MILLION)
+    prefix_match = _PREFIX.match(number)
+    prefix = prefix_match[1] if prefix_match else "eq"
+    number_match = _NUMBER.fullmatch(number[2:] if prefix_match else number)
+    if number_match is None or prefix not in _PREFIXES:
+        raise WrongQuery("found an invalid number, expected one such as gt5.4 or 5.4||mmol/L", name)
+    value = int(Decimal(number_match[0]) * MILLION)
     low, high = value, value + 1
     if prefix in {"eq", "ne", "ap"}:
-        half = int(Decimal(5) * MILLION / 10 ** (len(wanted[1] or "") + 1))
+        half = int(Decimal(5) * MILLION / 10 ** (len(number_match[1] or "") + 1))
         half = max(half, abs(value) // 10) if prefix == "ap" else half
         low, high = value - half, value + max(half, 1)
-    sql, places = _PREFIXES[prefix]
+    sql, indexes = _PREFIXES[prefix]
     conditions = [sql]
-    values: list[Any] = [(low, high)[one] for one in places]
-    for column, one in zip(("i.system", "i.value"), unit, strict=False):
-        if one:
+    values: list[Any] = [(low, high)[index] for index in indexes]
+    for column, part in zip(("i.system", "i.value"), unit, strict=False):
+        if part:
             conditions.append(f"{column} = ?")
-            values.append(one)
-    return Condition(" AND ".join(f"({one})" for one in conditions), tuple(values))
+            values.append(part)
+    return Condition(" AND ".join(f"({clause})" for clause in conditions), tuple(values))
 
 
 def _reference(text: str, target: str) -> Condition:
-    """`Patient/1`, `1`, or the address of a resource on another server."""
+    """Compile a reference search: `Patient/1`, `1`, or the URL of a resource on another server."""
     text = _plain(text)
     type_, slash, id_ = text.partition("/")
     if slash and ":" not in type_:
@@ -332,42 +351,46 @@ def _reference(text: str, target: str) -> Condition:
 
 
 def _chained(type_: str, name: str, chain: str, further: str, value: str) -> Condition | None:
-    """`patient.identifier=…`: one step to what is referred to, whether by its id or by its identifier."""
-    plain, _, target = chain.partition(":")
-    parameter = PARAMETERS[type_].get(plain)
+    """Compile a one-step chained search such as `patient.identifier=…`, following references by id or by
+    identifier.
+    """
+    base_name, _, target = chain.partition(":")
+    parameter = PARAMETERS[type_].get(base_name)
     if parameter is None or parameter.kind != Kind.REFERENCE:
         return None
     target = target or parameter.target
     if target not in PARAMETERS or "." in further:
         raise WrongQuery(
-            f"expected a type that is held and one step, such as {plain}:Patient.identifier", name
+            f"expected a one-step chain to a stored type, such as {base_name}:Patient.identifier", name
         )
     inner = _condition(target, further, value)
     if inner is None:
         return None
     sql = _CHAINED.format(inner.sql.replace("r.", "t."))
-    values: tuple[Any, ...] = (plain, target, *inner.values)
+    values: tuple[Any, ...] = (base_name, target, *inner.values)
     if further == "identifier":
-        by_identifier = _on_index(name, f"{plain}:identifier", Parameter(Kind.TOKEN, ()), "", value)
-        # Whoever asks knows the number already, and resources have it beside their references.
+        by_identifier = _on_index(name, f"{base_name}:identifier", Parameter(Kind.TOKEN, ()), "", value)
+        # No further scope is needed: the client already knows the identifier, and references carry it too.
         return Condition(f"({sql} OR {by_identifier.sql})", (*values, *by_identifier.values))
     return Condition(sql, values, looks_into=target)
 
 
 def _pieces(text: str, separator: str) -> list[str]:
-    r"""Split, except behind a backslash: `\,`, `\|`, `\$` and `\\` are themselves."""
-    pieces, here, is_escaped = [], "", False
-    for one in text:
+    """Split at a separator unless a backslash escapes it, as is possible for comma, `|`, `$`
+    and backslash.
+    """
+    parts, current, is_escaped = [], "", False
+    for char in text:
         if is_escaped:
-            here, is_escaped = f"{here}\\{one}" if separator == "," else f"{here}{one}", False
-        elif one == "\\":
+            current, is_escaped = f"{current}\\{char}" if separator == "," else f"{current}{char}", False
+        elif char == "\\":
             is_escaped = True
-        elif one == separator:
-            pieces.append(here)
-            here = ""
+        elif char == separator:
+            parts.append(current)
+            current = ""
         else:
-            here += one
-    return [*pieces, here]
+            current += char
+    return [*parts, current]
 
 
 def _plain(text: str) -> str:
@@ -379,6 +402,6 @@ def _marks(values: Sequence[object]) -> str:
 
 
 def search_names(type_: str) -> Mapping[str, str]:
-    """Parameter → its kind, for the CapabilityStatement."""
-    own = {name: one.kind for name, one in PARAMETERS[type_].items()}
-    return {"_id": Kind.TOKEN, "_lastUpdated": Kind.DATE, **own}
+    """Return the kind of each search parameter of a type, for the CapabilityStatement."""
+    kinds = {name: parameter.kind for name, parameter in PARAMETERS[type_].items()}
+    return {"_id": Kind.TOKEN, "_lastUpdated": Kind.DATE, **kinds}

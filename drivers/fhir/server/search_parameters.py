@@ -1,7 +1,7 @@
-"""By what resources can be searched: the parameters of R4 that the server knows, and where they look.
+"""The R4 search parameters that the server supports, and the elements that they index.
 
-A resource becomes rows of an index: (parameter, system, value, low, high). Times are nanoseconds since 1970,
-quantities millionths.
+Each resource becomes index rows of (parameter, system, value, low, high). Times are in nanoseconds since
+1970, and quantities in millionths.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from gateway.core.clock import NS_PER_S
 
 
 class Kind(enum.StrEnum):
-    """Of a parameter, as the standard calls it."""
+    """The type of a search parameter, named as in the standard."""
 
     TOKEN = enum.auto()
     STRING = enum.auto()
@@ -29,15 +29,18 @@ class Kind(enum.StrEnum):
     URI = enum.auto()
 
 
-OPEN_START: Final = -(1 << 63)  # what the index can hold; systems write 9999-12-31 for "no end"
+OPEN_START: Final = -(1 << 63)  # the limits of the index; some systems write 9999-12-31 for "no end"
 OPEN_END: Final = (1 << 63) - 1
 MILLION: Final = 1_000_000
 QUANTITY_MAX: Final = 10**12
-TEXT_MAX: Final = 400  # characters of a text that are compared
+TEXT_MAX: Final = 400  # characters of a string that are compared
 
 
 class Parameter(NamedTuple):
-    """`paths`: where its values are. `target`: the only type that a reference leads to; empty: several."""
+    """A search parameter.
+
+    `paths` locates its values; `target` is a reference's only target type, or empty for several.
+    """
 
     kind: Kind
     paths: tuple[str, ...]
@@ -45,7 +48,7 @@ class Parameter(NamedTuple):
 
 
 class Row(NamedTuple):
-    """One value of one parameter of one resource."""
+    """An index row: one value of one parameter of one resource."""
 
     name: str
     system: str
@@ -81,7 +84,7 @@ _ENCOUNTER: Final = _reference("encounter", "Encounter")
 _SPECIMEN: Final = _reference("specimen", "Specimen")
 _NAME: Final = ("name.text", "name.family", "name.given", "name.prefix", "name.suffix")
 _LINES: Final = ("text", "line", "city", "district", "state", "postalCode", "country")
-_ADDRESS: Final = tuple(f"address.{one}" for one in _LINES)
+_ADDRESS: Final = tuple(f"address.{part}" for part in _LINES)
 COMMON: Final[Mapping[str, Parameter]] = {
     "identifier": _token("identifier"),
     "_tag": _token("meta.tag"),
@@ -203,11 +206,11 @@ PARAMETERS: Final[Mapping[str, Mapping[str, Parameter]]] = {
         "parent": _reference("parent", "Specimen"),
     },
 }
-"""Type → parameter → where it looks. Types that are not here are not held."""
+"""The search parameters of each resource type. The server stores only the types listed here."""
 
 
 def rows_of(resource: Mapping[str, Any]) -> Iterator[Row]:
-    """The index of a resource whose type is held."""
+    """Yield the index rows of a resource of a supported type."""
     for name, parameter in PARAMETERS[resource["resourceType"]].items():
         for path in parameter.paths:
             for value in _values(resource, path.split(".")):
@@ -216,8 +219,8 @@ def rows_of(resource: Mapping[str, Any]) -> Iterator[Row]:
 
 def _values(value: Any, steps: Sequence[str]) -> Iterator[Any]:
     if isinstance(value, list):
-        for one in value:
-            yield from _values(one, steps)
+        for item in value:
+            yield from _values(item, steps)
     elif not steps:
         if value is not None:
             yield value
@@ -226,15 +229,15 @@ def _values(value: Any, steps: Sequence[str]) -> Iterator[Any]:
 
 
 def _token_rows(name: str, value: Any) -> Iterator[Row]:
-    """Of a code, a truth value, a Coding, a CodeableConcept or an Identifier."""
+    """Yield the rows for a code, boolean, Coding, CodeableConcept or Identifier."""
     if isinstance(value, bool):
         yield Row(name, "", "true" if value else "false")
     elif isinstance(value, str):
         yield Row(name, "", value)
     elif isinstance(value, dict):
         if isinstance(value.get("coding"), list):
-            for one in value["coding"]:
-                yield from _token_rows(name, one)
+            for coding in value["coding"]:
+                yield from _token_rows(name, coding)
             return
         code = value.get("code", value.get("value"))
         if isinstance(code, str):
@@ -242,15 +245,17 @@ def _token_rows(name: str, value: Any) -> Iterator[Row]:
 
 
 def _string_rows(name: str, value: Any) -> Iterator[Row]:
-    """`system` has the text as it is, for :exact."""
+    """Yield the row for a string. Its `system` column holds the original text, for :exact."""
     if isinstance(value, str):
         yield Row(name, value[:TEXT_MAX], folded(value))
 
 
 def folded(text: str) -> str:
-    """Without case and accents, as texts are compared."""
-    plain = "".join(one for one in unicodedata.normalize("NFKD", text) if not unicodedata.combining(one))
-    return plain.casefold()[:TEXT_MAX]
+    """Normalise a string for comparison by removing case and accents."""
+    unaccented = "".join(
+        char for char in unicodedata.normalize("NFKD", text) if not unicodedata.combining(char)
+    )
+    return unaccented.casefold()[:TEXT_MAX]
 
 
 def _uri_rows(name: str, value: Any) -> Iterator[Row]:
@@ -259,7 +264,9 @@ def _uri_rows(name: str, value: Any) -> Iterator[Row]:
 
 
 def _reference_rows(name: str, value: Any) -> Iterator[Row]:
-    """`Patient/1` as type and id; another server's as it is; what is known by its identifier apart."""
+    """Yield the rows for a Reference: `Patient/1` as type and id, an external URL unchanged, and an
+    identifier separately.
+    """
     if not isinstance(value, dict):
         return
     reference = value.get("reference")
@@ -272,7 +279,7 @@ def _reference_rows(name: str, value: Any) -> Iterator[Row]:
 
 
 def _quantity_rows(name: str, value: Any) -> Iterator[Row]:
-    """One for the code of its unit, and one for the unit as people read it."""
+    """Yield the rows for a Quantity: one for its unit code, and one for its human-readable unit."""
     number: Any = value.get("value") if isinstance(value, dict) else None
     is_number = isinstance(number, int | Decimal) and not isinstance(number, bool)
     if is_number and -QUANTITY_MAX < number < QUANTITY_MAX:  # `abs` overflows for a Decimal such as 1e9999999
@@ -283,9 +290,9 @@ def _quantity_rows(name: str, value: Any) -> Iterator[Row]:
 
 def _date_rows(name: str, value: Any) -> Iterator[Row]:
     if isinstance(value, str):
-        found = time_range(value)
-        if found is not None:
-            yield Row(name, "", "", *found)
+        range_ = time_range(value)
+        if range_ is not None:
+            yield Row(name, "", "", *range_)
     elif isinstance(value, dict):  # a Period
         start, end = (time_range(str(value.get(key, ""))) for key in ("start", "end"))
         if start is not None or end is not None:
@@ -309,19 +316,22 @@ _DAY_NS: Final = 86_400 * NS_PER_S
 
 
 def time_range(text: str) -> tuple[int, int] | None:
-    """From when to when a time is, its end not included. Without a zone in UTC; None: it is no time."""
-    found = _TIME.fullmatch(text)
-    if found is None:
+    """Return the half-open range in ns that a date or time covers, or None if it is invalid.
+
+    The default zone is UTC.
+    """
+    match = _TIME.fullmatch(text)
+    if match is None:
         return None
-    year, month, day, hour, minute, second, fraction, zone = found.groups()
+    year, month, day, hour, minute, second, fraction, zone = match.groups()
     try:
-        begin = datetime(
+        start = datetime(
             int(year), int(month or 1), int(day or 1), int(hour or 0), int(minute or 0),
             min(int(second or 0), 59), tzinfo=UTC,
         )  # fmt: skip
     except ValueError:
         return None
-    low = calendar.timegm(begin.timetuple()) * NS_PER_S + int((fraction or "").ljust(9, "0"))
+    low = calendar.timegm(start.timetuple()) * NS_PER_S + int((fraction or "").ljust(9, "0"))
     if zone and zone != "Z":
         hours, minutes = int(zone[1:3]), int(zone[4:6])
         shift_ns = (hours * 60 + minutes) * 60 * NS_PER_S

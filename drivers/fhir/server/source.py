@@ -1,4 +1,7 @@
-"""The gateway's FHIR server: resources that it holds are shown, those that others write become documents."""
+"""The gateway's FHIR server.
+
+It serves the stored resources, and turns resources that clients write into documents.
+"""
 
 from __future__ import annotations
 
@@ -30,13 +33,13 @@ T = TypeVar("T")
 
 RETRY_S: Final = 5.0
 LOOK_S: Final = 1.0
-CLEAN_S: Final = 60.0  # between two removals of what is too old to be shown
+CLEAN_S: Final = 60.0  # interval between removals of expired resources
 IDLE_NS: Final = 60 * 1_000_000_000
-FOLDER: Final = "fhir"  # in the state directory
+FOLDER: Final = "fhir"  # subfolder of the state directory
 
 
 class FhirServer:
-    """Implements `DocumentSource` and `KeepsFiles`."""
+    """The FHIR server as a document source. Implements `DocumentSource` and `KeepsFiles`."""
 
     def __init__(self, model: SourceModel, clock: Clock | None = None) -> None:
         assert isinstance(model, FhirSource)
@@ -48,11 +51,11 @@ class FhirServer:
         self._state = Path("state")
 
     def store_in(self, state: Path) -> None:
-        """As `KeepsFiles.store_in`."""
+        """Set the state directory. See `KeepsFiles.store_in`."""
         self._state = state
 
     async def run(self, intake: DocumentIntake) -> None:
-        """As `DocumentSource.run`."""
+        """Open the store and serve requests until cancelled. See `DocumentSource.run`."""
         model, store = self._model, await self._patiently(self._opened)
         try:
             set_limits = partial(store.limit, keep_ns=model.keep_ns, size_max=model.max_bytes)
@@ -60,7 +63,7 @@ class FhirServer:
             writes = ResourceWrites(store, thread=self._thread, intake=intake, clock=self._clock)
             await self._patiently(writes.catch_up)
             access = AccessControl(model, self._clock)
-            judge = await self._patiently(self._loaded_rules)
+            validate = await self._patiently(self._loaded_rules)
             requests = FhirRequests(
                 model,
                 store=store,
@@ -70,7 +73,7 @@ class FhirServer:
                 intake=intake,
                 clock=self._clock,
                 read_audit=self._audit_page,
-                judge=judge,
+                judge=validate,
             )
             files = TlsFiles(cert=Path(model.cert), key_file=Path(model.key_file),
                              ca=None if model.ca is None else Path(model.ca))  # fmt: skip
@@ -78,8 +81,8 @@ class FhirServer:
                 try:
                     tls = server_context(files, takes_anybody=True)
                     break
-                except TlsFault as fault:
-                    self.trouble = str(fault)
+                except TlsFault as error:
+                    self.trouble = str(error)
                     await asyncio.sleep(RETRY_S)
             async with asyncio.TaskGroup() as tasks:
                 listener = self.listener = Listener(
@@ -107,13 +110,13 @@ class FhirServer:
             await self._thread.run(store.close)
 
     def close(self) -> None:
-        """As `DocumentSource.close`."""
+        """Stop the worker thread."""
         self._thread.close()
 
-    # Parts
+    # Helpers
 
     async def _patiently(self, work: Callable[[], Awaitable[T]]) -> T:
-        """What `work` returns, once nothing is wrong with the disk or with files of the configuration."""
+        """Call `work` and return its result, retrying while the disk or a configured file causes an error."""
         while True:
             try:
                 return await work()
@@ -125,11 +128,11 @@ class FhirServer:
         return await self._thread.run(lambda: ResourceStore(self._state / FOLDER))
 
     async def _loaded_rules(self) -> Judge:
-        """By which written resources are judged."""
+        """Load the rules and return the validator for written resources."""
         from drivers.fhir.validation.files import findings_of
         from drivers.fhir.validation.own_rules import load_validator
 
-        packages, profiles = [Path(one) for one in self._model.packages], self._model.profiles
+        packages, profiles = [Path(package) for package in self._model.packages], self._model.profiles
         validator = await self._thread.run(lambda: load_validator(packages, profiles))
         return partial(findings_of, validator=validator)
 
@@ -142,7 +145,9 @@ class FhirServer:
         return bound or (listen.host, listen.port)
 
     async def _clean(self, store: ResourceStore, writes: ResourceWrites, requests: FhirRequests) -> None:
-        """Also where nothing comes any more: remove what is too old, and show what a full disk held up."""
+        """Periodically remove expired resources and finish writes that a full disk interrupted, even without
+        traffic.
+        """
         reason = ""
         while True:
             now_ns, before = self._clock.wall_ns(), reason
@@ -153,11 +158,11 @@ class FhirServer:
             except StorageError as error:
                 requests.trouble = reason = str(error)
             if reason and reason != before:
-                _log.warning("FHIR resources cannot be cared for", extra={"reason": reason})
+                _log.warning("maintenance of the FHIR resource store failed", extra={"reason": reason})
             await asyncio.sleep(CLEAN_S)
 
     async def _watch(self, listener: Listener, access: AccessControl, requests: FhirRequests) -> None:
-        """Say why nobody can be answered."""
+        """Keep the source's status updated with the reason why requests cannot be served."""
         while True:
             self.trouble = listener.last_error or access.trouble or requests.trouble
             await asyncio.sleep(LOOK_S)

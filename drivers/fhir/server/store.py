@@ -1,7 +1,8 @@
-"""The resources that the gateway's FHIR server holds: a small database in the state directory.
+"""The resource store of the gateway's FHIR server: a small database in the state directory.
 
-What others write is noted in `writes` first, then it becomes a document, then it is shown. After a crash in
-between the rest is done at the next start: nothing is shown and not passed on, or the reverse.
+A client's write is first recorded in the `writes` table, then becomes a document, and is then served. After a
+crash, the remaining steps run at the next start, so no resource is served without being forwarded, or the
+reverse.
 """
 
 from __future__ import annotations
@@ -21,9 +22,9 @@ from gateway.pipeline.translate.payload import rfc3339
 FILE: Final = "resources.sqlite"
 KEEP_NS: Final = 30 * 86_400 * 1_000_000_000
 SIZE_MAX: Final = 1 << 30
-PAGE_BYTES_MAX: Final = 16 << 20  # of a search; a page has one resource at least
-PRUNE_EVERY: Final = 500  # resources that come
-_LEFT_OUT: Final = frozenset({"versionId", "lastUpdated"})  # of meta: the store writes them
+PAGE_BYTES_MAX: Final = 16 << 20  # per page of search results; a page always has at least one resource
+PRUNE_EVERY: Final = 500  # number of writes between prunings
+_LEFT_OUT: Final = frozenset({"versionId", "lastUpdated"})  # elements of meta that the store sets itself
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS resources (
   number INTEGER PRIMARY KEY AUTOINCREMENT, type TEXT NOT NULL, id TEXT NOT NULL, version INTEGER NOT NULL,
@@ -48,7 +49,7 @@ UPDATE resources SET version = ?, updated_ns = ?, size = ?, content = ? WHERE ty
 
 
 class StoredResource(NamedTuple):
-    """A resource as it is shown."""
+    """A resource as it is stored and served."""
 
     type: str
     id: str
@@ -58,12 +59,12 @@ class StoredResource(NamedTuple):
 
     @property
     def name(self) -> str:
-        """`Patient/1`."""
+        """The relative URL, such as `Patient/1`."""
         return f"{self.type}/{self.id}"
 
 
 class Page(NamedTuple):
-    """Part of what a search finds. `total`: of all pages, as of the first."""
+    """One page of search results. `total` counts all pages, as of the time of the first page."""
 
     resources: tuple[StoredResource, ...]
     total: int
@@ -71,21 +72,24 @@ class Page(NamedTuple):
 
 
 class ResourceStore:
-    """Every method blocks, for one thread, and raises `StorageError`."""
+    """SQLite store of resources, for use from one thread.
+
+    Every method blocks and may raise `StorageError`.
+    """
 
     def __init__(self, folder: Path) -> None:
-        """`folder`: of the state directory. The file is made where it is missing."""
+        """Open the store in `folder` of the state directory, creating the database file if it is missing."""
         self._path: Final = folder / FILE
         self._come = 0
         with storage_faults(self._path):
             self._database: Final = open_database(self._path, _TABLES)
 
     def close(self) -> None:
-        """Give the file back."""
+        """Close the database."""
         self._database.close()
 
     def limit(self, *, keep_ns: int, size_max: int) -> None:
-        """How long resources stay, and how large all of them may be."""
+        """Set the retention time and the maximum total size of resources."""
         with self._change():
             self._database.execute("DELETE FROM limits")
             self._database.execute("INSERT INTO limits VALUES (?, ?)", (keep_ns, size_max))
@@ -93,16 +97,19 @@ class ResourceStore:
     # Reading
 
     def get(self, type_: str, id_: str) -> StoredResource | None:
-        """One resource."""
+        """Return a resource by type and id, or None if it does not exist."""
         with storage_faults(self._path):
-            found = self._database.execute(
+            row = self._database.execute(
                 "SELECT type, id, version, updated_ns, content FROM resources WHERE type = ? AND id = ?",
                 (type_, id_),
             ).fetchone()
-        return None if found is None else StoredResource(*found)
+        return None if row is None else StoredResource(*row)
 
     def search(self, query: Query) -> Page:
-        """One page. It stays valid while resources come: they are behind the last page."""
+        """Return one page of results.
+
+        Paging stays consistent, because resources added meanwhile are excluded.
+        """
         with storage_faults(self._path):
             return self._search(query)
 
@@ -119,50 +126,56 @@ class ResourceStore:
             return Page((), total, None)
         if cursor is not None:
             conditions.append(_behind(order, cursor))
-        key, fall = order.key or "r.number", "DESC" if order.is_falling else "ASC"
+        key, direction = order.key or "r.number", "DESC" if order.is_falling else "ASC"
         rows = self._select(
             f"r.type, r.id, r.version, r.updated_ns, r.content, r.number, {key}",
             conditions,
-            f"ORDER BY {key} {fall}, r.number {fall} LIMIT {query.page_size + 1}",
+            f"ORDER BY {key} {direction}, r.number {direction} LIMIT {query.page_size + 1}",
         )
-        shown: list[tuple[Any, ...]] = []
-        following, room = None, PAGE_BYTES_MAX
+        page_rows: list[tuple[Any, ...]] = []
+        following, bytes_left = None, PAGE_BYTES_MAX
         for row in rows:
-            room -= len(row[4])
-            if not shown or (len(shown) < query.page_size and room >= 0):
-                shown.append(row)
+            bytes_left -= len(row[4])
+            if not page_rows or (len(page_rows) < query.page_size and bytes_left >= 0):
+                page_rows.append(row)
                 continue
-            *_, number, last = shown[-1]
+            *_, number, last = page_rows[-1]
             following = Cursor(until, number, last if order.key else None)
             break
-        return Page(tuple(StoredResource(*row[:5]) for row in shown), total, following)
+        return Page(tuple(StoredResource(*row[:5]) for row in page_rows), total, following)
 
-    def _select(self, what: str, conditions: Sequence[Condition], end: str) -> Iterator[tuple[Any, ...]]:
-        where = " AND ".join(f"({one.sql})" for one in conditions)
-        values = [value for one in conditions for value in one.values]
+    def _select(self, columns: str, conditions: Sequence[Condition], end: str) -> Iterator[tuple[Any, ...]]:
+        where_clause = " AND ".join(f"({condition.sql})" for condition in conditions)
+        values = [value for condition in conditions for value in condition.values]
         return self._database.execute(
-            f"SELECT {what} FROM resources r WHERE {where} {end}",  # noqa: S608 - our own texts, values apart
+            # trusted SQL, bound values
+            f"SELECT {columns} FROM resources r WHERE {where_clause} {end}",  # noqa: S608
             values,
         )
 
     def _last(self) -> int:
-        found = self._database.execute("SELECT max(number) FROM resources").fetchone()[0]
-        return int(found or 0)
+        number = self._database.execute("SELECT max(number) FROM resources").fetchone()[0]
+        return int(number or 0)
 
     # Writing
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
-        """Lock out other writers, so that what is read within is still current when it is replaced."""
+        """Lock out other writers, so that data read in the transaction is still current when
+        it is replaced.
+        """
         with self._change():
             yield
 
     def put(self, resources: Sequence[Resource], now_ns: int) -> list[StoredResource]:
-        """Keep these, all or none. Each has its id. One that says nothing new stays as it is."""
+        """Store resources atomically.
+
+        Each must have an id. A resource whose content is unchanged keeps its version.
+        """
         with self._change():
-            found = [self._put(one, now_ns) for one in resources]
-            self._make_room(len(found), now_ns)
-        return found
+            results = [self._put(resource, now_ns) for resource in resources]
+            self._make_room(len(results), now_ns)
+        return results
 
     def _put(self, resource: Resource, now_ns: int) -> StoredResource:
         type_, id_ = resource["resourceType"], resource["id"]
@@ -170,9 +183,9 @@ class ResourceStore:
         if before is not None and content_of(read_json(before.content)) == content_of(resource):
             return before
         version = 1 if before is None else before.version + 1
-        whole = _with_meta(resource, version, now_ns)
-        held = StoredResource(type_, id_, version, now_ns, write_json(whole))
-        row = (version, now_ns, len(held.content), held.content, type_, id_)
+        versioned = _with_meta(resource, version, now_ns)
+        stored = StoredResource(type_, id_, version, now_ns, write_json(versioned))
+        row = (version, now_ns, len(stored.content), stored.content, type_, id_)
         self._database.execute(_INSERT if before is None else _UPDATE, row)
         (number,) = self._database.execute(
             "SELECT number FROM resources WHERE type = ? AND id = ?", (type_, id_)
@@ -180,12 +193,12 @@ class ResourceStore:
         self._database.execute("DELETE FROM indexed WHERE number = ?", (number,))
         self._database.executemany(
             "INSERT INTO indexed VALUES (?, ?, ?, ?, ?, ?)",
-            ((number, *one) for one in dict.fromkeys(rows_of(whole))),
+            ((number, *index_row) for index_row in dict.fromkeys(rows_of(versioned))),
         )
-        return held
+        return stored
 
     def remove_old(self, now_ns: int) -> None:
-        """Those that have been shown as long as they may."""
+        """Delete the resources whose retention time has expired."""
         with self._change():
             self._remove_old(now_ns)
 
@@ -199,12 +212,14 @@ class ResourceStore:
         self._database.executemany("DELETE FROM resources WHERE number = ?", numbers)
 
     def _limits(self) -> tuple[int, int]:
-        """(time, size)"""
+        """Return the retention time in ns and the maximum total size in bytes."""
         return self._database.execute("SELECT * FROM limits").fetchone() or (KEEP_NS, SIZE_MAX)
 
-    def _make_room(self, come: int, now_ns: int) -> None:
-        """Every now and then without those that are too old, and then the oldest above the limit."""
-        self._come += come
+    def _make_room(self, added: int, now_ns: int) -> None:
+        """After every `PRUNE_EVERY` writes, delete expired resources, then the oldest ones if the size limit
+        is exceeded.
+        """
+        self._come += added
         if self._come < PRUNE_EVERY:
             return
         self._come = 0
@@ -213,20 +228,21 @@ class ResourceStore:
         size = self._database.execute("SELECT coalesce(sum(size), 0) FROM resources").fetchone()[0]
         if size > size_max:
             rows = self._database.execute("SELECT number, size FROM resources ORDER BY updated_ns, number")
-            gone = []
-            for number, one in rows:
+            evicted = []
+            for number, row_size in rows:
                 if size <= size_max * 0.9:
                     break
-                gone.append((number,))
-                size -= one
-            self._remove(gone)
+                evicted.append((number,))
+                size -= row_size
+            self._remove(evicted)
 
-    # What others write
+    # Pending writes from clients
 
     def note(self, data: bytes, sender: str, *, trial: Resource | None = None) -> int:
-        """Remember a resource before it is passed on, and return its number.
+        """Record a pending write before it is forwarded, and return its number.
 
-        `trial` is stored and rolled back first: whatever that raises, `settle` would raise too late.
+        `trial` is stored and rolled back first, so that any error is raised now rather than too late in
+        `settle`.
         """
         with self._change():
             if trial is not None:
@@ -239,19 +255,19 @@ class ResourceStore:
             return int(done.lastrowid or 0)
 
     def noted(self) -> list[tuple[int, str, bytes]]:
-        """(number, sender, resource) of writes that a crash interrupted."""
+        """Return (number, sender, resource) for each pending write that a crash interrupted."""
         with storage_faults(self._path):
             return self._database.execute(
                 "SELECT number, sender, content FROM writes ORDER BY number"
             ).fetchall()
 
     def settle(self, number: int, resource: Resource | None, now_ns: int) -> StoredResource | None:
-        """Show what was noted; None: it was refused, and is forgotten."""
+        """Finish a pending write by storing its resource, or discard the write if `resource` is None."""
         with self._change():
-            held = None if resource is None else self._put(resource, now_ns)
+            stored = None if resource is None else self._put(resource, now_ns)
             self._make_room(1, now_ns)
             self._database.execute("DELETE FROM writes WHERE number = ?", (number,))
-        return held
+        return stored
 
     @contextmanager
     def _change(self) -> Iterator[None]:
@@ -264,17 +280,17 @@ class ResourceStore:
 
 
 def new_id() -> str:
-    """For a resource that has none."""
+    """Return a new random resource id."""
     return str(uuid.uuid4())
 
 
 def instant(time_ns: int) -> str:
-    """As FHIR writes it, to a millisecond."""
+    """Format a time as a FHIR instant with millisecond precision."""
     return rfc3339(time_ns // 1_000_000 * 1_000_000) or ""
 
 
 def is_held(type_: object) -> bool:
-    """Whether the server has resources of this type."""
+    """Return whether the server stores resources of this type."""
     return isinstance(type_, str) and type_ in PARAMETERS
 
 
@@ -287,13 +303,19 @@ def _behind(order: Order, cursor: Cursor) -> Condition:
 
 def _with_meta(resource: Resource, version: int, now_ns: int) -> Resource:
     meta = resource.get("meta")
-    own = {"versionId": str(version), "lastUpdated": instant(now_ns)}
-    return {**resource, "meta": {**(meta if isinstance(meta, dict) else {}), **own}}
+    server_meta = {"versionId": str(version), "lastUpdated": instant(now_ns)}
+    return {**resource, "meta": {**(meta if isinstance(meta, dict) else {}), **server_meta}}
 
 
 def content_of(resource: Mapping[str, Any]) -> bytes:
-    """What it says, to compare: without its id, its version and when that came, which a server adds."""
+    """Return a resource's content for comparison, without the id, version and update time that
+    a server adds.
+    """
     meta = resource.get("meta")
-    own = {name: one for name, one in meta.items() if name not in _LEFT_OUT} if isinstance(meta, dict) else {}
-    rest = {name: one for name, one in resource.items() if name not in {"id", "meta"}}
-    return write_sorted({**rest, "meta": own} if own else rest)
+    client_meta = (
+        {name: value for name, value in meta.items() if name not in _LEFT_OUT}
+        if isinstance(meta, dict)
+        else {}
+    )
+    rest = {name: value for name, value in resource.items() if name not in {"id", "meta"}}
+    return write_sorted({**rest, "meta": client_meta} if client_meta else rest)

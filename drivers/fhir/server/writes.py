@@ -1,7 +1,7 @@
-"""What callers of the FHIR server write: noted, then on disk as a document, then shown.
+"""Client writes to the FHIR server: each is recorded as pending, persisted as a document, and then served.
 
-What a crash or a full disk interrupts is finished later. Whoever repeats a request because no answer came
-gets the resource that the first one made.
+A write interrupted by a crash or a full disk is finished later. A client that repeats a request after a lost
+response gets the resource that the first request created.
 """
 
 from __future__ import annotations
@@ -28,126 +28,137 @@ from gateway.core.poison import PoisonInput, isolated
 _log = logging.getLogger("gateway.documents")
 
 UNTOLD_MAX: Final = 1000
-_CreationKey: TypeAlias = tuple[str, bytes]  # who wants it, and a digest of what
+_CreationKey: TypeAlias = tuple[str, bytes]  # the client's name and a digest of the content
 
 
 class Creation(NamedTuple):
-    """What became of a request for a new resource."""
+    """The result of a create request."""
 
     held: StoredResource
-    is_new: bool  # else an earlier request made it
-    told: Callable[[], None]  # to be called once the caller has the answer
+    is_new: bool  # False if an earlier request created it
+    told: Callable[[], None]  # call this once the response has been sent to the client
 
 
 class ResourceWrites:
-    """For the event loop. Everything raises `StorageError`: then the caller is to try again later."""
+    """The write path of the server, for use on the event loop.
+
+    On `StorageError`, the client should retry later.
+    """
 
     def __init__(
         self, store: ResourceStore, *, thread: PatientThread, intake: DocumentIntake, clock: Clock
     ) -> None:
-        """`thread`: on which the store is used."""
+        """Create the write path. `thread` runs all access to the store."""
         self._store: Final = store
         self._thread: Final = thread
         self._intake: Final = intake
         self._clock: Final = clock
         self._lock: Final = asyncio.Lock()
-        self._is_behind = True  # something may be noted that is not shown yet
+        self._is_behind = True  # there may be pending writes that are not served yet
         self._untold: Final[
             dict[_CreationKey, tuple[str, str]]
-        ] = {}  # → (type, id) that its creator does not know
+        ] = {}  # (type, id) of creations whose response has not reached the client
 
     @asynccontextmanager
     async def turn(self) -> AsyncIterator[None]:
-        """One write after the other: a condition holds until what it is for is written."""
+        """Serialise writes, so that a checked condition still holds when the resource is written."""
         async with self._lock:
             if self._is_behind:
                 await self._catch_up()
             yield
 
     async def catch_up(self) -> None:
-        """Finish what was interrupted."""
+        """Finish any interrupted writes."""
         async with self.turn():
             pass
 
     async def create(self, resource: Resource, *, by: str) -> Creation:
-        """A new resource, or the one that an earlier request made of the same content.
+        """Create a resource, or return the one that an earlier request created from the same content.
 
-        That is so where its answer did not get through, and where the content has an identifier of its own.
-        Raises also `ValueError`, as `DocumentIntake.accept`.
+        The earlier one is reused if its response was not delivered, or if the content has its own identifier.
+        May also raise `ValueError`, like `DocumentIntake.accept`.
         """
         key = await self._thread.run(partial(_creation_key, resource, by))
-        there = await self._thread.run(partial(self._there, resource, self._untold.get(key)))
-        if there is not None:
-            await self.repeat(resource, there, by=by)
-        held = there or await self.write({**resource, "id": new_id()}, by=by)
-        self._remember(key, held)
-        return Creation(held, there is None, lambda: self._forget(key))
+        existing = await self._thread.run(partial(self._there, resource, self._untold.get(key)))
+        if existing is not None:
+            await self.repeat(resource, existing, by=by)
+        stored = existing or await self.write({**resource, "id": new_id()}, by=by)
+        self._remember(key, stored)
+        return Creation(stored, existing is None, lambda: self._forget(key))
 
     async def write(self, resource: Resource, *, by: str) -> StoredResource:
-        """A resource with its id. Raises also `ValueError`, as above."""
+        """Write a resource that has an id. May also raise `ValueError`, like `DocumentIntake.accept`."""
         now_ns = self._clock.wall_ns()
         resource = _stamped(resource, now_ns)
         data = write_json(resource)
         with isolated(StorageError):
             number = await self._thread.run(partial(self._store.note, data, by, trial=resource))
-        self._is_behind = True  # until it is shown, whatever ends this
+        self._is_behind = True  # stays set until the resource is stored, however this method exits
         try:
             await self._intake.accept(data, sender=by, is_repetition_possible=True)
-        except (ValueError, StorageFull):  # it is no document, and never was; after other faults nobody knows
+        # it certainly did not become a document; after other errors that is unknown
+        except (ValueError, StorageFull):
             await self._thread.run(partial(self._store.settle, number, None, now_ns))
             self._is_behind = False
             raise
-        held = await self._thread.run(partial(self._store.settle, number, resource, now_ns))
+        stored = await self._thread.run(partial(self._store.settle, number, resource, now_ns))
         self._is_behind = False
-        assert held is not None
-        return held
+        assert stored is not None
+        return stored
 
-    async def repeat(self, resource: Resource, held: StoredResource, *, by: str) -> None:
-        """Handle a write that changes nothing: only destinations that refused the resource get it again.
+    async def repeat(self, resource: Resource, stored: StoredResource, *, by: str) -> None:
+        """Handle a write that changes nothing: only destinations that rejected the resource get it again.
 
-        Raises also `ValueError`, as above.
+        May also raise `ValueError`, like `DocumentIntake.accept`.
         """
         if isinstance(self._intake, ResendingIntake):
-            for data in await self._thread.run(partial(_earlier_documents, resource, held)):
+            for data in await self._thread.run(partial(_earlier_documents, resource, stored)):
                 await self._intake.resend(data, sender=by)
 
     async def _catch_up(self) -> None:
-        """What the journal has already, it does not store twice."""
+        """Replay the pending writes. The journal ignores documents that it already has."""
         for number, sender, data in await self._thread.run(self._store.noted):
             try:
                 with isolated(ValueError, StorageError):
                     await self._intake.accept(data, sender=sender, is_repetition_possible=True)
-            except ValueError as error:  # today's routes refuse it; its sender never had an answer
-                await self._drop(number, "a FHIR resource was refused", error)
+            except ValueError as error:  # the current routes reject it; its sender never got a response
+                await self._drop(number, "a FHIR resource was rejected", error)
                 continue
             try:
                 with isolated(StorageError):
                     await self._show(number, await self._thread.run(partial(read_json, data)), sender)
             except PoisonInput as error:
-                await self._drop(number, "a FHIR resource is kept as a document, but cannot be served", error)
+                await self._drop(
+                    number, "a FHIR resource is stored as a document, but cannot be served", error
+                )
         self._is_behind = False
 
     async def _show(self, number: int, resource: Resource, sender: str) -> None:
-        held = await self._thread.run(partial(self._store.settle, number, resource, self._clock.wall_ns()))
-        assert held is not None
-        self._remember(_creation_key(resource, sender), held)
+        stored = await self._thread.run(partial(self._store.settle, number, resource, self._clock.wall_ns()))
+        assert stored is not None
+        self._remember(_creation_key(resource, sender), stored)
 
     async def _drop(self, number: int, message: str, error: ValueError) -> None:
         await self._thread.run(partial(self._store.settle, number, None, self._clock.wall_ns()))
         _log.warning(message, extra={"reason": str(error)})
 
-    def _there(self, resource: Resource, untold: tuple[str, str] | None) -> StoredResource | None:
-        """On the thread. Whatever was changed since is another resource."""
-        found = [] if untold is None else [self._store.get(*untold)]
+    def _there(self, resource: Resource, unconfirmed: tuple[str, str] | None) -> StoredResource | None:
+        """Return the stored resource that an earlier, identical create made, unless it has changed since.
+
+        Runs in the worker thread.
+        """
+        candidates = [] if unconfirmed is None else [self._store.get(*unconfirmed)]
         query = own_query(resource)
         if query is not None:
             same = read_query(resource["resourceType"], f"{query}&_sort=-_lastUpdated", is_lenient=False)
-            found += self._store.search(same).resources
-        wanted = content_of(resource)
-        return next((one for one in found if one and content_of(read_json(one.content)) == wanted), None)
+            candidates += self._store.search(same).resources
+        content = content_of(resource)
+        return next(
+            (item for item in candidates if item and content_of(read_json(item.content)) == content), None
+        )
 
-    def _remember(self, key: _CreationKey, held: StoredResource) -> None:
-        self._untold[key] = held.type, held.id
+    def _remember(self, key: _CreationKey, stored: StoredResource) -> None:
+        self._untold[key] = stored.type, stored.id
         if len(self._untold) > UNTOLD_MAX:
             del self._untold[next(iter(self._untold))]
 
@@ -160,16 +171,17 @@ def _stamped(resource: Resource, now_ns: int) -> Resource:
     return {**resource, "meta": {**(meta if isinstance(meta, dict) else {}), "lastUpdated": instant(now_ns)}}
 
 
-def _earlier_documents(resource: Resource, held: StoredResource) -> set[bytes]:
-    """Return the possible bytes of the document that stored `held`; none if `resource` has other content.
+def _earlier_documents(resource: Resource, current: StoredResource) -> set[bytes]:
+    """Return the possible bytes of the document that wrote the stored resource; none if `resource` has other
+    content.
 
     The server replaces the `versionId` of a request, so the document had that of this request, or none.
     """
-    stored = read_json(held.content)
+    stored = read_json(current.content)
     if content_of(stored) != content_of(resource):
         return set()
     stored["meta"].pop("versionId", None)
-    return {write_json(stored), write_json(_stamped({**resource, "id": held.id}, held.updated_ns))}
+    return {write_json(stored), write_json(_stamped({**resource, "id": current.id}, current.updated_ns))}
 
 
 def _creation_key(resource: Resource, by: str) -> _CreationKey:

@@ -1,4 +1,4 @@
-"""Tries a FHIR server: what it can, what it has, and whether it takes a resource."""
+"""Probes a FHIR server: its capabilities, its resources, and whether it accepts a new resource."""
 
 from __future__ import annotations
 
@@ -35,15 +35,17 @@ CHANGES: Final = ("create", "update", "delete")
 def check_login(
     *, client: str | None, secret_file: Path | None, signing_key: Path | None, **_others: object
 ) -> None:
-    """Raises `click.UsageError`."""
+    """Check that the authentication options are consistent. Raises `click.UsageError`."""
     if client is None and (secret_file or signing_key):
-        raise click.UsageError("found a secret or a key, expected also --client: the name that they are for")
+        raise click.UsageError(
+            "found a secret or a key without --client, expected --client with the client ID"
+        )
     if client is not None and (secret_file is None) is (signing_key is None):
-        raise click.UsageError("--client: expected --secret-file or --signing-key with it")
+        raise click.UsageError("--client requires exactly one of --secret-file and --signing-key")
 
 
 class Prober:
-    """One server. Each method returns an exit code, and raises `GatewayError`."""
+    """Probe for one server. Each method returns an exit code and may raise `GatewayError`."""
 
     def __init__(
         self,
@@ -77,53 +79,55 @@ class Prober:
         )
 
     async def capabilities(self) -> int:
-        """What the server says that it can. Nothing is changed."""
+        """Print the server's capabilities. This changes nothing on the server."""
         with closing(self._client):
-            answer = await self._client.ask("GET", "metadata")
-        statement = _resource(answer)
-        if answer.status != 200 or statement.get("resourceType") != "CapabilityStatement":
-            return _tell_refusal(answer)
+            response = await self._client.ask("GET", "metadata")
+        statement = _resource(response)
+        if response.status != 200 or statement.get("resourceType") != "CapabilityStatement":
+            return _tell_refusal(response)
         software = _dict(statement.get("software"))
         name = " ".join(str(software[key]) for key in ("name", "version") if software.get(key))
         version = str(statement.get("fhirVersion", "?"))
         echo(f"{self._client.base}: {name or 'a server without a name'}, FHIR {version}")
         if not version.startswith("4.0"):
-            echo("the gateway writes resources of FHIR R4 (4.0): this server may refuse them")
+            echo("the gateway writes FHIR R4 (4.0) resources: this server may reject them")
         rows = [("TYPE", "CAN", "SEARCH BY"), *_types(statement)]
         for line in table(rows):
             echo(line)
         return 0
 
-    async def show(self, what: str, audit: TerminalDocuments, *, limit: int) -> int:
-        """A resource (`Patient/1`), or those that a search finds (`Patient?name=doe`), as JSON."""
+    async def show(self, target: str, audit: TerminalDocuments, *, limit: int) -> int:
+        """Print a resource (`Patient/1`) or the results of a search (`Patient?name=doe`) as JSON."""
         with closing(self._client):
-            path, _, query = what.partition("?")
+            path, _, query = target.partition("?")
             if "/" in path or path == "metadata":
-                answer = await self._client.ask("GET", what)
-                if answer.status != 200:
-                    return _tell_refusal(answer)
-                there = _resource(answer)
+                response = await self._client.ask("GET", target)
+                if response.status != 200:
+                    return _tell_refusal(response)
+                fetched = _resource(response)
                 if path != "metadata":
-                    audit.write("read", destination=str(self._client.base), resources=[_name(there)])
-                write_out(_shown(there))
+                    audit.write("read", destination=str(self._client.base), resources=[_name(fetched)])
+                write_out(_shown(fetched))
                 return 0
-            found: list[Mapping[str, Any]] = []
+            results: list[Mapping[str, Any]] = []
             async for resource in self._client.search(f"{path}?{query or f'_count={limit}'}"):
-                if len(found) == limit:
-                    echo(f"and more: see --limit, which is {limit}", err=True)
+                if len(results) == limit:
+                    echo(f"more results are available: raise --limit, which is {limit}", err=True)
                     break
-                found.append(resource)
-        places = [name for name, _ in parse_qsl(query, keep_blank_values=True)]
-        names = list(map(_name, found))
-        audit.write("search", destination=str(self._client.base), resources=names, places=places or ["_type"])
-        for resource in found:
+                results.append(resource)
+        search_fields = [name for name, _ in parse_qsl(query, keep_blank_values=True)]
+        names = list(map(_name, results))
+        audit.write(
+            "search", destination=str(self._client.base), resources=names, places=search_fields or ["_type"]
+        )
+        for resource in results:
             write_out(_shown(resource))
-        if not found:
-            echo("nothing matches", err=True)
+        if not results:
+            echo("no matching resources", err=True)
         return 0
 
     async def create(self, file: Path, audit: TerminalDocuments) -> int:
-        """As a destination does it."""
+        """Create the resource in a file, in the same way as a destination does."""
         try:
             data = read_whole(file, BYTES_MAX)
         except OSError as error:
@@ -131,47 +135,52 @@ class Prober:
         delivery = ResourceDelivery(
             self._client, replaces=False, overwrites=False, clock=self._clock, thread=PatientThread("probe")
         )
-        place = str(self._client.base)
-        audit.write("send", destination=place, label=_type_in(data))
+        url = str(self._client.base)
+        audit.write("send", destination=url, label=_type_in(data))
         with closing(self._client):
-            refusal = await delivery.deliver(data, mark=uuid.uuid4(), may_be_there=False)
-        if refusal:
-            audit.write("refused", destination=place, reason=refusal)
-        echo(f"refused: {refusal}" if refusal else "the server has it")
-        return int(refusal is not None)
+            rejection = await delivery.deliver(data, mark=uuid.uuid4(), may_be_there=False)
+        if rejection:
+            audit.write("refused", destination=url, reason=rejection)
+        echo(f"rejected: {rejection}" if rejection else "the server stored the resource")
+        return int(rejection is not None)
 
 
 def _types(statement: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
     rest = statement.get("rest")
-    for one in _dict(rest[0] if isinstance(rest, list) and rest else None).get("resource") or ():
-        able = [str(_dict(each).get("code")) for each in _dict(one).get("interaction") or ()]
-        words: list[str] = [word for word in ("read", "search-type", *CHANGES) if word in able]
-        if one.get("conditionalCreate"):
-            words.append("conditional create")
-        names = [str(_dict(each).get("name")) for each in one.get("searchParam") or ()]
-        shown = ", ".join(names[:8]) + (f" and {len(names) - 8} more" if len(names) > 8 else "")
-        yield str(one.get("type")), ", ".join(words).replace("search-type", "search"), shown
+    for resource in _dict(rest[0] if isinstance(rest, list) and rest else None).get("resource") or ():
+        supported = [str(_dict(item).get("code")) for item in _dict(resource).get("interaction") or ()]
+        interactions: list[str] = [
+            interaction for interaction in ("read", "search-type", *CHANGES) if interaction in supported
+        ]
+        if resource.get("conditionalCreate"):
+            interactions.append("conditional create")
+        names = [str(_dict(item).get("name")) for item in resource.get("searchParam") or ()]
+        parameters = ", ".join(names[:8]) + (f" and {len(names) - 8} more" if len(names) > 8 else "")
+        yield str(resource.get("type")), ", ".join(interactions).replace("search-type", "search"), parameters
 
 
-def _tell_refusal(answer: HttpResponse) -> int:
-    """Also its texts: whoever asked sees them, and no log."""
-    echo(f"the server answers {answer.status_text}", err=True)
-    for issue in (read_outcome(answer.body) or {}).get("issue") or ():
+def _tell_refusal(response: HttpResponse) -> int:
+    """Print an error response and return exit code 1.
+
+    Its texts are included because they go to the user, not to a log.
+    """
+    echo(f"the server answers {response.status_text}", err=True)
+    for issue in (read_outcome(response.body) or {}).get("issue") or ():
         text = issue.get("diagnostics") or _dict(issue.get("details")).get("text") or ""
-        places = ", ".join(map(str, issue.get("expression") or issue.get("location") or ()))
-        echo(f"  {issue.get('severity')} {issue.get('code')}{places and f' at {places}'}: {text}", err=True)
+        paths = ", ".join(map(str, issue.get("expression") or issue.get("location") or ()))
+        echo(f"  {issue.get('severity')} {issue.get('code')}{paths and f' at {paths}'}: {text}", err=True)
     return 1
 
 
-def _resource(answer: HttpResponse) -> dict[str, Any]:
+def _resource(response: HttpResponse) -> dict[str, Any]:
     try:
-        return read_json(answer.body)
+        return read_json(response.body)
     except UnreadableResource:
         return {}
 
 
 def _type_in(data: bytes) -> str:
-    """Of a resource in JSON; empty for what is none."""
+    """Return the type of a JSON resource, or an empty string if the data is not a resource."""
     try:
         return KIND.title(KIND.look(data))
     except ValueError:
@@ -179,15 +188,17 @@ def _type_in(data: bytes) -> str:
 
 
 def _name(resource: Mapping[str, Any]) -> str:
-    """`Patient/1`, without texts that could be something else."""
+    """Return a resource's `Type/id`, such as `Patient/1`, omitting invalid values that could contain other
+    data.
+    """
     type_, id_ = resource.get("resourceType"), resource.get("id")
     if not isinstance(type_, str) or type_ not in RESOURCE_TYPES:
-        return "no resource of FHIR R4"
+        return "not a FHIR R4 resource"
     return f"{type_}/{id_}" if isinstance(id_, str) and ID.fullmatch(id_) else type_
 
 
 def _shown(resource: Mapping[str, Any]) -> str:
-    """Over several lines, with all digits."""
+    """Format a resource as indented JSON, preserving all digits."""
     return msgspec.json.format(write_json(resource), indent=2).decode()
 
 

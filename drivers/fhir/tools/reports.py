@@ -1,4 +1,4 @@
-"""What `gateway fhir …` prints."""
+"""The output of the `gateway fhir …` commands."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from gateway.terminal.http_client import usual_state
 
 
 def key_set(file: Path, key_id: str) -> str:
-    """The public half of a key. Raises `GatewayError`."""
+    """Return the public key of a private key file as a JWK set. Raises `GatewayError`."""
     try:
         key = read_private_key(read_whole(file, SECRET_BYTES_MAX))
     except (OSError, ValueError) as error:
@@ -30,23 +30,25 @@ def key_set(file: Path, key_id: str) -> str:
 
 
 def refusals(document: str, state: Path | None) -> Iterator[str]:
-    """What servers said of a document. Raises `GatewayError`."""
+    """Yield the responses with which servers rejected a document. Raises `GatewayError`."""
     directory = state or usual_state()
     try:
-        found = list(RefusalFiles(directory).of(document))
+        responses = list(RefusalFiles(directory).of(document))
     except PermissionError as error:
-        raise GatewayError(f"{directory}: belongs to another user: try with sudo") from error
-    if not found:
-        raise GatewayError(f"no FHIR server has refused {document}, or it is long ago")
-    TerminalDocuments(directory).write("look", ids=[document], reason="what a server said when it refused it")
-    yield from map(over_lines, found)
+        raise GatewayError(f"{directory}: permission denied: try with sudo") from error
+    if not responses:
+        raise GatewayError(f"no FHIR rejection is stored for {document}; old ones are deleted")
+    TerminalDocuments(directory).write(
+        "look", ids=[document], reason="viewing the server's rejection response"
+    )
+    yield from map(over_lines, responses)
 
 
-def audit_events(begin: str, end: str | None, state: Path | None) -> Iterator[str]:
-    """One a line. Raises `GatewayError`."""
+def audit_events(start: str, end: str | None, state: Path | None) -> Iterator[str]:
+    """Yield the AuditEvents in a time range, each as one line of JSON. Raises `GatewayError`."""
     now_ns = time.time_ns()
     try:
-        since = rfc3339(moment_ns(begin, now_ns)) or ""
+        since = rfc3339(moment_ns(start, now_ns)) or ""
         until = "9" if end is None else rfc3339(moment_ns(end, now_ns)) or ""
     except ValueError as error:
         raise GatewayError(f"--from or --to: {error}") from None

@@ -14,11 +14,14 @@ from gateway.aio.listener import Listener
 from gateway.client.simulate.site import SimulatedSite, Witness
 from gateway.config.values import HostPort
 
-KEPT_MAX: Final = 200  # resources; each search looks at all of them
+KEPT_MAX: Final = 200  # resources per server; each search scans all of them
 
 
 async def simulate_site(plant: SimulatedSite) -> None:
-    """A `SiteSimulator`. The witness is told of Observations, and of the images that studies list."""
+    """Run the site's FHIR servers, as a `SiteSimulator`.
+
+    Observations, and the images that studies list, are reported to the witness.
+    """
     async with asyncio.TaskGroup() as group:
         for name, destination in plant.destinations(FhirDestination).items():
             group.create_task(_listener(plant, name, destination.url.host, group).serve())

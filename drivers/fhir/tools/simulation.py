@@ -1,4 +1,4 @@
-"""A FHIR server to try the gateway with: keeps what comes in memory, or refuses it."""
+"""A simulated FHIR server for testing the gateway. It keeps received resources in memory, or rejects them."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ from gateway.aio.listener import Listener
 from gateway.config.values import HostPort
 from gateway.terminal.text import echo
 
-KEPT_MAX: Final = 10_000  # resources; above, the oldest goes
+KEPT_MAX: Final = 10_000  # resources; beyond this the oldest is evicted
 _OR: Final = re.compile(r"(?<!\\),")
 
 
 class SimulatedServer:
-    """Implements `RequestHandler`, without a login."""
+    """Simulated FHIR server without authentication. Implements `RequestHandler`."""
 
     def __init__(
         self,
@@ -39,7 +39,10 @@ class SimulatedServer:
         stored: Callable[[Resource], None] = lambda _resource: None,
         kept_max: int = KEPT_MAX,
     ) -> None:
-        """`status`: of every answer to a write; None: what is right. `stored` is told each resource."""
+        """Create a server.
+
+        `status`, if not None, is returned for every write. `stored` is called with each stored resource.
+        """
         self._say: Final = say
         self._stored: Final = stored
         self._kept_max: Final = kept_max
@@ -48,8 +51,9 @@ class SimulatedServer:
         self._delay_s: Final = delay_s
         self._ids: Final = count(1)
 
-    async def answer(self, request: Request, host: str, bound: tuple[str, int]) -> Response:  # noqa: ARG002 - as the interface has it
-        """As `RequestHandler.answer`."""
+    # as the interface has it
+    async def answer(self, request: Request, host: str, bound: tuple[str, int]) -> Response:  # noqa: ARG002
+        """Handle a request after the configured delay."""
         await asyncio.sleep(self._delay_s)
         parts = urlsplit(request.target)
         path = "/".join(parts.path.strip("/").split("/")[-2:])
@@ -57,19 +61,19 @@ class SimulatedServer:
             return self._show(path, parts.query)
         try:
             is_bundle = not self._status and _is_bundle(read_json(request.body))
-            answers = [(self._status, "")] if self._status else self._take(request, path.split("/"))
+            results = [(self._status, "")] if self._status else self._take(request, path.split("/"))
         except _VersionConflict:
-            is_bundle, answers = False, [(412, "")]
+            is_bundle, results = False, [(412, "")]
         except (UnreadableResource, AttributeError, KeyError, TypeError, ValueError):
-            is_bundle, answers = False, [(400, "")]
-        status = 200 if is_bundle else answers[0][0]
+            is_bundle, results = False, [(400, "")]
+        status = 200 if is_bundle else results[0][0]
         self._say(f"{request.method} {parts.path}, {len(request.body)} bytes: {status}")
         if status >= 400:
-            return _answer(outcome("processing", "the simulator refuses it"), status)
+            return _answer(outcome("processing", "rejected by the simulator"), status)
         if is_bundle:
             entries = [
-                {"response": {"status": f"{one} {HTTPStatus(one).phrase}", "location": place}}
-                for one, place in answers
+                {"response": {"status": f"{code} {HTTPStatus(code).phrase}", "location": location}}
+                for code, location in results
             ]
             return _answer({"resourceType": "Bundle", "type": "transaction-response", "entry": entries}, 200)
         return Response(status=status)
@@ -77,24 +81,30 @@ class SimulatedServer:
     def _show(self, path: str, query: str) -> Response:
         type_ = path.rpartition("/")[2]
         if type_ == "metadata":
-            resources = [{"type": one, "interaction": [{"code": "create"}]} for one in sorted(RESOURCE_TYPES)]
-            said = {
+            resources = [
+                {"type": name, "interaction": [{"code": "create"}]} for name in sorted(RESOURCE_TYPES)
+            ]
+            statement = {
                 "resourceType": "CapabilityStatement",
                 "fhirVersion": "4.0.1",
                 "rest": [{"resource": resources}],
             }
-            return _answer(said, 200)
+            return _answer(statement, 200)
         if type_ in RESOURCE_TYPES:
-            entries = [{"resource": one} for one in self._found(type_, query)]
+            entries = [{"resource": resource} for resource in self._found(type_, query)]
             return _answer({"resourceType": "Bundle", "type": "searchset", "entry": entries}, 200)
-        found = self.kept.get(path)
-        return _answer(outcome("not-found", "it is not there"), 404) if found is None else _answer(found, 200)
+        resource = self.kept.get(path)
+        return (
+            _answer(outcome("not-found", "resource not found"), 404)
+            if resource is None
+            else _answer(resource, 200)
+        )
 
     def _found(self, type_: str, query: str) -> Iterator[Resource]:
-        pairs = [one.partition("=")[::2] for one in query.split("&")]
-        for path, one in list(self.kept.items()):
-            if path.startswith(f"{type_}/") and all(_matches(one, name, value) for name, value in pairs):
-                yield one
+        pairs = [parameter.partition("=")[::2] for parameter in query.split("&")]
+        for path, resource in list(self.kept.items()):
+            if path.startswith(f"{type_}/") and all(_matches(resource, name, value) for name, value in pairs):
+                yield resource
 
     def _take(self, request: Request, path: list[str]) -> list[tuple[int, str]]:
         """Store all resources of a request, or none. Return the status and the location of each."""
@@ -102,56 +112,66 @@ class SimulatedServer:
         if _is_bundle(resource):
             entries = resource["entry"]
         else:
-            asked = {
+            entry_request = {
                 "method": request.method,
                 "url": path[-1] if request.method == "POST" else "/".join(path),
                 "ifNoneExist": request.headers.get("if-none-exist"),
                 "ifMatch": request.headers.get("if-match"),
             }
-            entries = [{"request": asked, "resource": resource}]
-        targets = [self._target(one["request"], one["resource"]["resourceType"]) for one in entries]
-        addresses = {one.get("fullUrl"): place for one, (place, _) in zip(entries, targets, strict=True)}
-        answers = []
-        for entry, (place, is_written) in zip(entries, targets, strict=True):
-            answers.append((200 if place in self.kept else 201, place))
+            entries = [{"request": entry_request, "resource": resource}]
+        targets = [self._target(item["request"], item["resource"]["resourceType"]) for item in entries]
+        addresses = {
+            item.get("fullUrl"): location for item, (location, _) in zip(entries, targets, strict=True)
+        }
+        results = []
+        for entry, (location, is_written) in zip(entries, targets, strict=True):
+            results.append((200 if location in self.kept else 201, location))
             if is_written:
-                self._write(place, with_references(entry["resource"], addresses))
-        return answers
+                self._write(location, with_references(entry["resource"], addresses))
+        return results
 
-    def _target(self, asked: dict[str, Any], type_: str) -> tuple[str, bool]:
-        """Return where a request writes, and whether it does. Raise `_VersionConflict`."""
-        url, _, query = asked["url"].partition("?")
-        query = asked.get("ifNoneExist") or query
-        there = next(self._found(type_, query), None) if query else None
-        id_ = url.partition("/")[2] or (str(next(self._ids)) if there is None else there["id"])
-        place = f"{type_}/{id_}"
-        if asked.get("ifMatch") and asked["ifMatch"] != f'W/"{version_of(self.kept.get(place, {}))}"':
+    def _target(self, entry_request: dict[str, Any], type_: str) -> tuple[str, bool]:
+        """Return the location that a request addresses, and whether it writes there.
+
+        Raises `_VersionConflict`.
+        """
+        url, _, query = entry_request["url"].partition("?")
+        query = entry_request.get("ifNoneExist") or query
+        existing = next(self._found(type_, query), None) if query else None
+        id_ = url.partition("/")[2] or (str(next(self._ids)) if existing is None else existing["id"])
+        location = f"{type_}/{id_}"
+        if (
+            entry_request.get("ifMatch")
+            and entry_request["ifMatch"] != f'W/"{version_of(self.kept.get(location, {}))}"'
+        ):
             raise _VersionConflict
-        return place, there is None or asked["method"] != "POST"
+        return location, existing is None or entry_request["method"] != "POST"
 
-    def _write(self, place: str, resource: Resource) -> None:
-        version = int(version_of(self.kept.get(place, {})) or 0) + 1
+    def _write(self, location: str, resource: Resource) -> None:
+        version = int(version_of(self.kept.get(location, {})) or 0) + 1
         meta = {**resource.get("meta", {}), "versionId": str(version)}
-        self.kept[place] = {**resource, "id": place.partition("/")[2], "meta": meta}
+        self.kept[location] = {**resource, "id": location.partition("/")[2], "meta": meta}
         self._stored(resource)
         if len(self.kept) > self._kept_max:
             del self.kept[next(iter(self.kept))]
 
 
 class _VersionConflict(Exception):
-    """`If-Match` names another version than the stored one."""
+    """`If-Match` names a different version than the stored one."""
 
 
 def _matches(resource: Resource, name: str, value: str) -> bool:
     """Return whether a resource matches a search parameter. Unknown parameters are ignored."""
-    wanted = _OR.split(unquote(value))
+    alternatives = _OR.split(unquote(value))
     if name in {"identifier", "_tag"}:
-        return any(is_found_by(resource, f"{name}={quote(one, safe='')}") for one in wanted)
+        return any(
+            is_found_by(resource, f"{name}={quote(alternative, safe='')}") for alternative in alternatives
+        )
     if name in {"subject", "patient"}:
         subject = resource.get("subject")
         reference = str(subject.get("reference")) if isinstance(subject, dict) else ""
-        return reference in wanted or reference.rpartition("/")[2] in wanted
-    return name != "_id" or resource["id"] in wanted
+        return reference in alternatives or reference.rpartition("/")[2] in alternatives
+    return name != "_id" or resource["id"] in alternatives
 
 
 def _is_bundle(resource: Resource) -> bool:
@@ -165,7 +185,7 @@ def _answer(resource: dict[str, Any], status: int) -> Response:
 async def simulate_server(
     listen: HostPort, *, status: int | None, delay_s: float, for_s: float | None
 ) -> SimulatedServer:
-    """Until the time is over, or cancelled."""
+    """Run a simulated server for `for_s` seconds, or until cancelled."""
     server = SimulatedServer(status=status, delay_s=delay_s)
     try:
         async with asyncio.timeout(for_s), asyncio.TaskGroup() as tasks:
@@ -184,7 +204,7 @@ async def simulate_server(
                 if listener.last_error:
                     echo(listener.last_error, err=True)
                     await asyncio.sleep(1)
-            echo(f"http://{listener.address}/r4 takes FHIR resources; they are kept in memory")
+            echo(f"accepting FHIR resources at http://{listener.address}/r4; they are kept in memory")
     except TimeoutError:
         pass
     return server

@@ -24,14 +24,15 @@ from drivers.fhir.updates.visits import separate_visits
 
 Step: TypeAlias = Callable[[list[Entry], ServerState], Awaitable[list[Entry]]]
 STEPS: Final[Sequence[Step]] = (identify_patients, separate_visits, supersede)
-"""Run before entries are merged. A step may append entries, or point one at `Type/id`."""
+"""The steps that run before entries are merged. A step may append entries, or point one at `Type/id`."""
 
 
 class Completed(NamedTuple):
     """A transaction that is ready to be sent."""
 
     bundle: Resource
-    created: list[int]  # entries that were not found: they are lost if another system creates them first
+    # indexes of conditional creates; their data is lost if another system creates the resource first
+    created: list[int]
     removed_labels: dict[str, list[Resource]]  # security labels, by `Type/id`
 
 
@@ -47,29 +48,35 @@ def needs_completion(bundle: Mapping[str, Any]) -> bool:
 
 
 async def complete(bundle: Resource, server: ServerState, *, now_s: float) -> Completed:
-    """Return the transaction for the server's current state. Raise `UpdateRefused` if there is none."""
+    """Return the transaction completed for the server's current state.
+
+    Raise `UpdateRefused` if that is impossible.
+    """
     entries: list[Entry] = bundle["entry"]
     for step in STEPS:
         entries = await step(entries, server)
-    stored = {number: await _stored(one, server) for number, one in enumerate(entries) if _is_merged(one)}
-    places = {number: f"{one['resourceType']}/{one['id']}" for number, one in stored.items() if one}
-    if len(set(places.values())) < len(places):
+    stored = {number: await _stored(item, server) for number, item in enumerate(entries) if _is_merged(item)}
+    locations = {
+        number: f"{current['resourceType']}/{current['id']}" for number, current in stored.items() if current
+    }
+    if len(set(locations.values())) < len(locations):
         raise UpdateRefused("two entries address the same resource on the server, expected different ones")
-    addresses = {entries[number].get("fullUrl"): place for number, place in places.items()}
+    addresses = {entries[number].get("fullUrl"): location for number, location in locations.items()}
     ready, created = [without_instructions(entry) for entry in entries], []
     labels: dict[str, list[Resource]] = {}
-    for number, there in stored.items():
+    for number, existing in stored.items():
         entry = ready[number]
-        given = with_references(entry["resource"], addresses)  # so that they compare equal to stored ones
-        resource = merged(there, given, instructions_of(entries[number]), now_s=now_s)
+        # so that references compare equal to stored ones
+        incoming = with_references(entry["resource"], addresses)
+        resource = merged(existing, incoming, instructions_of(entries[number]), now_s=now_s)
         request = dict(entry["request"])
         path, _, condition = request["url"].partition("?")
-        if there is not None:
-            request["url"] = places[number]
-            resource = with_stored_times(there, resource)
-            if removed := removed_labels(there, resource):
-                labels[places[number]] = removed
-            if version := version_of(there):
+        if existing is not None:
+            request["url"] = locations[number]
+            resource = with_stored_times(existing, resource)
+            if removed := removed_labels(existing, resource):
+                labels[locations[number]] = removed
+            if version := version_of(existing):
                 request.setdefault("ifMatch", f'W/"{version}"')
         elif condition:
             request = {"method": "POST", "url": path, "ifNoneExist": condition}
@@ -97,15 +104,15 @@ async def _stored(entry: Entry, server: ServerState) -> Resource | None:
     type_, _, id_ = path.partition("/")
     is_address = not id_ if condition else ID.fullmatch(id_)
     if type_ not in RESOURCE_TYPES or type_ != entry["resource"].get("resourceType") or not is_address:
-        raise UpdateRefused("found another `request.url` in an update, expected Type/id or Type?condition")
+        raise UpdateRefused("found an invalid `request.url` in an update, expected Type/id or Type?condition")
     if condition:
-        found = await server.matching(type_, condition)
+        matches = await server.matching(type_, condition)
     else:
-        found = [one] if (one := await server.read(type_, id_)) else []
-    if len(found) > 1:
-        raise UpdateRefused(
-            f"the server has several resources of type {type_} with the identifier of this one"
-        )
-    if found and (found[0].get("resourceType") != type_ or not ID.fullmatch(str(found[0].get("id", "")))):
-        raise UpdateRefused(f"the server answers with something else than a {type_} with an id")
-    return found[0] if found else None
+        matches = [resource] if (resource := await server.read(type_, id_)) else []
+    if len(matches) > 1:
+        raise UpdateRefused(f"the server has several resources of type {type_} with the same identifier")
+    if matches and (
+        matches[0].get("resourceType") != type_ or not ID.fullmatch(str(matches[0].get("id", "")))
+    ):
+        raise UpdateRefused(f"the server's response is not a {type_} with a valid id")
+    return matches[0] if matches else None

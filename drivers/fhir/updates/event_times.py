@@ -21,18 +21,18 @@ PREFIX: Final = "urn:edge-gateway:at:"
 LENGTH_MAX: Final = 100  # of `meta.source` in HAPI FHIR's database
 _DIGITS: Final = string.digits + string.ascii_letters
 _GROUP: Final = re.compile(r"([0-9a-zA-Z]{6})([ZL])((?:[0-9a-zA-Z]{2})+)")
-_TIME: Final = re.compile(  # of HL7 v2 or ISO 8601
+_TIME: Final = re.compile(  # HL7 v2 or ISO 8601 format
     r"(\d{4})-?(\d\d)-?(\d\d)(?:T?(\d\d)(?::?(\d\d)(?::?(\d\d)(?:\.\d+)?)?)?)?(Z|([+-])(\d\d):?(\d\d))?",
     re.ASCII,
 )
 _HOUR_S: Final = 3600
 _DAY_S: Final = 24 * _HOUR_S
 _ZONE_S_MAX: Final = 14 * _HOUR_S
-_REPEATED_HOURS: Final = range(1, 4)  # clocks are set back within these
+_REPEATED_HOURS: Final = range(1, 4)  # hours of the day in which clocks are set back
 
 
 class EventTime(NamedTuple):
-    """An interval: a time that is precise to the minute stands for all of that minute."""
+    """An event time as an interval: a time with a precision of one minute covers that whole minute."""
 
     start_s: int
     has_zone: bool
@@ -40,15 +40,17 @@ class EventTime(NamedTuple):
 
     def is_before(self, other: EventTime) -> bool:
         """Return whether this event is certainly earlier than the other."""
-        doubt_s = 0
+        margin_s = 0
         if self.has_zone != other.has_zone:
-            doubt_s = _ZONE_S_MAX
+            margin_s = _ZONE_S_MAX
         elif not self.has_zone and self._hour() == other._hour() and self._hour() in _REPEATED_HOURS:
-            doubt_s = _HOUR_S
-        return self.start_s + self.length_s + doubt_s <= other.start_s
+            margin_s = _HOUR_S
+        return self.start_s + self.length_s + margin_s <= other.start_s
 
     def is_in_future(self, now_s: float) -> bool:
-        """Return whether the sender's clock or the gateway's must be wrong."""
+        """Return whether the time is over a day ahead, so that the sender's or the gateway's clock must be
+        wrong.
+        """
         return self.start_s > now_s + _DAY_S
 
     def _hour(self) -> int:
@@ -56,36 +58,38 @@ class EventTime(NamedTuple):
 
 
 def parse_event_time(text: str) -> EventTime | None:
-    """Parse a time of HL7 v2 or ISO 8601. Return None if it is invalid or less precise than a day."""
-    found = _TIME.fullmatch(text)
-    if found is None:
+    """Parse an HL7 v2 or ISO 8601 time. Return None if it is invalid or less precise than a day."""
+    match = _TIME.fullmatch(text)
+    if match is None:
         return None
-    year, month, day, hour, minute, second = (int(one or 0) for one in found.groups()[:6])
+    year, month, day, hour, minute, second = (int(part or 0) for part in match.groups()[:6])
     try:
         start_s = int(datetime(year, month, day, hour, minute, second, tzinfo=UTC).timestamp())
     except ValueError:
         return None
-    if found[8]:
-        start_s -= int(f"{found[8]}1") * (int(found[9]) * _HOUR_S + int(found[10]) * 60)
-    length_s = 1 if found[6] else 60 if found[5] else _HOUR_S if found[4] else _DAY_S
-    return EventTime(start_s, bool(found[7]), length_s) if 0 <= start_s < len(_DIGITS) ** 6 else None
+    if match[8]:
+        start_s -= int(f"{match[8]}1") * (int(match[9]) * _HOUR_S + int(match[10]) * 60)
+    length_s = 1 if match[6] else 60 if match[5] else _HOUR_S if match[4] else _DAY_S
+    return EventTime(start_s, bool(match[7]), length_s) if 0 <= start_s < len(_DIGITS) ** 6 else None
 
 
 class PartTimes:
     """The event times of the parts of one resource."""
 
     def __init__(self, source: object) -> None:
-        """Parse `meta.source`. Any other value than the gateway's own gives no times."""
+        """Parse `meta.source`. A value that the gateway did not write gives no times."""
         self._times: dict[str, EventTime] = {}
         if isinstance(source, str) and source.startswith(PREFIX):
             for group in source.removeprefix(PREFIX).partition("#")[0].split(":"):  # HAPI adds a fragment
-                if found := _GROUP.fullmatch(group):
-                    time = EventTime(_decoded(found[1]), found[2] == "Z")
-                    self._times |= dict.fromkeys(re.findall("..", found[3]), time)
+                if match := _GROUP.fullmatch(group):
+                    time = EventTime(_decoded(match[1]), match[2] == "Z")
+                    self._times |= dict.fromkeys(re.findall("..", match[3]), time)
 
     def forget_future(self, now_s: float) -> None:
-        """Drop the times of a wrong clock, which would block all updates until they are reached."""
-        self._times = {key: one for key, one in self._times.items() if not one.is_in_future(now_s)}
+        """Drop future times from a wrong clock, which would block all updates until those
+        times are reached.
+        """
+        self._times = {key: time for key, time in self._times.items() if not time.is_in_future(now_s)}
 
     def get(self, part: str) -> EventTime | None:
         """Return the time of a part, or None if it is unknown."""
@@ -96,7 +100,10 @@ class PartTimes:
         self._times[part_hash(part)] = EventTime(time.start_s, time.has_zone)
 
     def source(self) -> str:
-        """Return the value for `meta.source`. To fit, the oldest parts get the next newer time."""
+        """Return the value for `meta.source`.
+
+        If it is too long, the oldest parts are merged into the next newer time.
+        """
         by_time: dict[EventTime, str] = defaultdict(str)
         for key, time in sorted(self._times.items()):
             by_time[time] += key
@@ -120,8 +127,10 @@ def _written(groups: list[tuple[EventTime, str]]) -> str:
 
 def _encoded(number: int, width: int) -> str:
     base = len(_DIGITS)
-    return "".join(_DIGITS[number // base**place % base] for place in reversed(range(width)))
+    return "".join(_DIGITS[number // base**position % base] for position in reversed(range(width)))
 
 
 def _decoded(digits: str) -> int:
-    return sum(_DIGITS.index(one) * len(_DIGITS) ** place for place, one in enumerate(reversed(digits)))
+    return sum(
+        _DIGITS.index(digit) * len(_DIGITS) ** position for position, digit in enumerate(reversed(digits))
+    )

@@ -1,6 +1,7 @@
-"""How a map tells a FHIR destination to merge an entry of a transaction instead of replacing the resource.
+"""The instructions with which a map makes a FHIR destination merge a transaction entry instead of replacing
+the resource.
 
-A map writes the key `update` beside `request`. In the Bundle it becomes a link of the entry, which is valid
+A map writes the key `update` next to `request`. In the Bundle it becomes a link of the entry, which is valid
 FHIR without any extension. Receivers that do not know the link see an ordinary conditional update.
 """
 
@@ -21,12 +22,14 @@ Instructions: TypeAlias = Mapping[str, list[str]]
 
 def with_encoded_instructions(entry: Entry) -> Entry:
     """Return the entry with its key `update` turned into a link."""
-    given = entry.get(KEY)
-    if not isinstance(given, dict):
+    instructions = entry.get(KEY)
+    if not isinstance(instructions, dict):
         return entry
-    pairs = [(name, plain_text(one)) for name, values in given.items() for one in _flattened(values)]
+    pairs = [
+        (name, plain_text(value)) for name, values in instructions.items() for value in _flattened(values)
+    ]
     link = {"relation": RELATION, "url": f"{RELATION}:{urlencode(pairs, safe=':/,')}"}
-    rest = {name: one for name, one in entry.items() if name != KEY}
+    rest = {name: value for name, value in entry.items() if name != KEY}
     return {**rest, "link": [*_links(entry), link]}
 
 
@@ -48,12 +51,12 @@ def without_instructions(entry: Entry) -> Entry:
     if not has_instructions(entry):
         return entry
     others = [link for link in _links(entry) if not _is_ours(link)]
-    rest = {name: one for name, one in entry.items() if name != "link"}
+    rest = {name: value for name, value in entry.items() if name != "link"}
     return {**rest, "link": others} if others else rest
 
 
 def _flattened(value: object) -> list[Any]:
-    return [one for item in value for one in _flattened(item)] if isinstance(value, list) else [value]
+    return [leaf for item in value for leaf in _flattened(item)] if isinstance(value, list) else [value]
 
 
 def _links(entry: object) -> list[Any]:

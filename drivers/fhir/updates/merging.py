@@ -28,13 +28,13 @@ def merged(
     """
     base = stored or {"resourceType": resource.get("resourceType")}
     merge = _Merge(base, instructions, now_s)
-    given: dict[str, list[Piece]] = {}
+    incoming: dict[str, list[Piece]] = {}
     for piece in pieces_of(resource):
         if piece.part not in _NOT_MERGED:
-            given.setdefault(piece.part, []).append(piece)
+            incoming.setdefault(piece.part, []).append(piece)
     for name, values in _rules(instructions, "delete"):
         merge.delete(name, values)
-    for part, pieces in given.items():
+    for part, pieces in incoming.items():
         merge.put(part, pieces)
     return merge.result()
 
@@ -43,21 +43,23 @@ class _Merge:
     """The state of one merge. All conditions refer to the resource as it was stored."""
 
     def __init__(self, stored: Mapping[str, Any], instructions: Instructions, now_s: float) -> None:
-        self._stored: Final = [one for one in pieces_of(stored) if one.part not in _OF_THE_SERVER]
+        self._stored: Final = [
+            candidate for candidate in pieces_of(stored) if candidate.part not in _OF_THE_SERVER
+        ]
         self._pieces = list(self._stored)
         self._instructions: Final = instructions
         self._time: Final[EventTime | None] = parse_event_time(instructions.get("time", [""])[0])
-        self._times: Final = PartTimes(next((one.value for one in self._of("meta.source")), None))
+        self._times: Final = PartTimes(next((candidate.value for candidate in self._of("meta.source")), None))
         if self._time is not None and not self._time.is_in_future(now_s):
             self._times.forget_future(now_s)
         self._changed: Final[set[str]] = set()
 
     def delete(self, name: str, values: Sequence[str]) -> None:
-        """Delete what a name selects; with `values`, only if it has one of them."""
+        """Delete what a name selects. If `values` are given, delete it only if it has one of them."""
         part = part_of(name)
         selected = [piece for piece in self._pieces if piece.is_named_by(name)]
         if values:
-            selected = [one for one in selected if plain_text(one.value) in values]
+            selected = [candidate for candidate in selected if plain_text(candidate.value) in values]
         outer, _, child = name.rpartition(".")
         if ":" not in name and self._of(outer):  # a child of each item: `address.district`
             if not self._is_protected(outer):
@@ -66,9 +68,13 @@ class _Merge:
                 )
                 self._pieces = [piece for piece in pieces if piece.value not in ([], {})]
             return
-        parts = {one for one in {part, *(piece.part for piece in selected)} if not self._is_protected(one)}
+        parts = {
+            affected
+            for affected in {part, *(piece.part for piece in selected)}
+            if not self._is_protected(affected)
+        }
         self._pieces = [piece for piece in self._pieces if not (piece.part in parts and piece in selected)]
-        self._changed.update(parts - {one.part for one in selected if not _has_time(one)})
+        self._changed.update(parts - {candidate.part for candidate in selected if not _has_time(candidate)})
 
     def put(self, part: str, pieces: Sequence[Piece]) -> None:
         """Replace a part, unless the instructions or a newer event protect it."""
@@ -85,7 +91,11 @@ class _Merge:
             piece.part == part or (piece.is_item and content_key(piece) in keys) for piece in self._pieces
         ]
         at = is_replaced.index(True) if any(is_replaced) else len(is_replaced)
-        self._pieces = [one for one, goes in zip(self._pieces, is_replaced, strict=True) if not goes]
+        self._pieces = [
+            candidate
+            for candidate, is_removed in zip(self._pieces, is_replaced, strict=True)
+            if not is_removed
+        ]
         self._pieces[at:at] = pieces
         if not defaults and _has_time(pieces[0]):
             self._changed.add(part)
@@ -108,10 +118,12 @@ class _Merge:
         return resource
 
     def _is_protected(self, part: str) -> bool:
-        ours, theirs = self._time, self._times.get(part)
-        if ours is not None and theirs is not None and ours.is_before(theirs):
+        message_time, stored_time = self._time, self._times.get(part)
+        if message_time is not None and stored_time is not None and message_time.is_before(stored_time):
             return True
-        is_newer = ours is not None and theirs is not None and theirs.is_before(ours)
+        is_newer = (
+            message_time is not None and stored_time is not None and stored_time.is_before(message_time)
+        )
         return any(
             name == part and _has_value(self._of(part), values)
             for rule in (("keep",) if is_newer else ("keep", "keep-unless-newer"))
@@ -119,7 +131,7 @@ class _Merge:
         )
 
     def _of(self, part: str) -> list[Piece]:
-        return [one for one in self._stored if one.part == part]
+        return [candidate for candidate in self._stored if candidate.part == part]
 
 
 def _rules(instructions: Instructions, kind: str) -> Iterator[tuple[str, list[str]]]:
@@ -130,7 +142,11 @@ def _rules(instructions: Instructions, kind: str) -> Iterator[tuple[str, list[st
 
 
 def _has_time(piece: Piece) -> bool:
-    """Members of a set are only added, so their order does not matter. Security labels are also deleted."""
+    """Return whether a piece's event time is tracked.
+
+    Set members are only added, so their order does not matter. Security labels are tracked because they can
+    be deleted.
+    """
     return not piece.is_member or piece.path == ("meta", "security")
 
 
@@ -141,20 +157,24 @@ def _has_value(pieces: Sequence[Piece], values: Sequence[str]) -> bool:
 def _without_child(piece: Piece, child: str) -> Piece:
     def stripped(value: Any) -> Any:
         if isinstance(value, list):
-            return [one for one in map(stripped, value) if one != {}]
-        return {key: one for key, one in value.items() if key != child} if isinstance(value, dict) else value
+            return [item for item in map(stripped, value) if item != {}]
+        return (
+            {key: item for key, item in value.items() if key != child} if isinstance(value, dict) else value
+        )
 
     return piece._replace(value=stripped(piece.value))
 
 
-def _amended(stored: Piece, given: Piece) -> Piece:
-    """Return the stored object, or the first of a list, with the children of the given one."""
-    match stored.value, given.value:
+def _amended(stored: Piece, incoming: Piece) -> Piece:
+    """Return the stored object, or the first item of a stored list, updated with the children of the incoming
+    one.
+    """
+    match stored.value, incoming.value:
         case [dict(first), *others], [dict(children), *_]:
             return stored._replace(value=[first | children, *others])
         case dict(first), dict(children):
             return stored._replace(value=first | children)
-    return given
+    return incoming
 
 
 def _is_generated(narrative: object) -> bool:

@@ -1,4 +1,4 @@
-"""Changes of `meta` that an update alone does not make on every server."""
+"""Changes to `meta` that some servers do not apply with a plain update."""
 
 from __future__ import annotations
 
@@ -23,7 +23,9 @@ def with_stored_times(stored: Resource, resource: Resource) -> Resource:
     if _source(stored) == _source(resource):
         return {**resource, "identifier": stored["identifier"]}
     identifiers = [_without_stamp(identifier) for identifier in identifiers]
-    free = next((at for at, one in enumerate(identifiers) if isinstance(one, dict) and "id" not in one), None)
+    free = next(
+        (at for at, item in enumerate(identifiers) if isinstance(item, dict) and "id" not in item), None
+    )
     if free is None:
         return resource
     stamp = _STAMP + hashlib.sha256(_source(resource).encode(errors="replace")).hexdigest()[:8]
@@ -36,13 +38,15 @@ def security_labels(resource: Mapping[str, Any]) -> dict[str, Resource]:
     meta = resource.get("meta")
     labels = meta.get("security") if isinstance(meta, dict) else None
     listed = labels if isinstance(labels, list) else ()
-    return {f"{one.get('system')}|{one.get('code')}": one for one in listed if isinstance(one, dict)}
+    return {
+        f"{label.get('system')}|{label.get('code')}": label for label in listed if isinstance(label, dict)
+    }
 
 
 def removed_labels(stored: Resource, resource: Resource) -> list[Resource]:
     """Return the security labels that the merge has deleted."""
-    kept = security_labels(resource)
-    return [label for key, label in security_labels(stored).items() if key not in kept]
+    remaining = security_labels(resource)
+    return [label for key, label in security_labels(stored).items() if key not in remaining]
 
 
 def _source(resource: Resource) -> str:
@@ -52,15 +56,15 @@ def _source(resource: Resource) -> str:
 
 def _without_stamp(value: Any) -> Any:
     if isinstance(value, dict) and str(value.get("id")).startswith(_STAMP):
-        return {key: one for key, one in value.items() if key != "id"}
+        return {key: child for key, child in value.items() if key != "id"}
     return value
 
 
 def _content(value: Any) -> Any:
     """Return a copy without stamps, and without what the server rewrites or resolves."""
     if isinstance(value, list):
-        return [_content(one) for one in value]
+        return [_content(item) for item in value]
     if not isinstance(value, dict):
         return value
     ignored = ("meta", "text") if "resourceType" in value else ("reference",)
-    return {key: _content(one) for key, one in _without_stamp(value).items() if key not in ignored}
+    return {key: _content(child) for key, child in _without_stamp(value).items() if key not in ignored}

@@ -18,12 +18,13 @@ _CHOICE: Final = re.compile(
     r"(Boolean|Integer|String|Date|DateTime|Time|Instant|Period|Timing|Quantity|Range|Ratio|Age|Duration"
     r"|CodeableConcept|SampledData)"
 )
-_FORMS_OF_VALUE: Final = frozenset({"component", "dataAbsentReason"})  # of an Observation
+# alternatives to value[x] in an Observation
+_FORMS_OF_VALUE: Final = frozenset({"component", "dataAbsentReason"})
 _ATTACHMENT: Final = "extension-Observation.valueAttachment"
 _NAMED_GROUP: Final = re.compile(r"group-([a-z-]+)\.[\w.-]+", re.ASCII)  # an item's id: `group-alias.1`
 _KEYS_OF_RECORDS: Final = frozenset({"", "MR", "MRT", "PI", "PT", "PN", "VN", "AN", "PLAC", "FILL"})
 _MAIN_NAMES: Final = frozenset({"", "official", "usual", "temp", "anonymous"})
-_MEMBER: Final = "#"  # begins the group of an item that updates add and never replace by another
+_MEMBER: Final = "#"  # prefix for the group of an item that updates add but never replace
 
 
 class Piece(NamedTuple):
@@ -36,7 +37,7 @@ class Piece(NamedTuple):
 
     @property
     def is_member(self) -> bool:
-        """Whether this is a member of a set, such as a patient's numbers, which does not depend on order."""
+        """Whether this is a member of an unordered set, such as a patient's identifiers."""
         return f":{_MEMBER}" in self.part
 
     def is_named_by(self, name: str) -> bool:
@@ -82,13 +83,13 @@ def resource_of(pieces: Iterable[Piece]) -> Resource:
 
 
 def content_key(piece: Piece) -> object:
-    """Return a value that is equal for two items that say the same, whichever group they are in."""
+    """Return a key that is equal for two items with the same content, whichever group they are in."""
     item = piece.value
     if not isinstance(item, dict):
         return piece.path, item
     if piece.path[-1] == "identifier":
         return piece.path, item.get("system"), item.get("value")
-    return piece.path, {key: one for key, one in item.items() if key != "id"}
+    return piece.path, {key: value for key, value in item.items() if key != "id"}
 
 
 def _part_of_item(name: str, key: str, item: object) -> str:
@@ -109,7 +110,10 @@ def _text(value: object, *path: str) -> str:
 
 
 def _identifier_group(item: object) -> str:
-    """A new passport number replaces the old one. Numbers by which a record is found are only added."""
+    """Return an identifier's group.
+
+    A new passport number replaces the old one, but record numbers are only added.
+    """
     type_, system = _text(item, "type", "coding", "code"), _text(item, "system")
     if type_ in _KEYS_OF_RECORDS:
         return f"{_MEMBER}{system}|{_text(item, 'value')}"

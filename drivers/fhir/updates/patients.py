@@ -24,55 +24,66 @@ async def identify_patients(entries: list[Entry], server: ServerState) -> list[E
         retired = [patients[url] for url in _links(entry["resource"], "replaces") if url in patients]
         if not retired and "numbers" not in instructions_of(entry):
             continue
-        found = await _addressed(entry, [condition_of(one, "Patient") for one in retired], server)
-        stored = await server.matching("Patient", condition_of(found, "Patient"))
+        addressed = await _addressed(
+            entry, [condition_of(retired_entry, "Patient") for retired_entry in retired], server
+        )
+        stored = await server.matching("Patient", condition_of(addressed, "Patient"))
         for other in retired:
             prior = await server.matching("Patient", condition_of(other, "Patient"))
             if len(prior) == 1 and not stored and "inherits" in instructions_of(entry):
-                found = _inheriting(found, prior[0])
+                addressed = _inheriting(addressed, prior[0])
             elif len(prior) == len(stored) == 1 and prior[0].get("id") == stored[0].get("id"):
                 changed[id(other)] = None  # one record has both numbers, so there is nothing to merge
-                found = _without(found, "link", _links(found["resource"], "replaces")[other["fullUrl"]])
-        changed[id(entry)] = found
-    return [kept for entry in entries if (kept := changed.get(id(entry), entry)) is not None]
+                addressed = _without(
+                    addressed, "link", _links(addressed["resource"], "replaces")[other["fullUrl"]]
+                )
+        changed[id(entry)] = addressed
+    return [result for entry in entries if (result := changed.get(id(entry), entry)) is not None]
 
 
 async def _addressed(entry: Entry, retired: list[str], server: ServerState) -> Entry:
-    """Return the entry without retired numbers, addressed by another of its numbers if only that is known."""
-    own = condition_of(entry, "Patient")
-    stored = await server.matching("Patient", own)
-    known: dict[str, str] = {}  # a condition for each record that may be this patient
+    """Return the entry without retired numbers, addressed by another of its numbers if the server knows only
+    that one.
+    """
+    primary = condition_of(entry, "Patient")
+    stored = await server.matching("Patient", primary)
+    candidates: dict[str, str] = {}  # a condition for each record that may be this patient
     for condition in instructions_of(entry).get("numbers", ()):
         number = _identifier(entry["resource"], condition)
-        if condition == own or number is None or any(_identifier(one, condition) for one in stored):
+        if condition == primary or number is None or any(_identifier(record, condition) for record in stored):
             continue
         owners = [] if condition in retired else await server.matching("Patient", condition)
         if condition in retired or any(_links(owner, "replaced-by") for owner in owners):
-            entry = _without(entry, "identifier", number)  # it must keep leading to one record
+            entry = _without(entry, "identifier", number)  # the number must keep identifying a single record
         elif len(owners) == 1 and not _is_other_person(entry["resource"], owners[0]):
-            known.setdefault(str(owners[0].get("id")), condition)
-    if stored or len(known) != 1:
+            candidates.setdefault(str(owners[0].get("id")), condition)
+    if stored or len(candidates) != 1:
         return entry
-    (condition,) = known.values()
+    (condition,) = candidates.values()
     request = entry["request"]
     address = {"ifNoneExist": condition} if request.get("ifNoneExist") else {"url": f"Patient?{condition}"}
     return {**entry, "request": {**request, **address}}
 
 
-def _is_other_person(given: Resource, stored: Resource) -> bool:
-    """Guard against placeholders and family numbers: compare the birth dates, or else the names."""
-    if given.get("birthDate") and stored.get("birthDate"):
-        return bool(given["birthDate"] != stored["birthDate"])
-    ours, theirs = _names(given), _names(stored)
-    return bool(ours and theirs) and ours.isdisjoint(theirs)
+def _is_other_person(incoming: Resource, stored: Resource) -> bool:
+    """Return whether two patients differ in birth date, or else in name.
+
+    This guards against placeholder and family numbers.
+    """
+    if incoming.get("birthDate") and stored.get("birthDate"):
+        return bool(incoming["birthDate"] != stored["birthDate"])
+    incoming_names, stored_names = _names(incoming), _names(stored)
+    return bool(incoming_names and stored_names) and incoming_names.isdisjoint(stored_names)
 
 
 def _names(patient: Resource) -> set[str]:
-    return {f"{one.get('family')} {one.get('given', [])[:1]}".casefold() for one in _items(patient, "name")}
+    return {
+        f"{name.get('family')} {name.get('given', [])[:1]}".casefold() for name in _items(patient, "name")
+    }
 
 
 def _inheriting(entry: Entry, prior: Resource) -> Entry:
-    """Return the entry for a new record, with what the retired record says and the message does not."""
+    """Return the entry for a new record, plus the data from the retired record that the message lacks."""
     inherited = resource_of(
         piece
         for piece in pieces_of(prior)
@@ -80,33 +91,33 @@ def _inheriting(entry: Entry, prior: Resource) -> Entry:
     )
     inherited.get("meta", {}).pop("source", None)  # without event times, the current time does not matter
     resource = merged(inherited, entry["resource"], instructions_of(entry), now_s=0)
-    own = _items(entry["resource"], "identifier")
-    resource.get("identifier", []).sort(key=lambda one: one not in own)
+    new_identifiers = _items(entry["resource"], "identifier")
+    resource.get("identifier", []).sort(key=lambda identifier: identifier not in new_identifiers)
     return {**entry, "resource": resource}
 
 
 def _identifier(patient: Resource, condition: str) -> Resource | None:
     """Return the identifier that a condition searches for, or None if the patient does not have it."""
-    for one in _items(patient, "identifier"):
-        query = token_query("identifier", str(one.get("system")), str(one.get("value")))
+    for identifier in _items(patient, "identifier"):
+        query = token_query("identifier", str(identifier.get("system")), str(identifier.get("value")))
         if unquote(query) == unquote(condition):
-            return one
+            return identifier
     return None
 
 
 def _links(patient: Resource, type_: str) -> dict[Any, Resource]:
     """Return the links of one type by their target."""
-    links = [one for one in _items(patient, "link") if one.get("type") == type_]
+    links = [link for link in _items(patient, "link") if link.get("type") == type_]
     return {
         str(link["other"].get("reference")): link for link in links if isinstance(link.get("other"), dict)
     }
 
 
 def _without(entry: Entry, key: str, item: Resource) -> Entry:
-    resource = {**entry["resource"], key: [one for one in entry["resource"][key] if one != item]}
-    return {**entry, "resource": {name: one for name, one in resource.items() if one != []}}
+    resource = {**entry["resource"], key: [element for element in entry["resource"][key] if element != item]}
+    return {**entry, "resource": {name: value for name, value in resource.items() if value != []}}
 
 
 def _items(resource: Resource, key: str) -> list[Resource]:
     listed = resource.get(key)
-    return [one for one in listed if isinstance(one, dict)] if isinstance(listed, list) else []
+    return [element for element in listed if isinstance(element, dict)] if isinstance(listed, list) else []

@@ -1,4 +1,4 @@
-"""What completing a transaction needs from a FHIR server, whether remote or the gateway's own."""
+"""The interface for reading a remote or the gateway's own FHIR server while a transaction is completed."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from drivers.fhir.definitions.resource import Resource
 
 
 class UpdateRefused(Exception):
-    """The document cannot be applied and is set aside. The text must not contain patient data."""
+    """The document cannot be applied and is dead-lettered. The message must not contain patient data."""
 
 
 class ServerState(Protocol):

@@ -1,4 +1,4 @@
-"""Keeps apart the visits of different patients that have the same visit number.
+"""Separates the visits of different patients that have the same visit number.
 
 The maps identify a visit by its number alone, because the patient's number can change. If a sender reuses the
 number for another patient, that visit gets an identifier of its own instead of being merged into the first.
@@ -66,11 +66,14 @@ async def _successors(patient: Resource, server: ServerState) -> set[str]:
 def _renamed(entry: Entry, old: str, patient: str) -> Entry:
     new = uuid.uuid5(uuid.NAMESPACE_URL, f"{old} {patient}").urn
     identifiers = [
-        {**one, "value": new} if isinstance(one, dict) and one.get("value") == old else one
-        for one in entry["resource"].get("identifier", ())
+        {**identifier, "value": new}
+        if isinstance(identifier, dict) and identifier.get("value") == old
+        else identifier
+        for identifier in entry["resource"].get("identifier", ())
     ]
     request = {
-        key: one.replace(old, new) if isinstance(one, str) else one for key, one in entry["request"].items()
+        key: value.replace(old, new) if isinstance(value, str) else value
+        for key, value in entry["request"].items()
     }
     return {**entry, "resource": {**entry["resource"], "identifier": identifiers}, "request": request}
 
@@ -92,6 +95,6 @@ def _reference(value: Any) -> str:
 
 
 def _patient_id(reference: Any) -> str:
-    _, found, rest = _reference(reference).rpartition("Patient/")
+    _, separator, rest = _reference(reference).rpartition("Patient/")
     id_ = rest.partition("/")[0]
-    return id_ if found and ID.fullmatch(id_) else ""
+    return id_ if separator and ID.fullmatch(id_) else ""

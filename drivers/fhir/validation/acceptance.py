@@ -1,4 +1,7 @@
-"""Accepts ordinary values in one call: most elements have one. All others go through their checks."""
+"""Fast path that accepts ordinary primitive values in one call.
+
+All other values go through the full checks.
+"""
 
 from __future__ import annotations
 
@@ -13,12 +16,14 @@ _WITH_MORE_CHECKS: Final = frozenset({"canonical", "xhtml"})
 
 
 def accept_of(value_sets: ValueSets, element: Element, code: str) -> Callable[[Any], object] | None:
-    """Whether a value of this type is surely right. None: there is more to ask than its form and code."""
+    """Return a predicate that is true if a value is certainly valid, or None if more than its format and code
+    must be checked.
+    """
     if code not in PRIMITIVES or code in _WITH_MORE_CHECKS or element.max == 0 or element.slices:
         return None
-    asks = (element.fixed, element.pattern, element.min_value, element.max_value, element.max_length)
+    restrictions = (element.fixed, element.pattern, element.min_value, element.max_value, element.max_length)
     has_more = element.constraints or element.children or element.is_list
-    if any(one is not None for one in asks) or has_more:
+    if any(restriction is not None for restriction in restrictions) or has_more:
         return None
     is_valid = PRIMITIVES[code].is_valid
     if code == "uri":
@@ -26,8 +31,8 @@ def accept_of(value_sets: ValueSets, element: Element, code: str) -> Callable[[A
     binding = element.binding
     if binding is None or (binding.strength not in {"required", "extensible"} and not binding.max_value_set):
         return is_valid
-    found = value_sets.find(binding.value_set)
-    if found is None or binding.max_value_set:
+    value_set = value_sets.find(binding.value_set)
+    if value_set is None or binding.max_value_set:
         return None
-    codes = found.every_code
+    codes = value_set.every_code
     return lambda value: type(value) is str and value in codes

@@ -13,7 +13,7 @@ from drivers.fhir.validation.examination import Examination, shown
 from drivers.fhir.validation.objects import Check
 from drivers.fhir.validation.places import ElementPath
 
-_UNITS_MAX: Final = 1000  # remembered
+_UNITS_MAX: Final = 1000  # valid units that are cached
 _UNIT_SIGNS: Final = str.maketrans({"\N{MICRO SIGN}": "u", "\N{GREEK SMALL LETTER MU}": "u", " ": None})
 _CODES_SHOWN: Final = 12
 _CODES: Final = frozenset({"code", "string", "uri", "url", "canonical"})
@@ -21,7 +21,10 @@ _CODED: Final = frozenset({"CodeableConcept", "Coding", "Quantity"})
 
 
 def binding_check(value_sets: ValueSets, binding: Binding, type_name: str) -> list[Check]:
-    """None for a binding that only recommends something, and for other types of the same element."""
+    """Return the checks for a binding.
+
+    There are none if it is only a recommendation or does not apply to this type.
+    """
     if type_name not in _CODED and type_name not in _CODES:
         return []
     checks = []
@@ -37,38 +40,41 @@ def binding_check(value_sets: ValueSets, binding: Binding, type_name: str) -> li
     return checks
 
 
-def _check_has_code(rule: str, value: Any, place: ElementPath, examination: Examination) -> None:
-    """Where a binding is required, a text alone is not enough; an extension can say why there is no code."""
+def _check_has_code(rule: str, value: Any, path: ElementPath, examination: Examination) -> None:
+    """Check that a required binding has a code.
+
+    Text alone is not enough, but an extension may explain a missing code.
+    """
     codings = value.get("coding", (value,))
-    if "extension" in value or any("code" in one or "_code" in one for one in codings):
+    if "extension" in value or any("code" in coding or "_code" in coding for coding in codings):
         return
-    examination.report(place, "no code", "one: the element needs a code, not only a text", rule=rule)
+    examination.report(path, "no code", "a code, because text alone is not sufficient here", rule=rule)
 
 
 def _check_of(value_sets: ValueSets, canonical: str, type_name: str, rule: str, *, is_warning: bool) -> Check:
     name = canonical.partition("|")[0].rpartition("/")[2]
-    found = value_sets.find(canonical)
-    if found is None:
+    value_set = value_sets.find(canonical)
+    if value_set is None:
 
-        def check_nothing(_value: Any, place: ElementPath, examination: Examination) -> None:
+        def check_nothing(_value: Any, path: ElementPath, examination: Examination) -> None:
             examination.cannot_check(
-                place, f"codes of {canonical}", "this value set is not here, or cannot be read"
+                path, f"codes of {canonical}", "this value set is unavailable or unreadable"
             )
 
         return check_nothing
     if type_name in _CODED:
-        return _coded_check(value_sets, found, name, type_name, rule, is_warning=is_warning)
-    codes = found.every_code
+        return _coded_check(value_sets, value_set, name, type_name, rule, is_warning=is_warning)
+    codes = value_set.every_code
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
         if value in codes:
             return
-        is_member = found.contains(None, value)
+        is_member = value_set.contains(None, value)
         if is_member is None:
-            _not_known(value_sets, found.unknown, place, examination)
+            _not_known(value_sets, value_set.unknown, path, examination)
         elif not is_member:
-            expected = _expected(found, name, value, examination)
-            examination.report(place, shown(value), expected, rule=rule, is_warning=is_warning)
+            expected = _expected(value_set, name, value, examination)
+            examination.report(path, shown(value), expected, rule=rule, is_warning=is_warning)
 
     return check
 
@@ -76,57 +82,65 @@ def _check_of(value_sets: ValueSets, canonical: str, type_name: str, rule: str, 
 def _coded_check(
     value_sets: ValueSets, value_set: ValueSet, name: str, type_name: str, rule: str, *, is_warning: bool
 ) -> Check:
-    """One coding of the value set is enough. Those of unknown systems are reported by `code_check`."""
+    """Return a check that at least one coding is in the value set. `code_check` reports unknown systems."""
 
-    known = value_set.codes
+    listed_codes = value_set.codes
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
         codings = codings_of(value, type_name)
-        for one in codings:
-            if one.get("code") in known.get(one.get("system", ""), ()):
+        for coding in codings:
+            if coding.get("code") in listed_codes.get(coding.get("system", ""), ()):
                 return
-        codings = [one for one in codings if "code" in one]
+        codings = [coding for coding in codings if "code" in coding]
         if not codings:
-            return  # a text alone, or a reason why there is no code
-        answers = [value_set.contains(one.get("system", ""), one["code"]) for one in codings]
-        if True in answers:
+            return  # only text, or a reason for the missing code
+        results = [value_set.contains(coding.get("system", ""), coding["code"]) for coding in codings]
+        if True in results:
             return
-        if None in answers:  # where their systems are not here, `code_check` and `unit_check` say so
-            if all(value_sets.has_code(one.get("system", ""), one["code"]) is not None for one in codings):
-                examination.cannot_check(place, f"codes of {name}", "its rules ask for more than is here")
+        if None in results:  # `code_check` and `unit_check` report systems that are unavailable
+            if all(
+                value_sets.has_code(coding.get("system", ""), coding["code"]) is not None
+                for coding in codings
+            ):
+                examination.cannot_check(
+                    path, f"codes of {name}", "its rules need definitions that are not available"
+                )
             return
-        found = " and ".join(_coding_shown(one) for one in codings)
+        actual = " and ".join(_coding_shown(coding) for coding in codings)
         expected = _expected(value_set, name, codings[0]["code"], examination)
-        examination.report(place, found, expected, rule=rule, is_warning=is_warning)
+        examination.report(path, actual, expected, rule=rule, is_warning=is_warning)
 
     return check
 
 
 def code_check(value_sets: ValueSets, *, is_warning: bool = False) -> Check:
-    """The code system of a Coding has its code, and calls it so."""
+    """Return a check that a Coding's code exists in its system and that its display name matches."""
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
         system, code = value.get("system"), value.get("code")
         if system is None or code is None:
             return
         if ":" not in system:
-            check_system(value, place, examination, is_warning=True)  # "should reference to some definition"
+            check_system(value, path, examination, is_warning=True)  # "should reference to some definition"
             return
         has_code = value_sets.has_code(system, code)
         if has_code is None:
-            _not_known(value_sets, {system}, place, examination)
+            _not_known(value_sets, {system}, path, examination)
         elif not has_code:
-            expected = f"a code of {system}{_code_meant(value_sets, system, code, examination)}"
+            expected = f"a code from {system}{_code_meant(value_sets, system, code, examination)}"
             rule = f"codes of {system}"
-            examination.report((place, "code"), shown(code), expected, rule=rule, is_warning=is_warning)
+            examination.report((path, "code"), shown(code), expected, rule=rule, is_warning=is_warning)
         elif "display" in value:
-            _check_name(value_sets, value, place, examination)
+            _check_name(value_sets, value, path, examination)
 
     return check
 
 
 def _code_meant(value_sets: ValueSets, system: str, code: str, examination: Examination) -> str:
-    """A hint. A unit that is only written alike can be wrong by a factor of a million."""
+    """Return a "did you mean" hint.
+
+    Units get no fuzzy match, because a similar one can be off by a factor of a million.
+    """
     if system == UNITS:
         unit = code.translate(_UNIT_SIGNS)
         return examination.hint(unit, [unit] if value_sets.has_code(UNITS, unit) else [])
@@ -135,77 +149,85 @@ def _code_meant(value_sets: ValueSets, system: str, code: str, examination: Exam
 
 
 def _check_name(
-    value_sets: ValueSets, coding: Mapping[str, Any], place: ElementPath, examination: Examination
+    value_sets: ValueSets, coding: Mapping[str, Any], path: ElementPath, examination: Examination
 ) -> None:
-    """Who reads `display` must not take a code for another one. FHIR R4, "Data Types", "Coding"."""
+    """Check that `display` matches the code, so that readers are not misled.
+
+    FHIR R4, "Data Types", "Coding".
+    """
     system, code, name = coding["system"], coding["code"], coding["display"]
     names = value_sets.names_of(system, code)
     if not names:
-        examination.cannot_check((place, "display"), f"names of codes of {system}", "they are not here")
+        examination.cannot_check((path, "display"), f"display names of {system}", "they are not available")
         return
     if plain_name(name) in map(plain_name, names):
         return
     language = examination.scope.resource.get("language")
     if isinstance(language, str) and language[:2] != "en":
-        what = f"names of codes of {system} in the language {shown(language)}"
-        examination.cannot_check((place, "display"), what, "only some are here in languages beside English")
+        subject = f"display names of {system} in the language {shown(language)}"
+        examination.cannot_check(
+            (path, "display"), subject, "only some are available in languages other than English"
+        )
         return
-    expected, rule = f"{shown(names[0])}, as {code} is called", f"display in {system}"
-    examination.report((place, "display"), shown(name), expected, rule=rule, is_warning=True)
+    expected, rule = f"{shown(names[0])}, the display name of {code}", f"display in {system}"
+    examination.report((path, "display"), shown(name), expected, rule=rule, is_warning=True)
 
 
 def check_system(
-    value: Any, place: ElementPath, examination: Examination, *, is_warning: bool = False
+    value: Any, path: ElementPath, examination: Examination, *, is_warning: bool = False
 ) -> None:
-    """A code or number means nothing without the whole address of what it is from."""
+    """Check that `system` is an absolute URI, without which a code or identifier is meaningless."""
     system = value.get("system")
     if system is not None and ":" not in system:
-        expected = "a whole address: http://… or urn:oid:…"
+        expected = "an absolute URI: http://… or urn:oid:…"
         rule = "definition of system"
-        examination.report((place, "system"), shown(system), expected, rule=rule, is_warning=is_warning)
+        examination.report((path, "system"), shown(system), expected, rule=rule, is_warning=is_warning)
 
 
 def unit_check(value_sets: ValueSets) -> Check:
-    """A Quantity has a unit that there is. Of UCUM, which has no end, only the usual ones are here."""
-    known: set[str] = set()
+    """Return a check that a Quantity's unit exists.
+
+    UCUM is open-ended, so only its common units are recognised.
+    """
+    valid_units: set[str] = set()
     check_code = code_check(value_sets, is_warning=True)  # official examples have units such as Tab for TAB
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
         system, code = value.get("system"), value.get("code")
-        if code is None or code in known or system is None:
+        if code is None or code in valid_units or system is None:
             return
         has_code = value_sets.has_code(UNITS, code) if system == UNITS else False
         if has_code is None:
-            examination.cannot_check(place, f"unit {shown(code)}", "it is none of the usual ones of UCUM")
+            examination.cannot_check(path, f"unit {shown(code)}", "it is not one of the common UCUM units")
         elif not has_code:
-            check_code(value, place, examination)
-        elif len(known) < _UNITS_MAX:
-            known.add(code)
+            check_code(value, path, examination)
+        elif len(valid_units) < _UNITS_MAX:
+            valid_units.add(code)
 
     return check
 
 
 def codings_of(value: Mapping[str, Any], type_name: str) -> Sequence[Mapping[str, Any]]:
-    """Of a CodeableConcept; a Coding or Quantity is one itself."""
+    """Return the codings of a CodeableConcept. A Coding or Quantity is its own single coding."""
     return value.get("coding", ()) if type_name == "CodeableConcept" else (value,)
 
 
 def _coding_shown(coding: Mapping[str, Any]) -> str:
     system = coding.get("system")
-    return f"{shown(coding['code'])} of {system}" if system else f"{shown(coding['code'])} without a system"
+    return f"{shown(coding['code'])} from {system}" if system else f"{shown(coding['code'])} without a system"
 
 
 def _not_known(
-    value_sets: ValueSets, systems: Iterable[str], place: ElementPath, examination: Examination
+    value_sets: ValueSets, systems: Iterable[str], path: ElementPath, examination: Examination
 ) -> None:
     for system in sorted(systems):
         is_partly_here = system in BY_FORM or value_sets.some_codes_of(system)
-        why = "only some of them are here" if is_partly_here else "this code system is not here"
-        examination.cannot_check(place, f"codes of {system}", why)
+        reason = "only some of them are available" if is_partly_here else "this code system is not available"
+        examination.cannot_check(path, f"codes of {system}", reason)
 
 
 def _expected(value_set: ValueSet, name: str, code: str, examination: Examination) -> str:
     codes = value_set.every_code
     if len(codes) <= _CODES_SHOWN and not value_set.unknown:
         return f"one of {', '.join(sorted(codes))}"
-    return f"a code of {name}{examination.hint(code, codes)}"
+    return f"a code from {name}{examination.hint(code, codes)}"

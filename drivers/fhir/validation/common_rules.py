@@ -1,4 +1,7 @@
-"""Rules that nearly every element is asked for, in Python: as FHIRPath they took half of the time."""
+"""Python implementations of the invariants that apply to nearly every element.
+
+As FHIRPath they took half the run time.
+"""
 
 from __future__ import annotations
 
@@ -8,11 +11,16 @@ from typing import Any, Final, TypeAlias
 from drivers.fhir.validation.scope import Scope
 
 Rule: TypeAlias = Callable[[Mapping[str, Any], Scope], bool]
-"""Whether an object meets it. Its elements have the right types."""
+"""A predicate for whether an object satisfies an invariant.
+
+The types of its elements have already been checked.
+"""
 
 
 def _contains_once(resource: Mapping[str, Any], _scope: Scope) -> bool:
-    return "contained" not in resource or not any("contained" in one for one in _contained(resource))
+    return "contained" not in resource or not any(
+        "contained" in contained for contained in _contained(resource)
+    )
 
 
 def _contains_no_versions(resource: Mapping[str, Any], _scope: Scope) -> bool:
@@ -24,17 +32,17 @@ def _contains_no_labels(resource: Mapping[str, Any], _scope: Scope) -> bool:
 
 
 def _contained(resource: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
-    return (one for one in resource["contained"] if isinstance(one, dict))
+    return (contained for contained in resource["contained"] if isinstance(contained, dict))
 
 
 def _has_meta(resource: Mapping[str, Any], names: set[str]) -> bool:
-    """Whether the meta of a contained resource has one of these elements."""
-    metas = (one.get("meta") for one in _contained(resource))
-    return any(isinstance(one, dict) and not names.isdisjoint(one) for one in metas)
+    """Return whether the meta of any contained resource has one of these elements."""
+    metas = (contained.get("meta") for contained in _contained(resource))
+    return any(isinstance(meta, dict) and not names.isdisjoint(meta) for meta in metas)
 
 
 def _has_narrative(resource: Mapping[str, Any], scope: Scope) -> bool:
-    """Contained resources have none."""
+    """Return whether a resource has a narrative. Contained resources are exempt."""
     return "div" in resource.get("text", ()) or scope.container is not scope.resource
 
 
@@ -62,11 +70,14 @@ COMMON_RULES: Final[Mapping[str, Rule]] = {
     "extension.exists() != value.exists()": _has_value_or_extensions,  # ext-1
     "code.empty() or system.exists()": _has_system_of_code,  # qty-3
 }
-"""By their expressions: a user's rule with the same name is another one."""
+"""The implementations, keyed by expression because a user's invariant may reuse a standard key."""
 
 
 def _is_in_order(period: Mapping[str, Any]) -> bool:
-    """Two times that are written alike compare as texts."""
+    """Return whether a period is certainly in order.
+
+    Two times in the same format can be compared as strings.
+    """
     start, end = period.get("start"), period.get("end")
     if start is None or end is None:
         return "_start" not in period and "_end" not in period
@@ -76,4 +87,4 @@ def _is_in_order(period: Mapping[str, Any]) -> bool:
 SURELY_MET: Final[Mapping[str, Callable[[Mapping[str, Any]], bool]]] = {
     "start.hasValue().not() or end.hasValue().not() or (start <= end)": _is_in_order,  # per-1
 }
-"""Where these say no, the expression is asked."""
+"""Shortcuts for invariants. If one returns False, the expression itself is evaluated."""

@@ -43,31 +43,33 @@ from drivers.fhir.validation.values import (
 )
 
 QUANTITIES: Final = frozenset({"Quantity", "Age", "Count", "Distance", "Duration"})
-_CHECKED_HERE: Final = NARRATIVE_RULES | {REFERRED_TO}  # without their expressions
+# invariants that are checked in Python instead of by their expressions
+_CHECKED_HERE: Final = NARRATIVE_RULES | {REFERRED_TO}
 _MORE_CHECKS: Final = {"xhtml": check_narrative, "uri": check_uri, "canonical": check_canonical}
 RESOURCES: Final = frozenset({"Resource", "DomainResource"})
-_ANY_NUMBER: Final = Element({"path": "Element"})  # of ids and extensions beside values
+# unconstrained element for the ids and extensions of primitive values
+_ANY_NUMBER: Final = Element({"path": "Element"})
 
 
 class Compiler:
-    """Rules of types by their names, of profiles by their URLs."""
+    """Compiler and cache of validation rules: for types by name, and for profiles by URL."""
 
     def __init__(self, definitions: Definitions) -> None:
         self.definitions: Final = definitions
         self.value_sets: Final = ValueSets(definitions)
         self._rules: Final[dict[str, ObjectRules]] = {}
         self._extension_check: Check | None = None
-        self._nested: Final[dict[tuple[int, str], ObjectRules]] = {}  # by the element
+        self._nested: Final[dict[tuple[int, str], ObjectRules]] = {}  # keyed by element and type
 
     def rules(self, name: str) -> ObjectRules | None:
-        """Of a type or profile. None: there is no such definition."""
-        known = self._rules.get(name)
-        if known is None:
+        """Return the rules of a type or profile, or None if there is no such definition."""
+        cached = self._rules.get(name)
+        if cached is None:
             structure = self.definitions.type(name)
             if structure is None:
                 return None
-            known = self._rules[name] = self._of_structure(structure)
-        return known
+            cached = self._rules[name] = self._of_structure(structure)
+        return cached
 
     def _of_structure(self, structure: Structure) -> ObjectRules:
         root = structure.root
@@ -75,8 +77,10 @@ class Compiler:
 
         def compile_() -> Members:
             base = self.definitions.type(structure.type) if structure.is_profile else None
-            constraints = {one.key: one for one in (base.root.constraints if base else ())}
-            constraints |= {one.key: one for one in root.constraints}
+            constraints = {
+                constraint.key: constraint for constraint in (base.root.constraints if base else ())
+            }
+            constraints |= {constraint.key: constraint for constraint in root.constraints}
             elements = {**(base.root.children if base else {}), **root.children}
             members = self._members(elements, constraints.values(), structure.type)
             if structure.kind != "resource":
@@ -88,22 +92,24 @@ class Compiler:
         return ObjectRules(title, compile_)
 
     def _of_element(self, element: Element, type_: ElementType) -> ObjectRules:
-        """Of one that has children of its own."""
+        """Return the rules of an element that defines its own children."""
         key = (id(element), type_.code)  # elements live as long as their definitions
-        found = self._nested.get(key)
-        if found is None:
+        rules = self._nested.get(key)
+        if rules is None:
 
             def compile_() -> Members:
                 base = self.definitions.type(type_.code)
-                constraints = {one.key: one for one in (base.root.constraints if base else ())}
+                constraints = {
+                    constraint.key: constraint for constraint in (base.root.constraints if base else ())
+                }
                 if len(element.types) == 1:
-                    constraints |= {one.key: one for one in element.constraints}
+                    constraints |= {constraint.key: constraint for constraint in element.constraints}
                 elements = {**(base.root.children if base else {}), **element.children}
                 at = element.path if "Element" in type_.code else type_.code
                 return self._members(elements, constraints.values(), at)
 
-            found = self._nested[key] = ObjectRules(element.path, compile_)
-        return found
+            rules = self._nested[key] = ObjectRules(element.path, compile_)
+        return rules
 
     def _members(
         self, elements: Mapping[str, Element], constraints: Iterable[Constraint], type_name: str
@@ -120,18 +126,20 @@ class Compiler:
                 if accept is not None:
                     accepts[key] = accept
                 if type_.code in PRIMITIVES and not element.is_attribute:
-                    beside = self._beside(element)
+                    extras_check = self._beside(element)
                     checks[f"_{key}"] = (
-                        each(beside, "Element", _ANY_NUMBER, is_primitive=True) if element.is_list else beside
+                        each(extras_check, "Element", _ANY_NUMBER, is_primitive=True)
+                        if element.is_list
+                        else extras_check
                     )
             if element.is_choice:
                 choices.append(Choice(element, frozenset(keys), element.min > 0))
-                for one in element.slices:  # one for each type that it has more to say of
-                    for key, type_ in one.keys().items():
-                        checks[key] = self._member(one, key, type_)
+                for slice_ in element.slices:  # one slice for each type with further constraints
+                    for key, type_ in slice_.keys().items():
+                        checks[key] = self._member(slice_, key, type_)
                         accepts.pop(key, None)
-                    if one.min:
-                        choices.append(Choice(one, frozenset(one.keys()), is_required=True))
+                    if slice_.min:
+                        choices.append(Choice(slice_, frozenset(slice_.keys()), is_required=True))
             else:
                 needed = _first_needed(element)
                 if needed is not None:
@@ -146,8 +154,8 @@ class Compiler:
         return Members(checks, accepts, required, choices, invariants)
 
     def _beside(self, element: Element) -> Check:
-        """For the id and extensions of a primitive value. A profile can ask for some."""
-        children = {name: one for name, one in element.children.items() if name != "value"}
+        """Return the check for the id and extensions of a primitive value. A profile may require some."""
+        children = {name: child for name, child in element.children.items() if name != "value"}
         if not children:
             return self._type_check(ElementType(code="Element"))
         base = self.definitions.type("Element")
@@ -167,7 +175,7 @@ class Compiler:
         return each(check, type_.code, element, is_primitive=type_.code in PRIMITIVES)
 
     def value_check(self, element: Element, type_: ElementType) -> Check:
-        """For one value of an element."""
+        """Return the check for a single value of an element."""
         code = type_.code
         checks: list[Check] = []
         if element.children and code not in PRIMITIVES:
@@ -175,13 +183,19 @@ class Compiler:
         if not checks or type_.profiles:
             checks.append(self._type_check(type_))
         if not element.children and len(element.types) == 1:
-            known = self._keys_of_type(code)
-            checks += self._invariants(code, [one for one in element.constraints if one.key not in known])
+            type_keys = self._keys_of_type(code)
+            checks += self._invariants(
+                code, [constraint for constraint in element.constraints if constraint.key not in type_keys]
+            )
         if code in _MORE_CHECKS:
             checks.append(_MORE_CHECKS[code])
         if element.children and code in PRIMITIVES:
-            needed = [one for child in element.children.values() if (one := _first_needed(child)) is not None]
-            checks += [needs_beside(one) for one in needed if one.name != "value"]
+            needed = [
+                required
+                for child in element.children.values()
+                if (required := _first_needed(child)) is not None
+            ]
+            checks += [needs_beside(required) for required in needed if required.name != "value"]
         if element.fixed is not None:
             checks.append(fixed_check(element))
         if element.pattern is not None:
@@ -197,15 +211,23 @@ class Compiler:
         return all_of(checks)
 
     def _invariants(self, type_name: str, constraints: Iterable[Constraint]) -> list[Check]:
-        return [invariant_check(self, type_name, one) for one in constraints if one.key not in _CHECKED_HERE]
+        return [
+            invariant_check(self, type_name, constraint)
+            for constraint in constraints
+            if constraint.key not in _CHECKED_HERE
+        ]
 
     def _keys_of_type(self, code: str) -> frozenset[str]:
-        """Invariants that each value of this type is asked for anyway."""
-        found = self.definitions.type(code)
-        return frozenset(one.key for one in found.root.constraints) if found else frozenset()
+        """Return the keys of the invariants that are already checked for every value of this type."""
+        structure = self.definitions.type(code)
+        return (
+            frozenset(constraint.key for constraint in structure.root.constraints)
+            if structure
+            else frozenset()
+        )
 
     def _type_check(self, type_: ElementType) -> Check:
-        """For the type alone."""
+        """Return the check for a type, without the constraints of a particular element."""
         code = type_.code
         if code in PRIMITIVES:
             return _primitive_check(code)
@@ -220,48 +242,59 @@ class Compiler:
             return _unknown_type(code)
         return rules.check if only or not type_.profiles else all_of([rules.check, _profile_check(type_)])
 
-    def _check_extension(self, value: Any, place: ElementPath, examination: Examination) -> None:
+    def _check_extension(self, value: Any, path: ElementPath, examination: Examination) -> None:
         if self._extension_check is None:
             self._extension_check = extension_check(self)
-        self._extension_check(value, place, examination)
+        self._extension_check(value, path, examination)
 
 
 def _first_needed(element: Element) -> Element | None:
-    """The element if it has to be there, else a slice that has to."""
+    """Return the element if it is required, otherwise its first required slice, or None."""
     if element.min:
         return element
-    return next((one for one in element.slices if one.min and "/" not in one.slice_name), None)  # a/b is in a
+    # a/b is a reslice of a
+    return next((slice_ for slice_ in element.slices if slice_.min and "/" not in slice_.slice_name), None)
 
 
 def _unknown_type(code: str) -> Check:
-    """Of a profile whose maker has types of his own."""
+    """Return the check for a custom type that a profile uses but does not supply.
 
-    def check(_value: Any, place: ElementPath, examination: Examination) -> None:
-        examination.cannot_check(place, f"type {code}", "its definition is not here")
+    It reports the value as not checked.
+    """
+
+    def check(_value: Any, path: ElementPath, examination: Examination) -> None:
+        examination.cannot_check(path, f"type {code}", "its definition is not available")
 
     return check
 
 
 def _profile_check(type_: ElementType) -> Check:
-    """A value follows one of the profiles of its element. FHIR R4, "ElementDefinition", type.profile."""
-    found, rule = f"a {type_.code}", f"type {type_.code}"
+    """Return a check that a value conforms to one of its element's profiles.
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
-        check_follows(value, type_.profiles, place, examination, found=found, rule=rule)
+    FHIR R4, "ElementDefinition", type.profile.
+    """
+    description, rule = f"a {type_.code}", f"type {type_.code}"
+
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
+        check_follows(value, type_.profiles, path, examination, found=description, rule=rule)
 
     return check
 
 
 def _resource_check(type_: ElementType) -> Check:
-    wanted = None if type_.code in RESOURCES else type_.code
+    required_type = None if type_.code in RESOURCES else type_.code
     only = type_.profiles if len(type_.profiles) == 1 else ()
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
-        if isinstance(value, dict) and wanted is not None and value.get("resourceType") != wanted:
-            found, rule = shown(value.get("resourceType")), f"type {wanted}"
-            examination.report((place, "resourceType"), found, wanted, rule=rule)
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
+        if (
+            isinstance(value, dict)
+            and required_type is not None
+            and value.get("resourceType") != required_type
+        ):
+            actual, rule = shown(value.get("resourceType")), f"type {required_type}"
+            examination.report((path, "resourceType"), actual, required_type, rule=rule)
             return
-        examination.validator.check_resource(value, place, examination, only)
+        examination.validator.check_resource(value, path, examination, only)
 
     return check
 
@@ -269,22 +302,22 @@ def _resource_check(type_: ElementType) -> Check:
 def _primitive_check(name: str) -> Check:
     is_valid = PRIMITIVES[name].is_valid
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
         if not is_valid(value):
-            _report_primitive(value, place, name, examination)
+            _report_primitive(value, path, name, examination)
 
     return check
 
 
-def _report_primitive(value: Any, place: ElementPath, name: str, examination: Examination) -> None:
+def _report_primitive(value: Any, path: ElementPath, name: str, examination: Examination) -> None:
     expected, rule = PRIMITIVES[name].expected, f"type {name}"
     is_nothing = value is None or value == [] or (isinstance(value, str) and not value.strip())
     if is_nothing:
-        examination.report_shape(place, value, NO_VALUE, rule="ele-1")
+        examination.report_shape(path, value, NO_VALUE, rule="ele-1")
     elif isinstance(value, str):
-        examination.report(place, shown(value), expected, rule=rule)
+        examination.report(path, shown(value), expected, rule=rule)
     else:
-        examination.report_shape(place, value, expected, rule=rule)
+        examination.report_shape(path, value, expected, rule=rule)
 
 
 _resource_id: Final = _primitive_check("id")
@@ -294,5 +327,5 @@ def _is_accepted(_value: Any) -> bool:
     return True
 
 
-def _accept(_value: Any, _place: ElementPath, _examination: Examination) -> None:
-    """It was looked at before."""
+def _accept(_value: Any, _path: ElementPath, _examination: Examination) -> None:
+    """Accept a value that has already been checked."""

@@ -1,4 +1,4 @@
-"""Whether what a reference leads to follows a profile: found out once, however many resources refer to it."""
+"""Checks whether a referenced resource conforms to a profile, once, however many resources refer to it."""
 
 from __future__ import annotations
 
@@ -11,42 +11,45 @@ if TYPE_CHECKING:
     from drivers.fhir.validation.examination import Examination
 
 Key: TypeAlias = tuple[int, str]
-"""The `id()` of a value, which lives as long as its resource, and the URL of a profile."""
+"""A cache key: the `id()` of a value, which lives as long as its resource, and the URL of a profile."""
 
 
 class Conformance:
-    """Of one resource with all that it contains.
+    """Cache of conformance results for one resource and everything that it contains.
 
-    Resources can refer to each other: while one is looked at, the others take it for right. If it is not,
-    what was found out meanwhile is forgotten, but for what is wrong in any case.
+    References can be cyclic, so a resource is assumed to conform while it is being checked. If it does not,
+    the results cached in the meantime are discarded, except for failures, which hold in any case.
     """
 
     def __init__(self) -> None:
         self._known: Final[dict[Key, bool | None]] = {}
-        self._meanwhile: Final[list[Key]] = []  # found out since nothing was under way
+        self._meanwhile: Final[list[Key]] = []  # results cached since the outermost check started
         self._under_way = 0
         self._unchecked: Final[dict[tuple[str, str], tuple[Any, Steps]]] = {}  # as in `Examination`
 
     def answer(self, key: Key, examine: Callable[[], bool]) -> bool | None:
-        """What `examine` says, or said before. None: nobody here can say."""
+        """Return the cached result for `key`, calling `examine` on a miss.
+
+        None means that it cannot be determined.
+        """
         if key in self._known:
             return self._known[key]
         self._known[key] = True
         self._meanwhile.append(key)
         self._under_way += 1
-        found = None
+        result = None
         try:
-            found = examine()
-        except RecursionError:  # a long row of resources of which each refers to the next one
+            result = examine()
+        except RecursionError:  # a long chain of resources that each refer to the next
             pass
         finally:
             self._under_way -= 1
-            self._known[key] = found
+            self._known[key] = result
             if not self._under_way:
-                if found is not True:
+                if result is not True:
                     self._forget()
                 self._meanwhile.clear()
-        return found
+        return result
 
     def _forget(self) -> None:
         for key in self._meanwhile:
@@ -54,59 +57,59 @@ class Conformance:
                 del self._known[key]
 
     def remember_unchecked(self, value: Any, examination: Examination) -> None:
-        """What could not be checked of a value that follows a profile as far as anybody here can say."""
-        for reason, one in examination.unchecked.items():
-            self._unchecked.setdefault(reason, (value, one.steps))
+        """Record what could not be checked for a value that otherwise conforms to a profile."""
+        for reason, item in examination.unchecked.items():
+            self._unchecked.setdefault(reason, (value, item.steps))
 
     def tell_unchecked(self, examination: Examination) -> None:
-        """Report it where the value stands, unless the same was reported already."""
+        """Report the recorded unchecked items at their paths, unless they were already reported."""
         waiting = {
-            reason: one for reason, one in self._unchecked.items() if reason not in examination.unchecked
+            reason: item for reason, item in self._unchecked.items() if reason not in examination.unchecked
         }
         if not waiting:
             return
-        places = _places_of({id(value) for value, _steps in waiting.values()}, examination.root)
-        for (what, why), (value, steps) in waiting.items():
-            place = places[id(value)]
+        paths = _places_of({id(value) for value, _steps in waiting.values()}, examination.root)
+        for (subject, cause), (value, steps) in waiting.items():
+            path = paths[id(value)]
             for step in steps[1:]:
-                place = (place, step)
-            examination.cannot_check(place, what, why)
+                path = (path, step)
+            examination.cannot_check(path, subject, cause)
 
 
 def check_follows(
     value: Any,
     profiles: Sequence[str],
-    place: ElementPath,
+    path: ElementPath,
     examination: Examination,
     *,
     found: str,
     rule: str,
 ) -> None:
-    """It follows one of these profiles, given as URLs. `found`: what it is called in a message."""
+    """Check that a value conforms to one of these profile URLs. `found` describes the value in messages."""
     validator = examination.validator
-    answers = {url: validator.conforms(value, url, examination) for url in profiles}
-    if True in answers.values():
+    results = {url: validator.conforms(value, url, examination) for url in profiles}
+    if True in results.values():
         return
-    unknown = [url for url, answer in answers.items() if answer is None]
+    unknown = [url for url, result in results.items() if result is None]
     if unknown:
-        is_here = validator.definitions.type(unknown[0]) is not None
-        why = "too many resources refer to each other in a row" if is_here else "its definition is not here"
-        examination.cannot_check(place, f"profile {unknown[0]}", why)
+        is_available = validator.definitions.type(unknown[0]) is not None
+        cause = "the chain of references is too long" if is_available else "its definition is not available"
+        examination.cannot_check(path, f"profile {unknown[0]}", cause)
         return
-    expected = f"one that follows {' or '.join(profiles)}"
-    examination.report(place, f"{found} that does not follow the profile", expected, rule=rule)
+    expected = f"one that conforms to {' or '.join(profiles)}"
+    examination.report(path, f"{found} that does not conform to the profile", expected, rule=rule)
 
 
-def _places_of(wanted: Collection[int], root: Mapping[str, Any]) -> Mapping[int, ElementPath]:
-    """Where the values with these `id()` stand."""
-    found: dict[int, ElementPath] = {}
+def _places_of(ids: Collection[int], root: Mapping[str, Any]) -> Mapping[int, ElementPath]:
+    """Return the paths of the values with these `id()` values."""
+    paths: dict[int, ElementPath] = {}
     waiting: list[tuple[Any, ElementPath]] = [(root, (None, str(root.get("resourceType", ""))))]
-    while waiting and len(found) < len(wanted):
-        value, place = waiting.pop()
-        if id(value) in wanted:
-            found[id(value)] = place
+    while waiting and len(paths) < len(ids):
+        value, path = waiting.pop()
+        if id(value) in ids:
+            paths[id(value)] = path
         if isinstance(value, dict):
-            waiting += [(below, (place, name)) for name, below in value.items()]
+            waiting += [(below, (path, name)) for name, below in value.items()]
         elif isinstance(value, list):
-            waiting += [(below, (place, index)) for index, below in enumerate(value)]
-    return found
+            waiting += [(below, (path, index)) for index, below in enumerate(value)]
+    return paths

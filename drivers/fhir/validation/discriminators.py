@@ -1,4 +1,4 @@
-"""Which slice of a list an item belongs to. FHIR R4, "Profiling", "Discriminator"."""
+"""Determines which slice of a list an item belongs to. FHIR R4, "Profiling", "Discriminator"."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from drivers.fhir.validation.compiler import Compiler
 
 Match: TypeAlias = Callable[[Any, Examination], bool | None]
-"""Whether an item belongs to the slice. None: nobody here can say."""
+"""A predicate for whether an item belongs to a slice. It returns None if that cannot be determined."""
 
 _STEP: Final = re.compile(r"(?P<name>[\w$]+)(?:\((?P<argument>[^)]*)\))?(?:\.|$)")
 _SAME_VALUE: Final = frozenset({"$this", "ofType", "as"})
@@ -23,12 +23,12 @@ _NO_DOMAIN_RESOURCES: Final = frozenset({"Binary", "Bundle", "Parameters"})
 
 
 class TextMatch:
-    """By a text that has to be one of some: most discriminators are a code or an address. A `Match`."""
+    """A `Match` that compares with a set of strings. Most discriminators are a code or a URL."""
 
     __slots__ = ("find", "texts")
 
     def __init__(self, find: Callable[[Any, Examination], Sequence[Any]], texts: frozenset[str]) -> None:
-        """`find`: what stands at the path in an item."""
+        """Create the match. `find` returns the values at the discriminator's path in an item."""
         self.find: Final = find
         self.texts: Final = texts
 
@@ -36,49 +36,51 @@ class TextMatch:
         return has_text(self.find(value, examination), self.texts)
 
 
-def has_text(found: Sequence[Any], texts: frozenset[str]) -> bool:
-    """Whether one of the values is one of the texts."""
-    for one in found:  # noqa: SIM110 - any() takes twice as long
-        if type(one) is str and one in texts:
+def has_text(values: Sequence[Any], texts: frozenset[str]) -> bool:
+    """Return whether any of the values is one of the strings."""
+    for value in values:  # noqa: SIM110 - any() takes twice as long
+        if type(value) is str and value in texts:
             return True
     return False
 
 
 class Step(NamedTuple):
-    """Of a discriminator's path."""
+    """One step of a discriminator's path."""
 
-    name: str  # an element, $this, extension, resolve or ofType
-    argument: str  # of a function
+    name: str  # an element name, $this, extension, resolve or ofType
+    argument: str  # the argument, if the step is a function
 
 
 class DiscriminatedElement(NamedTuple):
-    """An element that the path of a discriminator leads to, and what the elements above say of its value."""
+    """An element that a discriminator's path leads to, with the patterns that it and its
+    ancestors require.
+    """
 
-    element: Element | None  # None: a resource or type whose definition is all there is
+    element: Element | None  # None if only patterns from its ancestors are known
     types: tuple[ElementType, ...]
     patterns: tuple[Any, ...]
 
 
 def steps_of(path: str) -> list[Step]:
-    """Raises `ValueError` for what no discriminator can have."""
+    """Parse a discriminator's path. Raises `ValueError` for syntax that discriminators do not allow."""
     steps, at = [], 0
     while at < len(path):
-        found = _STEP.match(path, at)
-        if found is None:
+        match = _STEP.match(path, at)
+        if match is None:
             raise ValueError(
                 f"found the discriminator {path!r}, expected elements, extension(url) and resolve()"
             )
-        steps.append(Step(found["name"], (found["argument"] or "").strip("'\"")))
-        at = found.end()
+        steps.append(Step(match["name"], (match["argument"] or "").strip("'\"")))
+        at = match.end()
     return steps
 
 
 def match_of(compiler: Compiler, slice_: Element, kind: str, path: str) -> Match:
-    """By one discriminator of a slice."""
+    """Return the predicate for one discriminator of a slice."""
     steps = steps_of(path)
     spots = list(_spots(compiler, slice_, steps))
     if kind == "exists":
-        return _exists(steps, is_wanted=all(one.element is None or one.element.max != 0 for one in spots))
+        return _exists(steps, is_wanted=all(spot.element is None or spot.element.max != 0 for spot in spots))
     if kind == "type":
         return _type(steps, spots)
     if kind == "profile":
@@ -90,40 +92,43 @@ def _spots(compiler: Compiler, slice_: Element, steps: Sequence[Step]) -> Iterat
     spots = [DiscriminatedElement(slice_, slice_.types, _own_patterns(slice_))]
     for step in steps:
         if step.name != "$this":
-            spots = [below for one in spots for below in _below(compiler, one, step)]
+            spots = [below for spot in spots for below in _below(compiler, spot, step)]
     return iter(spots)
 
 
 def _own_patterns(element: Element) -> tuple[Any, ...]:
-    return tuple(one for one in (element.fixed, element.pattern) if one is not None)
+    return tuple(value for value in (element.fixed, element.pattern) if value is not None)
 
 
 def _below(compiler: Compiler, spot: DiscriminatedElement, step: Step) -> Iterator[DiscriminatedElement]:
     if step.name == "resolve":
-        profiles = tuple(one for type_ in spot.types for one in type_.target_profiles)
+        profiles = tuple(url for type_ in spot.types for url in type_.target_profiles)
         for profile in profiles:
-            found = compiler.definitions.type(profile)
-            if found is not None:
+            structure = compiler.definitions.type(profile)
+            if structure is not None:
                 yield DiscriminatedElement(
-                    found.root, (ElementType(code=found.type, profiles=(profile,)),), ()
+                    structure.root, (ElementType(code=structure.type, profiles=(profile,)),), ()
                 )
         return
     if step.name in {"ofType", "as"}:
-        kept = tuple(one for one in spot.types if one.code == step.argument)
-        yield spot._replace(types=kept)
+        matching_types = tuple(
+            element_type for element_type in spot.types if element_type.code == step.argument
+        )
+        yield spot._replace(types=matching_types)
         return
-    patterns = tuple(below for one in spot.patterns for below in _children(one, step.name))
-    found_one = False
+    patterns = tuple(below for pattern in spot.patterns for below in _children(pattern, step.name))
+    has_match = False
     for child in _elements(compiler, spot):
         if child.name == step.name:
-            needed = [one for one in child.slices if child.is_choice and one.min]  # of its types, this one
+            # the required type slices of a choice
+            needed = [option for option in child.slices if child.is_choice and option.min]
             options = child.slices if step.argument else needed or [child, *child.slices]
-            for one in options:
-                if step.argument and step.argument not in _extension_urls(one):
+            for option in options:
+                if step.argument and step.argument not in _extension_urls(option):
                     continue
-                found_one = True
-                yield DiscriminatedElement(one, one.types, (*patterns, *_own_patterns(one)))
-    if patterns and not found_one:
+                has_match = True
+                yield DiscriminatedElement(option, option.types, (*patterns, *_own_patterns(option)))
+    if patterns and not has_match:
         yield DiscriminatedElement(None, (), patterns)
 
 
@@ -133,9 +138,9 @@ def _elements(compiler: Compiler, spot: DiscriminatedElement) -> Iterator[Elemen
         return
     for type_ in spot.types:
         for name in (*type_.profiles, type_.code):
-            found = compiler.definitions.type(name)
-            if found is not None:
-                yield from found.root.children.values()
+            structure = compiler.definitions.type(name)
+            if structure is not None:
+                yield from structure.root.children.values()
                 break
 
 
@@ -147,22 +152,25 @@ def _extension_urls(element: Element) -> Iterator[str]:
 
 
 def _children(value: Any, name: str) -> Iterator[Any]:
-    """Those of an object, or of each of a list's; value is valueQuantity too."""
+    """Yield the children `name` of an object or of each item in a list.
+
+    `value` also matches valueQuantity.
+    """
     if isinstance(value, list):
-        for one in value:
-            yield from _children(one, name)
+        for item in value:
+            yield from _children(item, name)
     elif isinstance(value, dict):
         if name in value:
-            found = value[name]
-            yield from found if isinstance(found, list) else (found,)
+            child = value[name]
+            yield from child if isinstance(child, list) else (child,)
             return
-        for key, one in value.items():
+        for key, item in value.items():
             if key.startswith(name) and key[len(name) :][:1].isupper():
-                yield one
+                yield item
 
 
 def _finder(steps: Sequence[Step]) -> Callable[[Any, Examination], Sequence[Any]]:
-    """What stands at the path in an item."""
+    """Return a function that finds the values at this path in an item."""
     if not any(step.name in {"resolve", "extension"} for step in steps):
         names = [step.name for step in steps if step.name not in _SAME_VALUE]
         return lambda value, _examination: _elements_at(value, names)
@@ -171,12 +179,14 @@ def _finder(steps: Sequence[Step]) -> Callable[[Any, Examination], Sequence[Any]
         values: Sequence[Any] = [value]
         for step in steps:
             if step.name == "resolve":
-                values = [found for one in values if (found := examination.scope.resolve(one)) is not None]
+                values = [
+                    target for item in values if (target := examination.scope.resolve(item)) is not None
+                ]
             elif step.name not in _SAME_VALUE:
                 values = _elements_at(values, [step.name])
                 if step.argument:
                     values = [
-                        one for one in values if isinstance(one, dict) and one.get("url") == step.argument
+                        item for item in values if isinstance(item, dict) and item.get("url") == step.argument
                     ]
         return values
 
@@ -184,25 +194,25 @@ def _finder(steps: Sequence[Step]) -> Callable[[Any, Examination], Sequence[Any]
 
 
 def _elements_at(value: Any, names: Sequence[str]) -> Sequence[Any]:
-    here = value
-    for name in names:  # usually there is one of each
-        if type(here) is list and len(here) == 1:
-            here = here[0]
-        here = here.get(name) if type(here) is dict else None
-    if type(here) is str:
-        return (here,)
+    current = value
+    for name in names:  # fast path: usually each step has exactly one value
+        if type(current) is list and len(current) == 1:
+            current = current[0]
+        current = current.get(name) if type(current) is dict else None
+    if type(current) is str:
+        return (current,)
     values = value if type(value) is list else [value]
     for name in names:
         below: list[Any] = []
-        for one in values:
-            if type(one) is dict:
-                found = one.get(name)
-                if type(found) is list:
-                    below += found
-                elif found is not None:
-                    below.append(found)
+        for item in values:
+            if type(item) is dict:
+                child = item.get(name)
+                if type(child) is list:
+                    below += child
+                elif child is not None:
+                    below.append(child)
                 else:
-                    below += _children(one, name)
+                    below += _children(item, name)
         values = below
     return values
 
@@ -213,76 +223,89 @@ def _exists(steps: Sequence[Step], *, is_wanted: bool) -> Match:
 
 
 def _type(steps: Sequence[Step], spots: Sequence[DiscriminatedElement]) -> Match:
-    codes = {type_.code for one in spots for type_ in one.types}
+    codes = {type_.code for spot in spots for type_ in spot.types}
     steps = [step for step in steps if step.name not in _SAME_VALUE]
     find, last = _finder(steps[:-1]), steps[-1].name if steps else ""
 
     def match_resolved(value: Any, examination: Examination) -> bool | None:
-        """The type of what is not here stands in its address."""
-        types = [resource_type_of(one, examination.scope) for one in find(value, examination)]
-        return None if types and None in types else any(_is_type(one, codes) for one in types)
+        """Match by the type of a reference's target.
+
+        For an unavailable target, the type comes from its URL.
+        """
+        types = [resource_type_of(item, examination.scope) for item in find(value, examination)]
+        return None if types and None in types else any(_is_type(type_name, codes) for type_name in types)
 
     def match(value: Any, examination: Examination) -> bool | None:
-        found = find(value, examination)
-        return any(_has_typed(one, last, codes) if last else _has_type(one, codes) for one in found)
+        items = find(value, examination)
+        return any(_has_typed(item, last, codes) if last else _has_type(item, codes) for item in items)
 
     return match_resolved if last == "resolve" else match
 
 
 def _has_typed(value: Any, name: str, codes: Collection[str]) -> bool:
-    """Whether an object has this element with one of the types: value is valueQuantity or _valueString."""
+    """Return whether an object has this element with one of the types.
+
+    `value` may be valueQuantity or _valueString.
+    """
     if not isinstance(value, dict):
         return False
     if name in value:
-        found = value[name]
-        return any(_has_type(one, codes) for one in (found if isinstance(found, list) else (found,)))
+        values = value[name]
+        return any(_has_type(item, codes) for item in (values if isinstance(values, list) else (values,)))
     keys = {f"{name}{code[:1].upper()}{code[1:]}" for code in codes}
     return any(key.removeprefix("_") in keys for key in value)
 
 
 def _has_type(value: Any, codes: Collection[str]) -> bool:
-    """Only resources say their type; all other elements have the one of their definition."""
+    """Return whether a value has one of the types.
+
+    Only resources declare a type; other values always match.
+    """
     name = value.get("resourceType") if isinstance(value, dict) else None
     return name is None or _is_type(name, codes)
 
 
 def _is_type(name: Any, codes: Collection[str]) -> bool:
-    """Of a resource."""
+    """Return whether a resource type is one of `codes` or derives from one."""
     is_general = "Resource" in codes or ("DomainResource" in codes and name not in _NO_DOMAIN_RESOURCES)
     return name in codes or is_general
 
 
 def _profile(steps: Sequence[Step], spots: Sequence[DiscriminatedElement]) -> Match:
-    profiles = [profile for one in spots for type_ in one.types for profile in type_.profiles]
+    profiles = [profile for spot in spots for type_ in spot.types for profile in type_.profiles]
     find = _finder(steps)
 
     def match(value: Any, examination: Examination) -> bool | None:
-        answers = [
-            examination.validator.conforms(one, profile, examination)
-            for one in find(value, examination)
+        results = [
+            examination.validator.conforms(item, profile, examination)
+            for item in find(value, examination)
             for profile in profiles
         ]
-        return True if True in answers else None if None in answers else False
+        return True if True in results else None if None in results else False
 
     return match
 
 
 def _value(compiler: Compiler, steps: Sequence[Step], spots: Sequence[DiscriminatedElement]) -> Match:
-    """By fixed values and patterns; where there are none, by codes of a value set."""
-    patterns = [pattern for one in spots for pattern in one.patterns]
-    bindings = [one.element.binding for one in spots if one.element is not None]
-    sets = [one.value_set for one in bindings if one is not None and one.strength == "required"]
+    """Return a match by fixed values and patterns or, if there are none, by the codes of a required value
+    set.
+    """
+    patterns = [pattern for spot in spots for pattern in spot.patterns]
+    bindings = [spot.element.binding for spot in spots if spot.element is not None]
+    sets = [
+        binding.value_set for binding in bindings if binding is not None and binding.strength == "required"
+    ]
     find = _finder(steps)
-    if patterns and all(isinstance(one, str) for one in patterns):
+    if patterns and all(isinstance(candidate, str) for candidate in patterns):
         return TextMatch(find, frozenset(patterns))
 
     def match(value: Any, examination: Examination) -> bool | None:
-        found = find(value, examination)
+        values = find(value, examination)
         if patterns:
-            return any(is_pattern(pattern, one) for one in found for pattern in patterns)
+            return any(is_pattern(pattern, item) for item in values for pattern in patterns)
         if not sets:
             return None
-        answers = [compiler.value_sets.is_member(canonical, one) for one in found for canonical in sets]
-        return True if True in answers else None if None in answers else False
+        results = [compiler.value_sets.is_member(canonical, item) for item in values for canonical in sets]
+        return True if True in results else None if None in results else False
 
     return match

@@ -1,4 +1,7 @@
-"""Writes places as FHIRPath. FHIR R4, "OperationOutcome", issue.expression: each leads to one element."""
+"""Formats element paths as FHIRPath.
+
+Each must select one element (FHIR R4, "OperationOutcome", issue.expression).
+"""
 
 from __future__ import annotations
 
@@ -10,12 +13,13 @@ from drivers.fhir.validation.places import Steps
 
 
 def node_path(resource: Mapping[str, Any], steps: Steps, types: Types) -> str:
-    """Of the element at these steps, or of the nearest around it if there is none or more than one.
+    """Return the FHIRPath of the element at these steps, or of its nearest ancestor if it is missing or
+    ambiguous.
 
-    What JSON has as valueQuantity and _given is value and given.
+    JSON keys such as valueQuantity and _given become value and given.
     """
     value: Any = resource
-    path = found = str(steps[0])
+    path = result = str(steps[0])
     type_ = types.named(path) if path.isalnum() else None
     for step in steps[1:]:
         if isinstance(step, int):
@@ -31,13 +35,13 @@ def node_path(resource: Mapping[str, Any], steps: Steps, types: Types) -> str:
         if isinstance(value, dict) and type_ is not None:
             type_ = types.actual(type_, value)
         if value is not None and not isinstance(value, list):
-            found = path
-    return found
+            result = path
+    return result
 
 
 def _is_one_of_two(value: Any, key: str, child: Child, type_: ValueType | None) -> bool:
-    """Whether a choice has values of two types: valueString beside valueQuantity."""
+    """Return whether a choice element has values of two types, such as both valueString and valueQuantity."""
     if child.name == key or type_ is None or not isinstance(value, dict):
         return False
     steps = {step.key for step in type_.step(child.name)}
-    return len({one.removeprefix("_") for one in value} & steps) > 1
+    return len({json_key.removeprefix("_") for json_key in value} & steps) > 1

@@ -1,4 +1,4 @@
-"""What was found in one resource so far, and what its rules have to know of it."""
+"""The state of validating one resource: the findings so far, and the context that its rules need."""
 
 from __future__ import annotations
 
@@ -21,41 +21,42 @@ if TYPE_CHECKING:
 # Limit (FHIR): Errors reported for one resource.
 # Beyond: Validation stops; the resource is invalid.
 FAULTS_MAX: Final = 1000
-REPEATED_MAX: Final = 20  # of warnings that say the same; the others are counted
-_HINTS_MAX: Final = 20  # to look for similar words among thousands takes as long as a whole resource
+REPEATED_MAX: Final = 20  # identical warnings that are listed; further ones are only counted
+# fuzzy matching against thousands of words takes as long as validating a whole resource
+_HINTS_MAX: Final = 20
 _HINT_CHARACTERS_MAX: Final = 64
-_HINT_WORDS_MAX: Final = 5_000  # code systems with more have codes that are all alike
+_HINT_WORDS_MAX: Final = 5_000  # in larger code systems, all codes look alike
 _CHARACTERS_SHOWN: Final = 40
-_MORE_UNCHECKED: Final = ("something else", f"only {FAULTS_MAX} different things are listed")
+_MORE_UNCHECKED: Final = ("further items", f"only {FAULTS_MAX} different items are listed")
 
 
 class Fault(NamedTuple):
-    """One finding, with its place still as steps."""
+    """One validation finding, with its path still as a tuple of steps."""
 
     steps: Steps
     found: str
     expected: str
-    rule: str = ""  # its name: see `rules`
+    rule: str = ""  # the rule's name; see `rules`
     is_warning: bool = False
 
 
 class Unchecked:
-    """What nobody here can say, at one place or many."""
+    """Something that could not be checked, with its first location and its number of occurrences."""
 
     __slots__ = ("count", "steps")
 
     def __init__(self, steps: Steps) -> None:
-        """`steps`: of the first place."""
+        """Record the first occurrence, at the path `steps`."""
         self.steps: Final = steps
         self.count = 1
 
 
 class TooManyFaults(Exception):
-    """Nobody reads more of them."""
+    """Raised to stop validation once enough errors have been found."""
 
 
 class Examination:
-    """Of one resource, with all that it contains."""
+    """The validation state of one resource, including everything that it contains."""
 
     __slots__ = (
         "_hints",
@@ -77,96 +78,102 @@ class Examination:
     ) -> None:
         self.root: Final = root
         self.validator: Final = validator
-        self.conformance: Final = conformance  # of what references lead to
-        self.scope = scope  # of the resource that is looked at now
+        self.conformance: Final = conformance  # conformance results for reference targets
+        self.scope = scope  # scope of the resource that is currently being checked
         self.faults: Final[list[Fault]] = []
-        self.is_whole = True  # False: there were too many faults to go on
-        self.levels = 0  # objects around the value that is looked at
-        self.shape_faults = 0  # values that are no JSON of their type: nothing else can be asked of them
-        self.unchecked: Final[dict[tuple[str, str], Unchecked]] = {}  # by what it is, and why
-        self.repeated: Final[Counter[tuple[str, str, str]]] = Counter()  # warnings by what they say
-        self._said: Final[set[tuple[Steps, str, str]]] = set()  # places and texts of `faults`
+        self.is_whole = True  # False if validation stopped because of too many errors
+        self.levels = 0  # nesting depth of the current value
+        self.shape_faults = 0  # values with the wrong JSON type; no further checks run on them
+        self.unchecked: Final[dict[tuple[str, str], Unchecked]] = {}  # keyed by (subject, reason)
+        # number of occurrences of each warning
+        self.repeated: Final[Counter[tuple[str, str, str]]] = Counter()
+        # paths and texts of `faults`, for deduplication
+        self._said: Final[set[tuple[Steps, str, str]]] = set()
         self._hints = 0
 
     def report(
-        self, place: ElementPath, found: str, expected: str, *, rule: str = "", is_warning: bool = False
+        self, path: ElementPath, found: str, expected: str, *, rule: str = "", is_warning: bool = False
     ) -> None:
-        """Something breaks a rule. Raises `TooManyFaults` after `FAULTS_MAX` of them."""
-        fault = Fault(steps_of(place), found, expected, rule, is_warning)
-        if fault[:3] in self._said:
-            return  # two profiles can say the same
+        """Record a rule violation. Raises `TooManyFaults` after `FAULTS_MAX` of them."""
+        finding = Fault(steps_of(path), found, expected, rule, is_warning)
+        if finding[:3] in self._said:
+            return  # two profiles can report the same violation
         if is_warning:
-            self.repeated[fault[1:4]] += 1
-            if self.repeated[fault[1:4]] > REPEATED_MAX:
+            self.repeated[finding[1:4]] += 1
+            if self.repeated[finding[1:4]] > REPEATED_MAX:
                 return
         if len(self.faults) >= FAULTS_MAX:
             raise TooManyFaults
-        self._said.add(fault[:3])
-        self.faults.append(fault)
+        self._said.add(finding[:3])
+        self.faults.append(finding)
 
-    def report_shape(self, place: ElementPath, value: Any, expected: str, *, rule: str) -> None:
-        """A value has the wrong type in JSON."""
+    def report_shape(self, path: ElementPath, value: Any, expected: str, *, rule: str) -> None:
+        """Report that a value has the wrong JSON type."""
         self.shape_faults += 1
-        if isinstance(value, list) and value and isinstance(place[1], str):
-            rule = f"max 1 of {place[1]}"
-        self.report(place, shown(value), expected, rule=rule)
+        if isinstance(value, list) and value and isinstance(path[1], str):
+            rule = f"max 1 of {path[1]}"
+        self.report(path, shown(value), expected, rule=rule)
 
-    def cannot_check(self, place: ElementPath, what: str, why: str) -> None:
-        """Nobody here can say whether it is right."""
-        reason = listed_reason((what, why), self.unchecked)
-        known = self.unchecked.get(reason)
-        if known is not None:
-            known.count += 1
+    def cannot_check(self, path: ElementPath, subject: str, cause: str) -> None:
+        """Record that something could not be checked, and why."""
+        reason = listed_reason((subject, cause), self.unchecked)
+        existing = self.unchecked.get(reason)
+        if existing is not None:
+            existing.count += 1
         else:
-            self.unchecked[reason] = Unchecked(steps_of(place))
+            self.unchecked[reason] = Unchecked(steps_of(path))
 
-    def hint(self, word: str, words: Iterable[str], find: Callable[[], str] = str) -> str:
-        """What may have been meant, in brackets; empty: nothing is similar."""
+    def hint(self, word: str, candidates: Iterable[str], find: Callable[[], str] = str) -> str:
+        """Return a "did you mean" suffix for a message, or an empty string if no candidate is similar."""
         self._hints += 1
         if self._hints > _HINTS_MAX:
             return ""
-        known = list(islice(words, _HINT_WORDS_MAX + 1))
-        if len(known) > _HINT_WORDS_MAX:
+        candidate_list = list(islice(candidates, _HINT_WORDS_MAX + 1))
+        if len(candidate_list) > _HINT_WORDS_MAX:
             return ""
-        found = find()  # nothing, unless somebody knows better than what is written alike
-        near = [found] if found else difflib.get_close_matches(word[:_HINT_CHARACTERS_MAX], known, n=1)
+        suggestion = find()  # empty unless the caller has a better lookup than similar spelling
+        near = (
+            [suggestion]
+            if suggestion
+            else difflib.get_close_matches(word[:_HINT_CHARACTERS_MAX], candidate_list, n=1)
+        )
         return f" (did you mean {near[0]}?)" if near else ""
 
-    def value_at(self, place: ElementPath | None) -> Any:
-        """What stands there."""
-        return self.root if place is None else value_at(self.root, steps_of(place)[1:])
+    def value_at(self, path: ElementPath | None) -> Any:
+        """Return the value at a path in the resource."""
+        return self.root if path is None else value_at(self.root, steps_of(path)[1:])
 
 
 class Probe(Examination):
-    """Only says whether there is an error."""
+    """An `Examination` that only determines whether there is an error."""
 
     __slots__ = ()
 
     def report(
         self,
-        place: ElementPath,  # noqa: ARG002 - as in `Examination`
+        path: ElementPath,  # noqa: ARG002 - same signature as `Examination`
         found: str,  # noqa: ARG002
         expected: str,  # noqa: ARG002
         *,
         rule: str = "",  # noqa: ARG002
         is_warning: bool = False,
     ) -> None:
-        """One is enough."""
+        """Stop at the first error, and ignore warnings."""
         if not is_warning:
             raise TooManyFaults
 
-    def hint(self, word: str, words: Iterable[str], find: Callable[[], str] = str) -> str:  # noqa: ARG002
-        """Nobody reads it."""
+    def hint(self, word: str, candidates: Iterable[str], find: Callable[[], str] = str) -> str:  # noqa: ARG002
+        """Return no hint, because a probe's messages are discarded."""
         return ""
 
 
 def listed_reason(reason: tuple[str, str], listed: Collection[tuple[str, str]]) -> tuple[str, str]:
-    """The same, or one that stands for all others where the list of what cannot be checked is full."""
+    """Return `reason`, or a catch-all reason if the list of unchecked items is full."""
     return reason if len(listed) < FAULTS_MAX or reason in listed else _MORE_UNCHECKED
 
 
 def shown(value: Any) -> str:
-    """A value in a message."""
+    """Format a value for a message, shortening it if necessary."""
     if isinstance(value, dict):
         return "an object"
     if isinstance(value, list):

@@ -1,4 +1,7 @@
-"""Where extensions can stand: by their definitions. FHIR R4, "Defining Extensions", "Extension Context"."""
+"""Checks where an extension may be used according to its definition.
+
+FHIR R4, "Defining Extensions", "Extension Context".
+"""
 
 from __future__ import annotations
 
@@ -18,20 +21,23 @@ from drivers.fhir.validation.scope import Scope
 if TYPE_CHECKING:
     from drivers.fhir.validation.compiler import Compiler
 
-_PATHS_MAX: Final = 10_000  # remembered: extensions can stand in extensions
-_VALUE: Final = re.compile(r"(%extension\.value)[A-Z]\w*", re.ASCII)  # in paths it is no element of its own
+_PATHS_MAX: Final = 10_000  # cache size; the number of paths is unbounded because extensions can be nested
+# FHIRPath uses `value`, not a typed name such as valueString
+_VALUE: Final = re.compile(r"(%extension\.value)[A-Z]\w*", re.ASCII)
 
 
 class Contexts:
-    """Which names the place of an extension answers to: Patient.name, HumanName and Element."""
+    """Matches an extension's location against context names, such as Patient.name, HumanName and Element."""
 
     def __init__(self, compiler: Compiler) -> None:
         self._compiler: Final = compiler
         self._names: Final[dict[tuple[str, ...], frozenset[str]]] = {}
-        self._invariants: Final[dict[tuple[str, str], Invariant]] = {}  # by place and expression
+        self._invariants: Final[dict[tuple[str, str], Invariant]] = {}  # keyed by path and expression
 
     def allow(self, structure: Structure, holder: ElementPath, examination: Examination) -> bool | None:
-        """Whether an extension can stand in the element at this place. None: nobody here can say."""
+        """Return whether an extension is allowed in the element at this path, or None if that cannot be
+        determined.
+        """
         path = _path_of(holder, examination.scope)
         if not structure.contexts or not path:
             return True
@@ -49,11 +55,14 @@ class Contexts:
     def broken_invariants(
         self, structure: Structure, extension: Any, holder: ElementPath, examination: Examination
     ) -> Iterator[tuple[str, str]]:
-        """Rules for the element around it that are not met; with a reason, those that cannot be decided."""
+        """Yield (expression, reason) for each context invariant that is not met.
+
+        The reason is empty for a violation, and otherwise says why the invariant could not be evaluated.
+        """
         for expression in structure.context_invariants:
             value, path = examination.value_at(holder), ".".join(_path_of(holder, examination.scope))
             if not path or not isinstance(value, dict) or str(holder[1]).startswith("_"):
-                yield expression, "where it stands is not known here"
+                yield expression, "the extension's location is unknown"
                 continue
             try:
                 is_met = self._invariant(path, expression)
@@ -66,17 +75,17 @@ class Contexts:
                 yield expression, str(error)
 
     def _invariant(self, path: str, expression: str) -> Invariant:
-        found = self._invariants.get((path, expression))
-        if found is None:
+        invariant = self._invariants.get((path, expression))
+        if invariant is None:
             if len(self._invariants) >= _PATHS_MAX:
                 self._invariants.clear()
-            plain = _VALUE.sub(r"\1", expression)
-            found = compile_invariant(self._compiler.definitions, path, plain)
-            self._invariants[path, expression] = found
-        return found
+            normalised = _VALUE.sub(r"\1", expression)
+            invariant = compile_invariant(self._compiler.definitions, path, normalised)
+            self._invariants[path, expression] = invariant
+        return invariant
 
     def _names_of(self, path: tuple[str, ...]) -> frozenset[str]:
-        """Empty: nobody here can say."""
+        """Return the context names that match a path, or an empty set if they are unknown."""
         names = self._names.get(path)
         if names is None:
             if len(self._names) >= _PATHS_MAX:
@@ -90,40 +99,43 @@ class Contexts:
         if start is None:
             return set()
         element, type_name = start.root, path[0]
-        names = {path[0]}  # by each type on the way: Patient.contact.name, HumanName
+        names = {path[0]}  # one name for each type along the path: Patient.contact.name, HumanName
         for step in path[1:]:
-            found = next(
+            match = next(
                 (
-                    (one, type_.code)
-                    for one in definitions.children(element, type_name).values()
-                    for key, type_ in one.keys().items()
+                    (child, type_.code)
+                    for child in definitions.children(element, type_name).values()
+                    for key, type_ in child.keys().items()
                     if key == step
                 ),
                 None,
             )
-            if found is None:
+            if match is None:
                 return set()
-            element, type_name = found
-            names = {f"{name}.{one}" for name in names for one in (element.name, step)}
+            element, type_name = match
+            names = {f"{name}.{suffix}" for name in names for suffix in (element.name, step)}
             names |= {f"{name}[x]" for name in names if element.is_choice}
             names |= {element.path, element.content_reference, type_name}
         base = definitions.type(type_name)
         while base is not None:
             names.add(base.type)
             base = definitions.type(base.base) if base.base else None
-        return names | {"Element"}  # that is said where anything is meant
+        return names | {"Element"}  # definitions use Element to mean anywhere
 
 
-def _path_of(place: ElementPath, scope: Scope) -> tuple[str, ...]:
-    """From the resource on, without indexes. Empty: an element is looked at alone."""
-    steps = steps_of(place)
+def _path_of(path: ElementPath, scope: Scope) -> tuple[str, ...]:
+    """Return the element names from the resource down, without indexes.
+
+    Empty if an element is checked on its own.
+    """
+    steps = steps_of(path)
     if steps[0] == "":
         return ()
-    below = (one.removeprefix("_") for one in steps[scope.levels :] if isinstance(one, str))
+    below = (step.removeprefix("_") for step in steps[scope.levels :] if isinstance(step, str))
     return (str(scope.resource.get("resourceType")), *below)
 
 
 def _url_of(expression: str) -> str:
-    """`URL`, or `URL#name` for one that is nested in it."""
+    """Return the extension URL of a context: `URL` itself, or `name` for the nested form `URL#name`."""
     url, _, name = expression.partition("#")
     return name or url

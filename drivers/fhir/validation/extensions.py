@@ -1,4 +1,4 @@
-"""Checks extensions by their own definitions. FHIR R4, "Extensibility"."""
+"""Checks extensions against their definitions. FHIR R4, "Extensibility"."""
 
 from __future__ import annotations
 
@@ -18,75 +18,80 @@ MODIFIER: Final = "modifierExtension"
 
 
 def extension_check(compiler: Compiler) -> Check:
-    """For any extension. Where its definition is not here it is checked as all of them are."""
+    """Return the check for any extension.
+
+    One whose definition is unavailable gets only the generic checks.
+    """
     general = compiler.rules("Extension")
     assert general is not None
     contexts = Contexts(compiler)
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
         url = value.get("url") if type(value) is dict else None
-        if not isinstance(url, str) or ":" not in url:  # nested ones are defined by the one around them
-            general.check(value, place, examination)
+        if not isinstance(url, str) or ":" not in url:  # a nested extension is defined by its parent
+            general.check(value, path, examination)
             return
         structure = compiler.definitions.type(url)
         if structure is None or structure.type != "Extension":
-            general.check(value, place, examination)
+            general.check(value, path, examination)
             hint = ""
-            if url.startswith(CORE):  # HL7 publishes more of them since R4, or it is a slip of the pen
-                known = (one for one in compiler.definitions.urls() if one.startswith(CORE))
-                hint = examination.hint(url, known)
-            examination.cannot_check(place, f"extension {url}{hint}", "its definition is not here")
+            if url.startswith(CORE):  # either HL7 published it after R4, or it is a typo
+                core_urls = (
+                    candidate for candidate in compiler.definitions.urls() if candidate.startswith(CORE)
+                )
+                hint = examination.hint(url, core_urls)
+            examination.cannot_check(path, f"extension {url}{hint}", "its definition is not available")
             return
         rules = compiler.rules(url)
         assert rules is not None
-        rules.check(value, place, examination)
-        _check_nested(value, structure, place, examination)
+        rules.check(value, path, examination)
+        _check_nested(value, structure, path, examination)
         is_modifier = structure.root.is_modifier
-        if is_modifier is not (MODIFIER in steps_of(place)[-2:]):
+        if is_modifier is not (MODIFIER in steps_of(path)[-2:]):
             expected = MODIFIER if is_modifier else "extension"
             rule = f"isModifier of {url}"
-            examination.report(place, f"{url} here", f"it as {expected}", rule=rule)
+            examination.report(path, f"{url} here", f"it as {expected}", rule=rule)
         else:
-            _check_context(contexts, structure, value, place, examination)
+            _check_context(contexts, structure, value, path, examination)
 
     return check
 
 
 def _check_context(
-    contexts: Contexts, structure: Structure, extension: Any, place: ElementPath, examination: Examination
+    contexts: Contexts, structure: Structure, extension: Any, path: ElementPath, examination: Examination
 ) -> None:
-    """It stands in an element where its definition allows it."""
-    around = place[0]
+    """Check that an extension is used in an element where its definition allows it."""
+    around = path[0]
     holder = around[0] if around is not None else None
     if holder is None:
-        return  # an extension alone, of which nobody here knows where it stands
+        return  # the extension is checked on its own, so its location is unknown
     url = structure.url
     is_allowed = contexts.allow(structure, holder, examination)
     if is_allowed is None:
-        examination.cannot_check(place, f"where {url} can stand", "an expression says it")
+        examination.cannot_check(path, f"the context of {url}", "it is defined by a FHIRPath expression")
     elif not is_allowed:
         names = ", ".join(expression for _type, expression in structure.contexts)
-        examination.report(place, f"{url} here", f"it in {names}", rule=f"context of {url}")
+        examination.report(path, f"{url} here", f"it only in {names}", rule=f"context of {url}")
     for expression, reason in contexts.broken_invariants(structure, extension, holder, examination):
         if reason:
-            examination.cannot_check(place, f"contextInvariant {expression} of {url}", reason)
+            examination.cannot_check(path, f"contextInvariant {expression} of {url}", reason)
             continue
         rule = f"contextInvariant of {url}"
-        examination.report(place, f"{url} here", f"it where {expression}", rule=rule)
+        examination.report(path, f"{url} here", f"it only where {expression}", rule=rule)
 
 
-def _check_nested(value: Any, structure: Structure, place: ElementPath, examination: Examination) -> None:
-    """Extensions within one whose names only mean something there are those of its definition."""
+def _check_nested(value: Any, structure: Structure, path: ElementPath, examination: Examination) -> None:
+    """Check that nested extensions with relative URLs are defined by their parent extension."""
     nested = value.get("extension")
     if not isinstance(nested, list):
         return
     below = structure.root.children["extension"].slices
-    names = [one.children["url"].fixed for one in below if "url" in one.children]
-    for index, one in enumerate(nested):
-        url = one.get("url") if isinstance(one, dict) else None
+    names = [slice_.children["url"].fixed for slice_ in below if "url" in slice_.children]
+    for index, child in enumerate(nested):
+        url = child.get("url") if isinstance(child, dict) else None
         if isinstance(url, str) and ":" not in url and url not in names:
-            expected = f"one of {', '.join(names)}" if names else "no extension in this one"
-            at = (((place, "extension"), index), "url")
+            expected = f"one of {', '.join(names)}" if names else "no nested extension"
+            at = (((path, "extension"), index), "url")
             rule = f"closed slicing of Extension.extension in {structure.url}"
-            is_warning = True  # an official example does so
+            is_warning = True  # an official example violates this rule
             examination.report(at, shown(url), expected, rule=rule, is_warning=is_warning)

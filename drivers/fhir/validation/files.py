@@ -1,4 +1,4 @@
-"""Validates files: a resource as JSON or XML, or one of JSON on each line."""
+"""Validates files that contain one JSON or XML resource, or one JSON resource per line."""
 
 from __future__ import annotations
 
@@ -24,18 +24,18 @@ FindLines: TypeAlias = Callable[[Collection[Steps]], Mapping[Steps, int]]
 
 
 def validate(data: bytes) -> Verdict:
-    """As `gateway.core.validation.Validate`, by the definitions of the standard."""
+    """Validate a file against the standard definitions. See `gateway.core.validation.Validate`."""
     return validate_file(data, standard_validator())
 
 
 @functools.cache
 def standard_validator() -> Validator:
-    """By the definitions of the standard."""
+    """Return the shared validator for the standard definitions."""
     return Validator()
 
 
 def validate_file(data: bytes, validator: Validator) -> Verdict:
-    """Of a file with one resource, or with one on each line. It stops after `FAULTS_MAX` findings."""
+    """Validate a file with one resource, or with one per line. Stop after `FAULTS_MAX` findings."""
     findings = Findings()
     if is_xml(data):
         return Verdict(summary=_judge_xml(data, validator, findings), findings=findings.sorted())
@@ -52,7 +52,7 @@ def validate_file(data: bytes, validator: Validator) -> Verdict:
 
 
 def findings_of(resource: Resource, data: bytes, validator: Validator) -> tuple[Finding, ...]:
-    """Of a resource that was read from `data`, which is looked into again only for the lines of findings."""
+    """Return the findings for a resource parsed from `data`, which is rescanned only for line numbers."""
     findings = Findings()
     find_lines = partial(_xml_lines, data) if is_xml(data) else partial(lines_of, data.decode("utf-8-sig"))
     findings.add_all(validator.examine(resource), find_lines)
@@ -60,56 +60,57 @@ def findings_of(resource: Resource, data: bytes, validator: Validator) -> tuple[
 
 
 class Findings:
-    """Of a file. What cannot be checked is told once for each reason."""
+    """The findings of one file. Unchecked items are reported once per reason."""
 
     def __init__(self) -> None:
         self._findings: Final[list[Finding]] = []
-        self._unchecked: Final[dict[tuple[str, str], Finding]] = {}  # the first of each
+        self._unchecked: Final[dict[tuple[str, str], Finding]] = {}  # the first finding for each reason
         self._times: Final[Counter[tuple[str, str]]] = Counter()
-        self._repeated: Final[Counter[tuple[str, str, str]]] = Counter()  # warnings that are in `_findings`
-        self._warnings: Final[Counter[tuple[str, str, str]]] = Counter()  # all of them
-        self.is_whole = True  # False: there are too many, the rest was not looked at
+        # counts of the warnings that are in `_findings`
+        self._repeated: Final[Counter[tuple[str, str, str]]] = Counter()
+        self._warnings: Final[Counter[tuple[str, str, str]]] = Counter()  # counts of all warnings
+        self.is_whole = True  # False if there were too many findings and the rest was not checked
 
     def add(self, finding: Finding) -> None:
-        """One more."""
+        """Add a finding, unless the limit has been reached."""
         if len(self._findings) < FAULTS_MAX:
             self._findings.append(finding)
         else:
             self.is_whole = False
 
     def add_all(self, examination: Examination, find_lines: FindLines) -> None:
-        """Of a resource."""
+        """Add all findings from the examination of one resource."""
         unchecked = examination.unchecked
         if not examination.faults and not unchecked:
             return
-        places = {one.steps for one in examination.faults} | {one.steps for one in unchecked.values()}
-        lines = find_lines(places)
+        paths = {item.steps for item in examination.faults} | {item.steps for item in unchecked.values()}
+        lines = find_lines(paths)
         types = types_of(examination.validator.definitions)
-        for one in examination.faults:
-            if one.is_warning and self._repeated[one[1:4]] >= REPEATED_MAX:
+        for item in examination.faults:
+            if item.is_warning and self._repeated[item[1:4]] >= REPEATED_MAX:
                 continue
-            self._repeated[one[1:4]] += one.is_warning
+            self._repeated[item[1:4]] += item.is_warning
             self.add(
                 Finding(
-                    line=lines[one.steps],
-                    place=path_of(one.steps),
-                    node=node_path(examination.root, one.steps, types),
-                    found=one.found,
-                    expected=one.expected,
-                    rule=one.rule,
-                    is_warning=one.is_warning,
+                    line=lines[item.steps],
+                    place=path_of(item.steps),
+                    node=node_path(examination.root, item.steps, types),
+                    found=item.found,
+                    expected=item.expected,
+                    rule=item.rule,
+                    is_warning=item.is_warning,
                 )
             )
-        for said, count in examination.repeated.items():
-            self._warnings[said] += count
-        for each, found in unchecked.items():
-            reason = listed_reason(each, self._unchecked)
-            self._times[reason] += found.count
+        for warning, count in examination.repeated.items():
+            self._warnings[warning] += count
+        for raw_reason, occurrence in unchecked.items():
+            reason = listed_reason(raw_reason, self._unchecked)
+            self._times[reason] += occurrence.count
             if reason not in self._unchecked:
                 self._unchecked[reason] = Finding(
-                    line=lines[found.steps],
-                    place=path_of(found.steps),
-                    node=node_path(examination.root, found.steps, types),
+                    line=lines[occurrence.steps],
+                    place=path_of(occurrence.steps),
+                    node=node_path(examination.root, occurrence.steps, types),
                     found=reason[0],
                     expected=reason[1],
                     is_warning=True,
@@ -118,33 +119,33 @@ class Findings:
         self.is_whole = self.is_whole and examination.is_whole
 
     def sorted(self) -> tuple[Finding, ...]:
-        """In the order of their lines."""
-        return tuple(sorted(self._all(), key=lambda one: one.line))
+        """Return all findings, sorted by line."""
+        return tuple(sorted(self._all(), key=lambda finding: finding.line))
 
     def _all(self) -> Iterator[Finding]:
         yield from self._findings
-        for reason, one in self._unchecked.items():
+        for reason, finding in self._unchecked.items():
             count = self._times[reason]
-            yield replace(one, found=f"{one.found} ({count} times)") if count > 1 else one
-        for (what, expected, rule), count in self._warnings.items():
+            yield replace(finding, found=f"{finding.found} ({count} times)") if count > 1 else finding
+        for (actual, expected, rule), count in self._warnings.items():
             if count > REPEATED_MAX:
-                times = f"{what} ({count} times, {REPEATED_MAX} of them shown)"
+                times = f"{actual} ({count} times, {REPEATED_MAX} of them shown)"
                 yield Finding(line=0, found=times, expected=expected, rule=rule, is_warning=True)
         if not self.is_whole:
-            last = max(one.line for one in self._findings)
-            expected = f"{FAULTS_MAX} at most: what follows was not checked"
+            last = max(finding.line for finding in self._findings)
+            expected = f"at most {FAULTS_MAX}: the rest was not checked"
             yield Finding(line=last, found=f"more than {FAULTS_MAX} findings", expected=expected)
 
 
 def _has_lines(data: bytes) -> bool:
-    """Whether it is NDJSON: several lines, of which the first is a whole object."""
+    """Return whether data is NDJSON: several lines, the first of which is a complete object."""
     lines = _lines(data)
     first = next(lines, (0, b""))[1]
     return next(lines, None) is not None and first.rstrip().endswith(b"}")
 
 
 def _lines(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Those that are not empty, with their numbers. They are not copied all at once."""
+    """Lazily yield the non-empty lines with their line numbers."""
     start, number = 0, 0
     while start < len(data):
         end = data.find(b"\n", start)
@@ -157,7 +158,7 @@ def _lines(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def _judge(data: bytes, line: int, validator: Validator, findings: Findings) -> str:
-    """What it is. `line`: where it stands, if it has one line of the file."""
+    """Validate one JSON resource and return its type. `line` is its line in an NDJSON file, or 0."""
     try:
         resource = read_json(data)
     except UnreadableResource as error:
@@ -183,27 +184,27 @@ def _name_of(resource: Resource) -> str:
 
 
 def is_xml(data: bytes) -> bool:
-    """Whether it begins as XML does."""
+    """Return whether data starts like an XML document."""
     start = data[:64].removeprefix(b"\xef\xbb\xbf").lstrip()
     return start.startswith((b"<", b"\xff\xfe<\x00", b"\xfe\xff\x00<"))
 
 
 def _judge_xml(data: bytes, validator: Validator, findings: Findings) -> str:
-    """As `_judge`."""
+    """Validate one XML resource and return its type."""
     from drivers.fhir.xml.reading import read_xml
 
     try:
-        resource, found = read_xml(data, validator.definitions)
+        resource, xml_findings = read_xml(data, validator.definitions)
     except UnreadableResource as error:
         findings.add(Finding(line=error.line, place=error.place, found=error.found, expected=error.expected))
         return NO_RESOURCE
-    for one in found:
-        findings.add(one)
+    for finding in xml_findings:
+        findings.add(finding)
     findings.add_all(validator.examine(resource), partial(_xml_lines, data))
     return _name_of(resource)
 
 
-def _xml_lines(data: bytes, places: Collection[Steps]) -> Mapping[Steps, int]:
+def _xml_lines(data: bytes, paths: Collection[Steps]) -> Mapping[Steps, int]:
     from drivers.fhir.xml.lines import find_lines
 
-    return find_lines(data, places)
+    return find_lines(data, paths)

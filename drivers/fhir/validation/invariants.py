@@ -1,4 +1,4 @@
-"""Checks of the rules that definitions write as FHIRPath."""
+"""Checks for the invariants that definitions express in FHIRPath."""
 
 from __future__ import annotations
 
@@ -19,16 +19,18 @@ if TYPE_CHECKING:
 
 
 def invariant_check(compiler: Compiler, type_name: str, constraint: Constraint) -> Check:
-    """For values of a type, or of the element at a path such as Patient.contact."""
+    """Return the check of an invariant for values of a type, or of the element at a path such as
+    Patient.contact.
+    """
     key, is_warning, human = constraint.key, constraint.is_warning, constraint.human
     if not constraint.expression:
         return _unchecked(key, "it has no expression")
     common = COMMON_RULES.get(constraint.expression)
     if common is not None:
 
-        def check_common(value: Any, place: ElementPath, examination: Examination) -> None:
+        def check_common(value: Any, path: ElementPath, examination: Examination) -> None:
             if not common(value, examination.scope):
-                examination.report(place, f"a violation of {key}", human, rule=key, is_warning=is_warning)
+                examination.report(path, f"a violation of {key}", human, rule=key, is_warning=is_warning)
 
         return check_common
     try:
@@ -38,7 +40,7 @@ def invariant_check(compiler: Compiler, type_name: str, constraint: Constraint) 
 
     is_surely_met = SURELY_MET.get(constraint.expression)
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
         if is_surely_met is not None and is_surely_met(value):
             return
         context = context_of(compiler, examination)
@@ -46,31 +48,31 @@ def invariant_check(compiler: Compiler, type_name: str, constraint: Constraint) 
             if is_met(value, context):
                 return
         except Undecidable as error:
-            examination.cannot_check(place, f"rule {key}", _reason(str(error)))
+            examination.cannot_check(path, f"rule {key}", _reason(str(error)))
             return
         if is_met.flaw and is_warning:
-            examination.cannot_check(place, f"rule {key}", _reason(is_met.flaw))
+            examination.cannot_check(path, f"rule {key}", _reason(is_met.flaw))
             return
         expected = f"{human} (its expression: {is_met.flaw})" if is_met.flaw else human
-        examination.report(place, f"a violation of {key}", expected, rule=key, is_warning=is_warning)
+        examination.report(path, f"a violation of {key}", expected, rule=key, is_warning=is_warning)
 
     return check
 
 
 def _unchecked(key: str, reason: str) -> Check:
-    def check_nothing(_value: Any, place: ElementPath, examination: Examination) -> None:
-        examination.cannot_check(place, f"rule {key}", reason)
+    def check_nothing(_value: Any, path: ElementPath, examination: Examination) -> None:
+        examination.cannot_check(path, f"rule {key}", reason)
 
     return check_nothing
 
 
 def _reason(text: str) -> str:
-    """Behind `because`: of values whose precision leaves it open."""
-    return f"of {text.removeprefix('found ')}"
+    """Turn an evaluation error into the reason that follows "because" in a finding."""
+    return f"it cannot be evaluated: {text.removeprefix('found ')}"
 
 
 def context_of(compiler: Compiler, examination: Examination) -> Context:
-    """Of the resource that is looked at now. The first rule makes it."""
+    """Return the FHIRPath context of the current resource, creating it on first use."""
     scope = examination.scope
     if scope.context is None:
 

@@ -9,14 +9,14 @@ from drivers.fhir.validation.examination import Examination
 from drivers.fhir.validation.places import ElementPath
 
 RULES: Final = frozenset({"txt-1", "txt-2"})
-"""Both have the expression `htmlChecks()`, which does not say what is wrong."""
+"""The narrative invariants. Both have the expression `htmlChecks()`, which does not say what is wrong."""
 
 
-def check_narrative(value: Any, place: ElementPath, examination: Examination) -> None:
-    """A `div` with text, and without what a reader's browser would run."""
-    fault = narrative_fault(value)
-    if fault == "found no text":  # official examples have none
-        examination.report(place, "no text", "some, for a reader", rule="txt-2", is_warning=True)
-    elif fault:
+def check_narrative(value: Any, path: ElementPath, examination: Examination) -> None:
+    """Check that a narrative is a `div` with text and without active content that a browser would run."""
+    error = narrative_fault(value)
+    if error == "found no text":  # only a warning, because some official examples have no text
+        examination.report(path, "no text", "some human-readable text", rule="txt-2", is_warning=True)
+    elif error:
         expected = "XHTML with formatting only, in one <div>"
-        examination.report(place, fault.removeprefix("found "), expected, rule="txt-1")
+        examination.report(path, error.removeprefix("found "), expected, rule="txt-1")

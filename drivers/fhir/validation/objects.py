@@ -1,4 +1,4 @@
-"""Checks objects against the elements that their type or profile has."""
+"""Checks JSON objects against the elements of their type or profile."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from drivers.fhir.validation.places import ElementPath
 from drivers.fhir.validation.rules import rule_of
 
 Check: TypeAlias = Callable[[Any, ElementPath, Examination], None]
-"""Reports what is wrong with a value."""
+"""A function that reports what is wrong with a value."""
 
-NO_VALUE: Final = "no element where there is no value"
+NO_VALUE: Final = "the element to be omitted if it has no value"
 
 
 class Choice(NamedTuple):
-    """An element with several types, of which an object has one: value[x]."""
+    """A choice element such as value[x], for which an object has at most one of several types."""
 
     element: Element
     keys: frozenset[str]
@@ -26,199 +26,210 @@ class Choice(NamedTuple):
 
 
 class Members(NamedTuple):
-    """What an object can have and needs."""
+    """The compiled checks for an object's allowed and required elements."""
 
-    checks: Mapping[str, Check]  # by the name in JSON
+    checks: Mapping[str, Check]  # by JSON key
     accepts: Mapping[
         str, Callable[[Any], object]
-    ]  # of some: whether a value is surely right, to save its check
+    ]  # fast paths for some keys: a true result skips the full check
     required: Mapping[str, Element]
     choices: Sequence[Choice]
     invariants: Sequence[Check]
 
 
 class ObjectRules:
-    """Of a type, a profile or an element with children. They are compiled when the first value comes."""
+    """The rules of a type, a profile or an element with children. They are compiled on first use."""
 
     __slots__ = ("_compile", "_members", "title")
 
     def __init__(self, title: str, compile_: Callable[[], Members]) -> None:
-        """`title`: such as Patient or Patient.contact."""
+        """Create the rules. `title` names them in messages, such as Patient or Patient.contact."""
         self.title: Final = title
         self._compile: Final = compile_
         self._members: Members | None = None
 
-    def check(self, value: Any, place: ElementPath, examination: Examination) -> None:
-        """As `Check`."""
+    def check(self, value: Any, path: ElementPath, examination: Examination) -> None:
+        """Check an object and report its errors. This is a `Check`."""
         if type(value) is not dict:
             examination.report_shape(
-                place, value, f"an object: {self.title}", rule=f"type {self._type_name()}"
+                path, value, f"an object: {self.title}", rule=f"type {self._type_name()}"
             )
             return
         if examination.levels >= LEVELS_MAX:
-            examination.report(place, "more levels", f"{LEVELS_MAX} at most")
+            examination.report(path, "too many levels of nesting", f"at most {LEVELS_MAX}")
             return
         examination.levels += 1
         members = self._members
         if members is None:
             members = self._members = self._compile()
-        faults = examination.shape_faults
+        errors_before = examination.shape_faults
         checks, accepts = members.checks, members.accepts
-        for key, one in value.items():
+        for key, item in value.items():
             accept = accepts.get(key)
-            if accept is not None and accept(one):
+            if accept is not None and accept(item):
                 continue
             check = checks.get(key)
             if check is None:
-                self._report_unknown(key, value, (place, key), examination)
+                self._report_unknown(key, value, (path, key), examination)
             else:
-                check(one, (place, key), examination)
+                check(item, (path, key), examination)
         for name, element in members.required.items():
             if name not in value and not _has_extension(value, name):
                 rule = rule_of(element, f"min {element.min}")
-                examination.report((place, name), "nothing", f"{name}: {self.title} needs it", rule=rule)
+                examination.report((path, name), "nothing", f"{name}, which {self.title} requires", rule=rule)
         for choice in members.choices:
-            found = value.keys() & choice.keys
-            if len(found) != 1:
-                _check_choice(choice, found, value, place, examination)
+            present = value.keys() & choice.keys
+            if len(present) != 1:
+                _check_choice(choice, present, value, path, examination)
         examination.levels -= 1
         if len(value) < 2 and (not value or "id" in value):
-            _check_empty(value, place, examination)
-        if members.invariants and faults == examination.shape_faults:
+            _check_empty(value, path, examination)
+        if members.invariants and errors_before == examination.shape_faults:
             for invariant in members.invariants:
-                invariant(value, place, examination)
+                invariant(value, path, examination)
 
     def keys(self) -> Mapping[str, Check]:
-        """The elements of such an object by their names in JSON."""
+        """Return the checks for the object's elements, by JSON key."""
         if self._members is None:
             self._members = self._compile()
         return self._members.checks
 
     def _report_unknown(
-        self, key: str, value: Mapping[str, Any], place: ElementPath, examination: Examination
+        self, key: str, value: Mapping[str, Any], path: ElementPath, examination: Examination
     ) -> None:
-        others = (one for one in self.keys() if not one.startswith("_") and one not in value)
+        others = (
+            candidate for candidate in self.keys() if not candidate.startswith("_") and candidate not in value
+        )
         type_name = self._type_name()
         expected = f"an element of {type_name}{examination.hint(key, others)}"
-        examination.report(place, shown(key), expected, rule=f"elements of {type_name}")
+        examination.report(path, shown(key), expected, rule=f"elements of {type_name}")
 
     def _type_name(self) -> str:
-        """Without the profile, which adds no elements."""
+        """Return the type's name without the profile, since a profile adds no elements."""
         return self.title.partition(" (")[0]
 
 
 def _has_extension(value: Mapping[str, Any], name: str) -> bool:
-    """Whether a primitive value that is missing says why, or what it is instead."""
-    beside = value.get(f"_{name}")
-    return isinstance(beside, dict | list) and bool(beside)
+    """Return whether a missing primitive value has a `_name` entry, which gives a reason or a substitute."""
+    sibling = value.get(f"_{name}")
+    return isinstance(sibling, dict | list) and bool(sibling)
 
 
 def _check_choice(
-    choice: Choice, found: set[str], value: Mapping[str, Any], place: ElementPath, examination: Examination
+    choice: Choice, present: set[str], value: Mapping[str, Any], path: ElementPath, examination: Examination
 ) -> None:
     element = choice.element
-    if len(found) > 1:
-        names = " and ".join(sorted(found))
+    if len(present) > 1:
+        names = " and ".join(sorted(present))
         rule = rule_of(element, "max 1")
-        examination.report((place, sorted(found)[1]), names, f"one {element.name}[x]", rule=rule)
+        examination.report((path, sorted(present)[1]), names, f"one {element.name}[x]", rule=rule)
     elif choice.is_required and not any(_has_extension(value, key) for key in choice.keys):
         expected, rule = f"one of {_some(sorted(choice.keys))}", rule_of(element, "min 1")
-        examination.report((place, f"{element.name}[x]"), "nothing", expected, rule=rule)
+        examination.report((path, f"{element.name}[x]"), "nothing", expected, rule=rule)
 
 
 def _some(names: Sequence[str]) -> str:
     return ", ".join(names) if len(names) <= 12 else f"{', '.join(names[:12])}, …"
 
 
-def _check_empty(value: Mapping[str, Any], place: ElementPath, examination: Examination) -> None:
-    """Each element has a value or children beside its id: ele-1."""
+def _check_empty(value: Mapping[str, Any], path: ElementPath, examination: Examination) -> None:
+    """Check that an element has a value or children other than its id (ele-1)."""
     if not value:
-        examination.report(place, "an empty object", NO_VALUE, rule="ele-1")
+        examination.report(path, "an empty object", NO_VALUE, rule="ele-1")
         return
-    parent, step = place
+    parent, step = path
     name = step if isinstance(step, str) or parent is None else parent[1]
     if not (isinstance(name, str) and name.startswith("_")):
-        examination.report(place, "nothing but an id", "a value or other elements", rule="ele-1")
+        examination.report(path, "only an id", "a value or other elements", rule="ele-1")
 
 
 def all_of(checks: Sequence[Check]) -> Check:
-    """The first one says whether the value has its type; the others are asked where it has."""
+    """Combine checks. The first verifies the value's JSON type, and the others run only if it passes."""
     if len(checks) == 1:
         return checks[0]
     first, *others = checks
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
-        faults = examination.shape_faults
-        first(value, place, examination)
-        if faults == examination.shape_faults:
-            for one in others:
-                one(value, place, examination)
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
+        errors_before = examination.shape_faults
+        first(value, path, examination)
+        if errors_before == examination.shape_faults:
+            for other in others:
+                other(value, path, examination)
 
     return check
 
 
-def each(check_one: Check, title: str, element: Element, *, is_primitive: bool = False) -> Check:
-    """For a list. Of a primitive type it has null where only the list beside it has something."""
+def each(check_item: Check, title: str, element: Element, *, is_primitive: bool = False) -> Check:
+    """Return the check for a list.
 
-    def check(values: Any, place: ElementPath, examination: Examination) -> None:
+    A list of primitives may have null where its `_name` sibling has an entry.
+    """
+
+    def check(values: Any, path: ElementPath, examination: Examination) -> None:
         if type(values) is not list:
-            report_no_list(values, place, examination, title, element)
+            report_no_list(values, path, examination, title, element)
             return
-        check_count(len(values), place, examination, element)
-        for index, one in enumerate(values):
-            if one is not None or not is_primitive or not _is_beside(place, index, examination):
-                check_one(one, (place, index), examination)
+        check_count(len(values), path, examination, element)
+        for index, item in enumerate(values):
+            if item is not None or not is_primitive or not _is_beside(path, index, examination):
+                check_item(item, (path, index), examination)
 
     return check
 
 
 def report_no_list(
-    value: Any, place: ElementPath, examination: Examination, title: str, element: Element
+    value: Any, path: ElementPath, examination: Examination, title: str, element: Element
 ) -> None:
-    """What can be there more than once is always a list in JSON, also where a profile wants one."""
+    """Report a value that is not a list.
+
+    A repeatable element is always a JSON array, even if a profile allows only one item.
+    """
     examination.report_shape(
-        place, value, f"a list: {title}", rule=rule_of(element, f"max {element.max or '*'}")
+        path, value, f"a list: {title}", rule=rule_of(element, f"max {element.max or '*'}")
     )
 
 
-def check_count(count: int, place: ElementPath, examination: Examination, element: Element) -> None:
-    """Of a list."""
+def check_count(count: int, path: ElementPath, examination: Examination, element: Element) -> None:
+    """Check the number of items in a list against the element's cardinality."""
     least, most = element.min, element.max
     if not count:
-        examination.report(place, "an empty list", NO_VALUE, rule="ele-1")
+        examination.report(path, "an empty list", NO_VALUE, rule="ele-1")
     elif count < least:
-        examination.report(place, f"{count}", f"at least {least}", rule=rule_of(element, f"min {least}"))
+        examination.report(path, f"{count}", f"at least {least}", rule=rule_of(element, f"min {least}"))
     elif most is not None and count > most:
-        examination.report(place, f"{count}", f"{most} at most", rule=rule_of(element, f"max {most}"))
+        examination.report(path, f"{count}", f"at most {most}", rule=rule_of(element, f"max {most}"))
 
 
 def needs_beside(needed: Element) -> Check:
-    """For a primitive value whose profile wants extensions. Those that are there are checked elsewhere."""
+    """Return a check that a primitive value has the extensions that its profile requires.
 
-    def check(_value: Any, place: ElementPath, examination: Examination) -> None:
-        if not _has_beside(place, examination):
+    Their content is checked elsewhere.
+    """
+
+    def check(_value: Any, path: ElementPath, examination: Examination) -> None:
+        if not _has_beside(path, examination):
             rule = rule_of(needed, f"min {needed.min}")
             examination.report(
-                (place, needed.name), "nothing", f"{needed.name}: the profile needs it", rule=rule
+                (path, needed.name), "nothing", f"{needed.name}, which the profile requires", rule=rule
             )
 
     return check
 
 
-def _has_beside(place: ElementPath, examination: Examination) -> bool:
-    """Whether a value has an id or extensions in the object or list beside it."""
-    parent, step = place
+def _has_beside(path: ElementPath, examination: Examination) -> bool:
+    """Return whether a primitive value has an id or extensions in its `_name` sibling."""
+    parent, step = path
     if isinstance(step, int):
         return parent is not None and _is_beside(parent, step, examination)
     holder = examination.value_at(parent)
     return isinstance(holder, dict) and holder.get(f"_{step}") is not None
 
 
-def _is_beside(place: ElementPath, index: int, examination: Examination) -> bool:
-    """Of `given` and `_given`, one has something at each index."""
-    parent, name = place
+def _is_beside(path: ElementPath, index: int, examination: Examination) -> bool:
+    """Return whether the sibling list (`_given` for `given`, and vice versa) has an entry at this index."""
+    parent, name = path
     assert isinstance(name, str)
     other = name[1:] if name.startswith("_") else f"_{name}"
     holder = examination.value_at(parent)
-    beside = holder.get(other) if isinstance(holder, dict) else None
-    return isinstance(beside, list) and index < len(beside) and beside[index] is not None
+    sibling = holder.get(other) if isinstance(holder, dict) else None
+    return isinstance(sibling, list) and index < len(sibling) and sibling[index] is not None

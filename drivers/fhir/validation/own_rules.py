@@ -1,4 +1,4 @@
-"""Validates by profiles and codes that users bring in packages."""
+"""Validation against the profiles and codes in user-supplied packages."""
 
 from __future__ import annotations
 
@@ -16,24 +16,27 @@ _log = logging.getLogger("gateway.documents")
 
 
 def own_rules(packages: Sequence[Path], profiles: Sequence[str]) -> OwnRules:
-    """`profiles`: those that each resource of their type has to follow, beside those that it names.
+    """Load custom validation rules.
 
-    Raises `ValueError` for a package that cannot be read, and for a profile that is nowhere.
+    Each resource must conform to the `profiles` for its type, and to those that it claims.
+
+    Raises `ValueError` for an unreadable package or an unknown profile.
     """
     definitions, problems = load_definitions(packages)
     return OwnRules(partial(validate_file, validator=Validator(definitions, profiles)), problems)
 
 
 def load_rules(packages: Sequence[Path], profiles: Sequence[str]) -> Validate:
-    """For a source or destination: as `own_rules`, or the standard's alone where users bring none.
+    """Return the file validator for a source or destination: like `own_rules`, or the standard rules if none
+    are given.
 
-    Definitions that cannot be used are logged.
+    Unusable definitions are logged.
     """
     return partial(validate_file, validator=load_validator(packages, profiles))
 
 
 def load_validator(packages: Sequence[Path], profiles: Sequence[str]) -> Validator:
-    """As `load_rules`, for resources that were read already."""
+    """Return a `Validator` with the same rules as `load_rules`, for resources that are already parsed."""
     if not packages and not profiles:
         return standard_validator()
     definitions, problems = load_definitions(packages)

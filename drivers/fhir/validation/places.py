@@ -1,4 +1,4 @@
-"""Where something stands in a resource: as FHIRPath, and the line of the file."""
+"""The location of an element in a resource: as a FHIRPath, and as a line of the file."""
 
 from __future__ import annotations
 
@@ -8,51 +8,51 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
 ElementPath: TypeAlias = "tuple[ElementPath | None, str | int]"
-"""An element by its parent and its name or index. The first one is the type of the resource."""
+"""A linked path: an element's parent path and its name or index. The root step is the resource type."""
 
 Steps: TypeAlias = tuple[str | int, ...]
 _BLANKS: Final = re.compile(r"[ \t\r\n]*")
 _skip_value: Final = json.JSONDecoder().raw_decode
 
 
-def steps_of(place: ElementPath) -> Steps:
-    """From the root on."""
-    found: list[str | int] = []
-    here: ElementPath | None = place
-    while here is not None:
-        here, step = here
-        found.append(step)
-    return tuple(reversed(found))
+def steps_of(path: ElementPath) -> Steps:
+    """Return the steps of a path, starting at the root."""
+    steps: list[str | int] = []
+    current: ElementPath | None = path
+    while current is not None:
+        current, step = current
+        steps.append(step)
+    return tuple(reversed(steps))
 
 
-def levels_of(place: ElementPath) -> int:
-    """How deep it stands."""
+def levels_of(path: ElementPath) -> int:
+    """Return the number of steps in a path."""
     count = 0
-    here: ElementPath | None = place
-    while here is not None:
-        here = here[0]
+    current: ElementPath | None = path
+    while current is not None:
+        current = current[0]
         count += 1
     return count
 
 
 def path_of(steps: Steps) -> str:
-    """`Patient.name[1].given[0]`."""
+    """Format steps as a path such as `Patient.name[1].given[0]`."""
     parts = [f"[{step}]" if isinstance(step, int) else f".{step}" for step in steps if step != ""]
     return "".join(parts).removeprefix(".")
 
 
-def lines_of(text: str, wanted: Collection[Steps]) -> Mapping[Steps, int]:
-    """The line, counted from 1, on which each element begins. `text`: JSON that was read without an error.
+def lines_of(text: str, paths: Collection[Steps]) -> Mapping[Steps, int]:
+    """Return the line, counted from 1, on which each element starts. `text` must be valid JSON.
 
-    What is not on the way to a wanted element is skipped at once, and so is all behind the last one.
+    Values that contain no requested element are skipped, and scanning stops after the last requested one.
     """
     tree: dict[str | int, Any] = {}
     count = 0
-    for steps in wanted:
-        here = tree
+    for steps in paths:
+        current = tree
         for step in steps[1:]:
-            count += step not in here
-            here = here.setdefault(step, {})
+            count += step not in current
+            current = current.setdefault(step, {})
     start = _after_blanks(text, 0)
     search = _Search(text, count)
     try:
@@ -62,32 +62,34 @@ def lines_of(text: str, wanted: Collection[Steps]) -> Mapping[Steps, int]:
         pass
     lines: dict[Steps, int] = {(): text.count("\n", 0, start) + 1}
     line, before = 1, 0
-    for found, position in sorted(search.positions.items(), key=lambda one: one[1]):
+    for element_steps, position in sorted(search.positions.items(), key=lambda item: item[1]):
         line += text.count("\n", before, position)
         before = position
-        lines[found] = line
-    return {steps: _nearest(lines, steps[1:]) for steps in wanted}
+        lines[element_steps] = line
+    return {steps: _nearest(lines, steps[1:]) for steps in paths}
 
 
 def _nearest(lines: Mapping[Steps, int], steps: Steps) -> int:
-    """An element that is missing has the line of its parent."""
+    """Return the line of an element, or of its nearest ancestor if it is missing."""
     while steps not in lines:
         steps = steps[:-1]
     return lines[steps]
 
 
 class _AllFound(Exception):
-    """Nobody asks for what follows."""
+    """Raised to stop scanning once all requested elements have been found."""
 
 
 class _Search:
     def __init__(self, text: str, count: int) -> None:
         self.positions: Final[dict[Steps, int]] = {}
         self._text: Final = text
-        self._count: Final = count  # of the elements that are looked for
+        self._count: Final = count  # number of elements to find
 
     def find(self, start: int, tree: Mapping[str | int, Any], steps: Steps) -> int:
-        """Note where those of `tree` begin that are in the value at `start`. Returns where it ends."""
+        """Record the start of each element of `tree` within the value at `start`, and return where that value
+        ends.
+        """
         text = self._text
         if not tree or text[start] not in "{[":
             return _skip_value(text, start)[1]
@@ -95,12 +97,12 @@ class _Search:
         at = _after_blanks(text, start + 1)
         index = 0
         while text[at] not in "}]":
-            begin, step = at, index
+            item_start, step = at, index
             if is_object:
                 step, at = _skip_value(text, at)
-                at = _after_blanks(text, _after_blanks(text, at) + 1)  # behind the colon
+                at = _after_blanks(text, _after_blanks(text, at) + 1)  # skip the colon
             if step in tree:
-                self.positions[(*steps, step)] = begin
+                self.positions[(*steps, step)] = item_start
                 if len(self.positions) == self._count:
                     raise _AllFound
                 at = self.find(at, tree[step], (*steps, step))
@@ -118,7 +120,7 @@ def _after_blanks(text: str, at: int) -> int:
 
 
 def value_at(root: Any, steps: Sequence[str | int]) -> Any:
-    """None: there is none."""
+    """Return the value at these steps, or None if there is none."""
     for step in steps:
         if isinstance(root, dict):
             root = root.get(step)

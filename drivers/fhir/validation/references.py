@@ -1,4 +1,4 @@
-"""Checks where references lead to. FHIR R4, "References"."""
+"""Checks the targets of references. FHIR R4, "References"."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ CONTRADICTIONS: Final = {
     ("DeviceMetric.parent", "DeviceDefinition"),
     ("DeviceUseStatement.reasonReference", "Procedure"),
 }
-"""What official examples of R4 refer to, though its definitions do not allow it. R5 does."""
+"""Targets that official R4 examples use although the R4 definitions do not allow them. R5 allows them."""
 
 
 def resource_type_of(reference: Any, scope: Scope) -> str | None:
-    """The type that a Reference leads to. None: nobody here can say."""
+    """Return the resource type of a Reference's target, or None if it cannot be determined."""
     if not isinstance(reference, dict):
         return None
     target = scope.resolve(reference)
     if target is not None:
-        found = target.get("resourceType")
-        return found if isinstance(found, str) else None
+        type_name = target.get("resourceType")
+        return type_name if isinstance(type_name, str) else None
     address = reference.get("reference")
     match = LITERAL.fullmatch(address) if isinstance(address, str) else None
     if match is not None and match["type"] in RESOURCE_TYPES:
@@ -42,54 +42,58 @@ def resource_type_of(reference: Any, scope: Scope) -> str | None:
     return named.rpartition("/")[2] if isinstance(named, str) else None
 
 
-def _check_type(reference: Any, found: str, place: ElementPath, examination: Examination) -> None:
-    """What a reference says of its type is so."""
+def _check_type(reference: Any, target_type: str, path: ElementPath, examination: Examination) -> None:
+    """Check that a Reference's `type` matches the type of its target."""
     named = reference.get("type")
-    if isinstance(named, str) and named.rpartition("/")[2] != found:
+    if isinstance(named, str) and named.rpartition("/")[2] != target_type:
         rule = "definition of Reference.type"
-        examination.report((place, "type"), shown(named), f"{found}, as the address says", rule=rule)
+        examination.report((path, "type"), shown(named), f"{target_type}, to match the reference", rule=rule)
 
 
-def _check_address(reference: Any, place: ElementPath, examination: Examination) -> None:
-    """One that goes on from the address of the server names a type that there is."""
+def _check_address(reference: Any, path: ElementPath, examination: Examination) -> None:
+    """Check that a relative reference names an existing resource type."""
     address = reference.get("reference")
     match = LITERAL.fullmatch(address) if isinstance(address, str) else None
     if match is not None and not match["base"] and match["type"] not in RESOURCE_TYPES:
-        expected = f"the address of a resource{examination.hint(match['type'], RESOURCE_TYPES)}"
+        expected = f"the URL of a resource{examination.hint(match['type'], RESOURCE_TYPES)}"
         rule = "definition of Reference.reference"
-        examination.report((place, "reference"), shown(address), expected, rule=rule, is_warning=True)
+        examination.report((path, "reference"), shown(address), expected, rule=rule, is_warning=True)
 
 
 def target_check(definitions: Definitions, element: Element, profiles: Sequence[str]) -> list[Check]:
-    """A Reference leads to a resource of one of these types, and one that is here follows its profile."""
-    structures = {one: definitions.type(one) for one in profiles}
-    known = [one for one in structures.values() if one is not None]
-    if not profiles or any(one.is_abstract for one in known):
-        return [check_local_reference]  # any resource
-    types = frozenset(one.type for one in known)
-    general = frozenset(one.type for one in known if not one.is_profile)
-    missing = [url for url, one in structures.items() if one is None]
+    """Return checks that a Reference targets one of these types, and that an available target conforms to its
+    profile.
+    """
+    structures = {profile: definitions.type(profile) for profile in profiles}
+    available = [structure for structure in structures.values() if structure is not None]
+    if not profiles or any(structure.is_abstract for structure in available):
+        return [check_local_reference]  # any resource type is allowed
+    types = frozenset(structure.type for structure in available)
+    general = frozenset(structure.type for structure in available if not structure.is_profile)
+    missing = [url for url, structure in structures.items() if structure is None]
     expected = f"a reference to {' or '.join(sorted(types))}"
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
-        found = resource_type_of(value, examination.scope)
-        if found is None:
-            _check_address(value, place, examination)
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
+        target_type = resource_type_of(value, examination.scope)
+        if target_type is None:
+            _check_address(value, path, examination)
         elif "type" in value:
-            _check_type(value, found, place, examination)
-        if found is None or found in general:
+            _check_type(value, target_type, path, examination)
+        if target_type is None or target_type in general:
             return
         rule = rule_of(element, "targetProfile")
-        if found not in types and not missing:
-            is_warning = (element.path, found) in CONTRADICTIONS
-            said = f"a reference to {shown(found)}"
-            examination.report(place, said, expected, rule=rule, is_warning=is_warning)
+        if target_type not in types and not missing:
+            is_warning = (element.path, target_type) in CONTRADICTIONS
+            actual = f"a reference to {shown(target_type)}"
+            examination.report(path, actual, expected, rule=rule, is_warning=is_warning)
             return
         target = examination.scope.resolve(value)
-        urls = [url for url, one in structures.items() if one is None or one.type == found]
+        urls = [
+            url for url, structure in structures.items() if structure is None or structure.type == target_type
+        ]
         if target is not None:
-            check_follows(target, urls, place, examination, found=f"a reference to a {found}", rule=rule)
+            check_follows(target, urls, path, examination, found=f"a reference to a {target_type}", rule=rule)
         elif missing:
-            examination.cannot_check(place, f"what follows {missing[0]}", "its definition is not here")
+            examination.cannot_check(path, f"conformance to {missing[0]}", "its definition is not available")
 
     return [check_local_reference, check]

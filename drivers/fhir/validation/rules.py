@@ -1,7 +1,7 @@
-"""Names of the rules that the specification states without one: by what an ElementDefinition says.
+"""Names for the rules that the specification leaves unnamed, derived from the ElementDefinition.
 
-`min 1 of Patient.link.other`, `type date`, `required binding http://hl7.org/fhir/ValueSet/administrative-gender|4.0.1`.
-Invariants have a name: pat-1.
+Examples: `min 1 of Patient.link.other`, `type date`, `required binding
+http://hl7.org/fhir/ValueSet/administrative-gender|4.0.1`. Invariants already have a name, such as pat-1.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final
 from drivers.fhir.definitions.structure import Element
 
 SHAPES: Final = ("type ", "max ", "ele-1")
-"""How the names of rules begin that a value of the wrong JSON type breaks."""
+"""Name prefixes of the rules that a value of the wrong JSON type violates."""
 
 JSON_FORM: Final = "JSON representation"
 XML_FORM: Final = "XML representation"
@@ -42,14 +42,17 @@ _ISSUE_TYPES: Final[Mapping[str, str]] = {
 }
 
 
-def rule_of(element: Element, what: str) -> str:
-    """`min 1 of Patient.name`; what a profile says has its URL: `min 1 of Patient.name in http://…`."""
-    where = f" in {element.profile}" if element.profile else ""
-    return f"{what} of {element.id}{where}"
+def rule_of(element: Element, constraint: str) -> str:
+    """Return a rule name such as `min 1 of Patient.name`.
+
+    A profile's rule ends with its URL: `… in http://…`.
+    """
+    suffix = f" in {element.profile}" if element.profile else ""
+    return f"{constraint} of {element.id}{suffix}"
 
 
 def issue_type(rule: str) -> str:
-    """The code of the value set issue-type for a finding with this rule; empty: it has none."""
+    """Return the issue-type code for a finding with this rule, which may be empty."""
     if not rule:
         return "invalid"
     return _ISSUE_TYPES.get(rule.partition(" ")[0], "invalid" if " " in rule else "invariant")

@@ -1,4 +1,4 @@
-"""What the rules of a resource can ask for beside it: what contains it, and what its references lead to."""
+"""The context of a resource during validation: its container, and the targets of its references."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ LITERAL: Final = re.compile(
     r"(?P<base>(?:https?|HTTPS?)://\S+/)?(?P<type>[A-Z]\w+)/[A-Za-z0-9.-]{1,64}(?:/_history/[A-Za-z0-9.-]{1,64})?",
     re.ASCII,
 )
-"""An address with the type of its resource. FHIR R4, "References", "Literal References"."""
+"""A reference URL that includes the resource type. FHIR R4, "References", "Literal References"."""
 
 
 class Entries:
-    """The resources of a Bundle by their addresses."""
+    """The resources of a Bundle, indexed by fullUrl."""
 
     def __init__(self, bundle: Mapping[str, Any]) -> None:
         self._by_url: Final[dict[str, Mapping[str, Any]]] = {}
-        self._urls: Final[dict[int, str]] = {}  # by the id() of each resource
+        self._urls: Final[dict[int, str]] = {}  # keyed by the id() of each resource
         entries = bundle.get("entry")
         for entry in entries if isinstance(entries, list) else ():
             url = entry.get("fullUrl") if isinstance(entry, dict) else None
@@ -28,27 +28,30 @@ class Entries:
                 self._urls[id(resource)] = url
 
     def url_of(self, resource: Any) -> str | None:
-        """None: it is no entry."""
+        """Return the fullUrl of a resource, or None if it is not an entry."""
         return self._urls.get(id(resource))
 
     def find(self, reference: str, url: str) -> Mapping[str, Any] | None:
-        """`url`: of the entry with the reference; a relative one continues its base."""
+        """Resolve a reference from the entry with the fullUrl `url`.
+
+        A relative reference uses that entry's base URL.
+        """
         reference = reference.partition("/_history/")[0]
-        found = self._by_url.get(reference)
-        if found is None and ":" not in reference:
+        target = self._by_url.get(reference)
+        if target is None and ":" not in reference:
             entry = LITERAL.fullmatch(url)
             if entry is not None and entry["base"]:
-                found = self._by_url.get(entry["base"] + reference)
-        return found
+                target = self._by_url.get(entry["base"] + reference)
+        return target
 
 
 def entries_of(resource: Mapping[str, Any]) -> Entries | None:
-    """None: it is no Bundle."""
+    """Return the entry index of a Bundle, or None for any other resource."""
     return Entries(resource) if resource.get("resourceType") == "Bundle" else None
 
 
 class Scope:
-    """Of one resource."""
+    """The surroundings of one resource, used to resolve its references."""
 
     __slots__ = ("_contained", "_outer", "container", "context", "entries", "levels", "resource", "url")
 
@@ -61,32 +64,33 @@ class Scope:
         url: str = "",
         levels: int = 1,
     ) -> None:
-        """`outer`: of its container, where it is a contained one.
+        """Create a scope. `outer` is the container's scope if the resource is contained.
 
-        `entries`: of its Bundle, where it has this `url`. `levels`: the number of steps to its place.
+        `entries` indexes its Bundle, in which it has the fullUrl `url`. `levels` is the number of steps in
+        its path.
         """
         self.resource: Final = resource
         self.container: Final[Mapping[str, Any]] = resource if outer is None else outer.container
         self.entries: Final[Entries | None] = entries if outer is None else outer.entries
         self.url: Final[str] = url if outer is None else outer.url
         self.levels: Final = levels
-        self.context: Any = None  # of its invariants, made by the first one
+        self.context: Any = None  # FHIRPath context, created by the first invariant
         self._outer: Final = outer
         self._contained: dict[Any, Mapping[str, Any]] | None = None
 
     def contained(self) -> Mapping[Any, Mapping[str, Any]]:
-        """The resources in the container by their ids."""
+        """Return the contained resources of the container, by id."""
         if self._outer is not None:
             return self._outer.contained()
         if self._contained is None:
             contained = self.resource.get("contained")
-            one_of = contained if isinstance(contained, list) else ()
-            found = [one for one in one_of if isinstance(one, dict) and isinstance(one.get("id"), str)]
-            self._contained = {one["id"]: one for one in reversed(found)}
+            items = contained if isinstance(contained, list) else ()
+            resources = [item for item in items if isinstance(item, dict) and isinstance(item.get("id"), str)]
+            self._contained = {item["id"]: item for item in reversed(resources)}
         return self._contained
 
     def resolve(self, reference: Any) -> Mapping[str, Any] | None:
-        """The resource that a Reference or an address leads to. None: it is not here."""
+        """Return the target of a Reference or URL, or None if it is not available."""
         address = reference.get("reference") if isinstance(reference, dict) else reference
         if not isinstance(address, str):
             return None
@@ -95,7 +99,7 @@ class Scope:
         return None if self.entries is None else self.entries.find(address, self.url)
 
     def of(self, value: Any) -> Scope:
-        """That of a resource to which a reference leads; an element has the one of its resource."""
+        """Return the scope of a referenced resource. An element has the scope of its resource."""
         if value is self.container:
             return Scope(value, entries=self.entries, url=self.url)
         if not isinstance(value, dict):

@@ -1,4 +1,4 @@
-"""Validates resources by the definitions of the standard, and by profiles."""
+"""Validates resources against the standard definitions and against profiles."""
 
 from __future__ import annotations
 
@@ -17,35 +17,40 @@ from drivers.fhir.validation.scope import Scope, entries_of
 
 
 class Validator:
-    """For any number of resources; it keeps what it compiled."""
+    """Reusable resource validator that caches its compiled rules."""
 
     def __init__(self, definitions: Definitions | None = None, profiles: Sequence[str] = ()) -> None:
-        """`profiles`: each resource of their type has to follow them, beside those that it names. URLs."""
+        """Create a validator.
+
+        Each resource must conform to the `profiles` (URLs) for its type, and to those that it claims.
+        """
         self.definitions: Final = definitions or Definitions()
         self._compiler: Final = Compiler(self.definitions)
         self._profiles: Final[dict[str, list[str]]] = {}
         for url in profiles:
             structure = self.definitions.type(url)
             if structure is None:
-                raise ValueError(f"found no profile {url}, expected it in the packages")
+                raise ValueError(f"no package contains the profile {url}")
             self._profiles.setdefault(structure.type, []).append(url)
 
     def examine(self, resource: Mapping[str, Any]) -> Examination:
-        """All that is wrong with it."""
+        """Validate a resource and return the examination with all its findings."""
         examination = Examination(resource, self, Scope(resource), Conformance())
         name = resource.get("resourceType")
         root: ElementPath = (None, name if isinstance(name, str) else "")
         try:
             self.check_resource(resource, root, examination)
-        except RecursionError:  # the caller stands deep in calls itself
-            examination.report(root, "too many levels", f"{LEVELS_MAX} at most")
+        except RecursionError:  # the caller's stack was already deep
+            examination.report(root, "too many levels of nesting", f"at most {LEVELS_MAX}")
         except TooManyFaults:
             examination.is_whole = False
         examination.conformance.tell_unchecked(examination)
         return examination
 
     def conforms(self, value: Any, profile: str, examination: Examination) -> bool | None:
-        """Whether a resource or element follows a profile. None: nobody here can say."""
+        """Return whether a resource or element conforms to a profile, or None if that cannot
+        be determined.
+        """
         structure, rules = self.definitions.type(profile), self._compiler.rules(profile)
         if structure is None or rules is None:
             return None
@@ -66,61 +71,69 @@ class Validator:
         return conformance.answer((id(value), profile), examine)
 
     def check_resource(
-        self, value: Any, place: ElementPath, examination: Examination, profiles: Sequence[str] = ()
+        self, value: Any, path: ElementPath, examination: Examination, profiles: Sequence[str] = ()
     ) -> None:
-        """A resource, alone or within another one."""
+        """Check a top-level or nested resource."""
         if type(value) is not dict:
-            examination.report_shape(place, value, "a resource", rule="type Resource")
+            examination.report_shape(path, value, "a resource", rule="type Resource")
             return
         name = value.get("resourceType")
         if not isinstance(name, str) or name not in RESOURCE_TYPES:
-            _report_type(name, place, examination)
+            _report_type(name, path, examination)
             return
-        levels = levels_of(place)
+        levels = levels_of(path)
         outer = examination.scope
-        examination.scope = _scope_of(value, place, levels, examination)
-        for url in self._profiles_of(value, name, place, examination, profiles) or (name,):
+        examination.scope = _scope_of(value, path, levels, examination)
+        for url in self._profiles_of(value, name, path, examination, profiles) or (name,):
             rules = self._compiler.rules(url)
             assert rules is not None
-            rules.check(value, place, examination)
+            rules.check(value, path, examination)
         if "contained" in value:
-            check_contained(value, place, examination)
+            check_contained(value, path, examination)
         if name == "Bundle":
-            check_entries(value, place, examination)
-            check_included(value, place, examination)
+            check_entries(value, path, examination)
+            check_included(value, path, examination)
         examination.scope = outer
 
     def _profiles_of(
         self,
         resource: Mapping[str, Any],
         name: str,
-        place: ElementPath,
+        path: ElementPath,
         examination: Examination,
         profiles: Sequence[str],
     ) -> list[str]:
-        """Those that are here, of this type. They say all that the type says."""
+        """Return the available profiles that apply to a resource.
+
+        Each includes all rules of the base type.
+        """
         meta = resource.get("meta")
         named = meta.get("profile") if isinstance(meta, dict) else None
         if not (named or profiles or self._profiles):
             return []
-        found = []
-        claimed = [one for one in named if isinstance(one, str)] if isinstance(named, list) else []
+        applicable = []
+        claimed = (
+            [profile for profile in named if isinstance(profile, str)] if isinstance(named, list) else []
+        )
         for url in dict.fromkeys([*claimed, *profiles, *self._profiles.get(name, ())]):
             structure = self.definitions.type(url)
             if structure is None:
-                examination.cannot_check(place, f"profile {url}", "its definition is not here")
+                examination.cannot_check(path, f"profile {url}", "its definition is not available")
             elif structure.type != name:
-                said, rule = f"a {name} with the profile {url}", f"type of {url}"
-                examination.report(place, said, f"a {structure.type}", rule=rule)
+                actual, rule = f"a {name} with the profile {url}", f"type of {url}"
+                examination.report(path, actual, f"a {structure.type}", rule=rule)
             else:
-                found.append(url)
-        return found
+                applicable.append(url)
+        return applicable
 
 
-def _scope_of(value: Mapping[str, Any], place: ElementPath, levels: int, examination: Examination) -> Scope:
-    """A contained resource belongs to its container; an entry sees the other ones."""
+def _scope_of(value: Mapping[str, Any], path: ElementPath, levels: int, examination: Examination) -> Scope:
+    """Return a resource's scope.
+
+    A contained resource shares its container's, and a Bundle entry can resolve the other entries.
+    """
     outer = examination.scope
-    parent, step = place
+    parent, step = path
     if parent is None:
         return Scope(value, entries=entries_of(value))
     if isinstance(step, int) and parent[1] == "contained":
@@ -131,11 +144,11 @@ def _scope_of(value: Mapping[str, Any], place: ElementPath, levels: int, examina
     return Scope(value, entries=entries, url=url if isinstance(url, str) else "", levels=levels)
 
 
-def _report_type(name: Any, place: ElementPath, examination: Examination) -> None:
+def _report_type(name: Any, path: ElementPath, examination: Examination) -> None:
     if not isinstance(name, str):
-        found = "nothing" if name is None else shown(name)
-        expected = "the type, such as Patient"
-        examination.report((place, "resourceType"), found, expected, rule="type Resource")
+        actual = "nothing" if name is None else shown(name)
+        expected = "the resource type, such as Patient"
+        examination.report((path, "resourceType"), actual, expected, rule="type Resource")
         return
-    expected = f"a type of FHIR R4{examination.hint(name, RESOURCE_TYPES)}"
-    examination.report((place, "resourceType"), shown(name), expected, rule="type Resource")
+    expected = f"a FHIR R4 resource type{examination.hint(name, RESOURCE_TYPES)}"
+    examination.report((path, "resourceType"), shown(name), expected, rule="type Resource")

@@ -1,4 +1,4 @@
-"""Checks of single values: fixed ones, patterns, lengths and ranges. FHIR R4, "ElementDefinition"."""
+"""Checks of single values: fixed values, patterns, lengths and ranges. FHIR R4, "ElementDefinition"."""
 
 from __future__ import annotations
 
@@ -21,103 +21,115 @@ _URNS: Final = {"urn:uuid:": "uuid", "urn:oid:": "oid"}
 
 
 def is_pattern(pattern: Any, value: Any) -> bool:
-    """Whether a value has all that the pattern has; each item of a list may be any of the value's."""
+    """Return whether a value contains everything in the pattern.
+
+    Each list item of the pattern may match any item of the value.
+    """
     if isinstance(pattern, dict):
         return isinstance(value, dict) and all(
-            name in value and is_pattern(one, value[name]) for name, one in pattern.items()
+            name in value and is_pattern(subpattern, value[name]) for name, subpattern in pattern.items()
         )
     if isinstance(pattern, list):
         return isinstance(value, list) and all(
-            any(is_pattern(one, item) for item in value) for one in pattern
+            any(is_pattern(subpattern, item) for item in value) for subpattern in pattern
         )
     return type(value) is not bool and pattern == value if type(pattern) is not bool else pattern is value
 
 
 def fixed_check(element: Element) -> Check:
-    """The value is exactly the fixed one."""
+    """Return a check that a value equals the element's fixed value."""
     fixed = element.fixed
     expected = _written(fixed)
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
         if value != fixed:
-            examination.report(place, _written(value), expected, rule=rule_of(element, "fixed value"))
+            examination.report(path, _written(value), expected, rule=rule_of(element, "fixed value"))
 
     return check
 
 
 def pattern_check(element: Element) -> Check:
-    """The value has at least the pattern."""
+    """Return a check that a value matches the element's pattern."""
     pattern = element.pattern
     expected = _written(pattern)
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
         if not is_pattern(pattern, value):
             rule = rule_of(element, "pattern")
-            examination.report(place, _written(value), f"at least {expected}", rule=rule)
+            examination.report(path, _written(value), f"at least {expected}", rule=rule)
 
     return check
 
 
 def length_check(element: Element, most: int) -> Check:
-    """Of a text, in characters."""
+    """Return a check of a string's maximum length in characters."""
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
         if len(value) > most:
             rule = rule_of(element, f"maxLength {most}")
-            examination.report(place, f"{len(value)} characters", f"{most} at most", rule=rule)
+            examination.report(path, f"{len(value)} characters", f"at most {most}", rule=rule)
 
     return check
 
 
 def range_check(element: Element) -> Check:
-    """Of numbers, quantities, dates and times."""
+    """Return a check of the minimum and maximum of numbers, quantities, dates and times."""
     bounds = [
         (rule_of(element, name), limit, sign, _comparable(limit))
         for name, limit, sign in (("minValue", element.min_value, -1), ("maxValue", element.max_value, 1))
         if limit is not None
     ]
 
-    def check(value: Any, place: ElementPath, examination: Examination) -> None:
+    def check(value: Any, path: ElementPath, examination: Examination) -> None:
         for rule, limit, sign, bound in bounds:
             try:
                 order = compare(_comparable(value), bound)
             except EvaluationError:
                 order = None
             if order is None:
-                examination.cannot_check(place, rule, "units or precision leave it open")
+                examination.cannot_check(path, rule, "the units or precision prevent a comparison")
             elif order == sign:
-                expected = f"at least {_written(limit)}" if sign < 0 else f"{_written(limit)} at most"
-                examination.report(place, _written(value), expected, rule=rule)
+                expected = f"at least {_written(limit)}" if sign < 0 else f"at most {_written(limit)}"
+                examination.report(path, _written(value), expected, rule=rule)
 
     return check
 
 
 def _comparable(value: Any) -> Any:
-    """As FHIRPath compares it."""
+    """Convert a JSON value to the form that FHIRPath compares."""
     if isinstance(value, dict):
         return from_element(value)
     return (Temporal.read(value) or value) if isinstance(value, str) else value
 
 
 def _written(value: Any) -> str:
-    """A whole object: it is short, and the difference would be hard to find without it."""
+    """Format a value for a message.
+
+    Objects are shown as JSON, because the difference would be hard to find otherwise.
+    """
     if not isinstance(value, dict | list):
         return shown(value)
     text = json.dumps(value, ensure_ascii=False, default=str)
     return shortened(text, 200)
 
 
-def check_uri(value: Any, place: ElementPath, examination: Examination) -> None:
-    """UUIDs are in small letters, OIDs have numbers. Official examples break it."""
+def check_uri(value: Any, path: ElementPath, examination: Examination) -> None:
+    """Warn about a malformed urn:uuid or urn:oid.
+
+    This is not an error because official examples have them.
+    """
     if value.startswith("urn:"):
         for start, name in _URNS.items():
             if value.startswith(start) and not PRIMITIVES[name].is_valid(value):
                 expected, rule = PRIMITIVES[name].expected, f"type {name}"
-                examination.report(place, shown(value), expected, rule=rule, is_warning=True)
+                examination.report(path, shown(value), expected, rule=rule, is_warning=True)
 
 
-def check_canonical(value: Any, place: ElementPath, examination: Examination) -> None:
-    """Always a whole address, or one within the resource. FHIR R4, "References", "Canonical URLs"."""
+def check_canonical(value: Any, path: ElementPath, examination: Examination) -> None:
+    """Check that a canonical is an absolute URL or a local reference.
+
+    FHIR R4, "References", "Canonical URLs".
+    """
     if ":" not in value and not value.startswith("#"):
-        expected = "a whole address: http://…"
-        examination.report(place, shown(value), expected, rule="type canonical", is_warning=True)
+        expected = "an absolute URL: http://…"
+        examination.report(path, shown(value), expected, rule="type canonical", is_warning=True)

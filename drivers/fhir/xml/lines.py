@@ -1,4 +1,4 @@
-"""Finds the lines of elements in XML. Only asked when there is something to say of them."""
+"""Finds the line numbers of elements in XML. It is used only when there are findings to report."""
 
 from __future__ import annotations
 
@@ -12,58 +12,58 @@ from drivers.fhir.validation.places import Steps
 from drivers.fhir.xml.reading import as_utf8
 
 
-def find_lines(data: bytes, places: Collection[Steps]) -> Mapping[Steps, int]:
-    """Each place as steps: `("Patient", "name", 1, "given", 0)`.
+def find_lines(data: bytes, paths: Collection[Steps]) -> Mapping[Steps, int]:
+    """Return the line of each path, given as steps such as `("Patient", "name", 1, "given", 0)`.
 
-    An element that is missing has the line of the one around it. `data`: XML that `read_xml` has read.
+    A missing element gets the line of its nearest ancestor. `data` must be XML that `read_xml` has accepted.
     """
     root = _Wanted()
-    for steps in places:
-        here = root
+    for steps in paths:
+        current = root
         for part in _parts(steps):
-            here = here.below.setdefault(part, _Wanted())
+            current = current.below.setdefault(part, _Wanted())
     _Search(root).run(data)
-    return {steps: _line(root, steps) for steps in places}
+    return {steps: _line(root, steps) for steps in paths}
 
 
 class _Wanted:
-    """An element on the way to one whose line is asked for."""
+    """An element on the path to one whose line is requested."""
 
     __slots__ = ("below", "count", "line")
 
     def __init__(self) -> None:
-        self.line = 0  # it is not there
-        self.below: Final[dict[tuple[str, int], _Wanted]] = {}  # by name and number
-        self.count: Final[Counter[str]] = Counter()  # of the elements so far
+        self.line = 0  # 0 until the element is found
+        self.below: Final[dict[tuple[str, int], _Wanted]] = {}  # children by name and index
+        self.count: Final[Counter[str]] = Counter()  # child elements seen so far, by name
 
 
 def _parts(steps: Steps) -> Iterator[tuple[str, int]]:
-    """Names with numbers. In XML, what JSON has as `_given` stands in `given`."""
+    """Yield the (name, index) pairs of a path. In XML, the content of JSON's `_given` is inside `given`."""
     for name, number in pairwise((*steps[1:], "")):
         if isinstance(name, str):
             yield name.removeprefix("_"), number if isinstance(number, int) else 0
 
 
 def _line(root: _Wanted, steps: Steps) -> int:
-    here, line = root, root.line
+    current, line = root, root.line
     for part in _parts(steps):
-        here = here.below[part]
-        if not here.line:
+        current = current.below[part]
+        if not current.line:
             break
-        line = here.line
+        line = current.line
     return line
 
 
 class _Search:
     def __init__(self, root: _Wanted) -> None:
         self._root: Final = root
-        self._open: Final[list[_Wanted | None]] = []  # of each open tag
+        self._open: Final[list[_Wanted | None]] = []  # one entry per open tag
         self._parser: Final = expat.ParserCreate("utf-8", " ")
         self._parser.StartElementHandler = self._start
         self._parser.EndElementHandler = self._end
 
     def run(self, data: bytes) -> None:
-        """Note the lines."""
+        """Parse the XML and record the lines of the requested elements."""
         self._parser.Parse(as_utf8(data), True)
 
     def _start(self, name: str, _attributes: dict[str, Any]) -> None:
@@ -76,14 +76,14 @@ class _Search:
             self._open.append(None)
             return
         tag = name.rpartition(" ")[2]
-        if tag[0].isupper():  # a resource within an element is none itself
+        if tag[0].isupper():  # the tag of a nested resource is not a step in the path
             self._open.append(parent)
             return
-        found = parent.below.get((tag, parent.count[tag]))
+        node = parent.below.get((tag, parent.count[tag]))
         parent.count[tag] += 1
-        if found is not None:
-            found.line = self._parser.CurrentLineNumber
-        self._open.append(found)
+        if node is not None:
+            node.line = self._parser.CurrentLineNumber
+        self._open.append(node)
 
     def _end(self, _name: str) -> None:
         self._open.pop()

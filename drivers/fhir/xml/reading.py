@@ -30,35 +30,35 @@ _SHOWN_MAX: Final = 40
 
 
 class XmlResource(NamedTuple):
-    """`findings`: what XML can have wrong and JSON cannot, such as the order of elements."""
+    """A parsed resource. `findings` are the errors specific to XML, such as a wrong element order."""
 
     resource: Resource
     findings: list[Finding]
 
 
 def read_xml(data: bytes, definitions: Definitions) -> XmlResource:
-    """The resource in `data`. Raises `UnreadableResource`.
+    """Parse the XML resource in `data`. Raises `UnreadableResource`.
 
-    Elements that are not defined stay in it, so that validation finds them. The narrative stays as it was.
+    Undefined elements are kept so that validation reports them. The narrative is preserved as written.
     """
     if len(data) > BYTES_MAX:
-        raise UnreadableResource(f"{len(data)} bytes", f"{BYTES_MAX} at most")
+        raise UnreadableResource(f"{len(data)} bytes", f"at most {BYTES_MAX}")
     return _Reader(data, types_of(definitions)).read()
 
 
 class _Frame:
-    """An element that is open."""
+    """An XML element that is still open."""
 
     __slots__ = ("beside", "child", "content", "key", "order", "type", "value")
 
     def __init__(self, key: str, child: Child | None, type_: ValueType) -> None:
         self.key: Final = key
-        self.child: Final = child  # None: it is not defined
+        self.child: Final = child  # None if the element is not defined
         self.type = type_
-        self.value: Any = None  # of a primitive element
+        self.value: Any = None  # the value of a primitive element
         self.content: dict[str, Any] = {}
-        self.beside: dict[str, list[Any]] = {}  # ids and extensions of primitive elements that repeat
-        self.order = -1  # of the last element in it
+        self.beside: dict[str, list[Any]] = {}  # ids and extensions of repeating primitive elements
+        self.order = -1  # position of the latest child in the definition order
 
 
 class _Reader:
@@ -69,10 +69,11 @@ class _Reader:
         self._findings: Final[list[Finding]] = []
         root = _Frame("", None, self._any_resource)
         self._open: Final = [root]
-        self._is_element: Final[list[bool]] = []  # of each open tag; else it is a resource in one
+        self._is_element: Final[list[bool]] = []  # one entry per open tag; False for the tag of a resource
         self._narrative_level = 0
         self._narrative_start = 0
-        self._narrative: list[str] | None = None  # written anew: prefixes are defined outside of it
+        # the rebuilt narrative, if its namespace is declared outside it
+        self._narrative: list[str] | None = None
         self._parser: Final = expat.ParserCreate("utf-8", " ")
         self._parser.buffer_text = True
         self._parser.StartDoctypeDeclHandler = self._refuse_doctype
@@ -81,13 +82,15 @@ class _Reader:
         self._parser.CharacterDataHandler = self._text
 
     def read(self) -> XmlResource:
-        """Everything."""
+        """Parse the whole document."""
         try:
             self._parser.Parse(self._data, True)
         except expat.ExpatError as error:
-            found = f"no XML ({expat.ErrorString(error.code)})" if self._data.strip() else "an empty file"
+            problem = (
+                f"invalid XML ({expat.ErrorString(error.code)})" if self._data.strip() else "an empty file"
+            )
             raise UnreadableResource(
-                found, "a resource as XML", line=error.lineno, place=f"column {error.offset + 1}"
+                problem, "a resource as XML", line=error.lineno, place=f"column {error.offset + 1}"
             ) from None
         return XmlResource(self._open[0].content, self._findings)
 
@@ -95,7 +98,7 @@ class _Reader:
         return UnreadableResource(found, expected, line=self._parser.CurrentLineNumber, place=self._place())
 
     def _place(self) -> str:
-        """In FHIRPath."""
+        """Return the current position as a FHIRPath."""
         steps = [str(self._open[0].content.get("resourceType", ""))]
         for parent, frame in zip(self._open, self._open[1:], strict=False):
             before = parent.content.get(frame.key)
@@ -112,7 +115,7 @@ class _Reader:
             )
 
     def _refuse_doctype(self, *_details: Any) -> None:
-        raise self._unreadable("a document type, which could bring entities", "a resource without one")
+        raise self._unreadable("a DOCTYPE, which could declare entities", "a resource without one")
 
     def _start(self, name: str, attributes: dict[str, str]) -> None:
         namespace, _, tag = name.rpartition(" ")
@@ -125,8 +128,8 @@ class _Reader:
             self._start_narrative(attributes)
             return
         if namespace != NAMESPACE:
-            where = f"the namespace {_shown(namespace)}" if namespace else "no namespace"
-            raise self._unreadable(f"{tag} in {where}", f"{NAMESPACE}")
+            location = f"the namespace {_shown(namespace)}" if namespace else "no namespace"
+            raise self._unreadable(f"{tag} in {location}", f"{NAMESPACE}")
         if parent.type is self._any_resource and "resourceType" not in parent.content:
             parent.content["resourceType"] = tag
             parent.type = self._types.named(tag) or _UNKNOWN
@@ -134,7 +137,7 @@ class _Reader:
             self._take_attributes(parent, attributes)
             return
         if len(self._open) > LEVELS_MAX:
-            raise self._unreadable("more levels", f"{LEVELS_MAX} at most")
+            raise self._unreadable("too many levels of nesting", f"at most {LEVELS_MAX}")
         self._check_order(parent, tag)
         child = parent.type.keys.get(tag)
         frame = _Frame(tag, child, _UNKNOWN if child is None else child.type)
@@ -146,25 +149,25 @@ class _Reader:
         order = next((number for number, key in enumerate(parent.type.keys) if key == tag), parent.order)
         if order < parent.order:
             before = list(parent.type.keys)[parent.order]
-            self._find(f"{tag} behind {before}", f"{tag} before it")
+            self._find(f"{tag} after {before}", f"{tag} before it")
         parent.order = max(order, parent.order)
 
     def _take_attributes(self, frame: _Frame, attributes: Mapping[str, str]) -> None:
         for name, value in attributes.items():
-            known = frame.type.keys.get(name)
+            child = frame.type.keys.get(name)
             if name == "value" and (frame.type.is_primitive or frame.type is _UNKNOWN):
                 frame.value = _typed(value, frame.type)
-            elif (known is not None and known.is_attribute) or (name == "id" and frame.type is _UNKNOWN):
+            elif (child is not None and child.is_attribute) or (name == "id" and frame.type is _UNKNOWN):
                 frame.content[name] = value
             elif not name.startswith(_SCHEMA_ATTRIBUTES):
-                self._find(f"the attribute {_shown(name.rpartition(' ')[2])}", "none of this name")
+                self._find(f"the attribute {_shown(name.rpartition(' ')[2])}", "no such attribute")
 
     def _text(self, text: str) -> None:
         if self._narrative_level:
             if self._narrative is not None:
                 self._narrative.append(escape(text))
         elif not text.isspace():
-            self._find(f"the text {_shown(text.strip())}", "elements with the attribute value")
+            self._find(f"the text {_shown(text.strip())}", "elements with a value attribute")
 
     def _end(self, name: str) -> None:
         if self._narrative_level:
@@ -203,7 +206,7 @@ class _Reader:
 
 
 def as_utf8(data: bytes) -> bytes:
-    """In the encoding that the parser is told. Raises `UnreadableResource`."""
+    """Convert XML to UTF-8, which the parser expects. Raises `UnreadableResource`."""
     declared = _ENCODING.match(data)
     encoding = declared[1].decode().lower() if declared else "utf-8"
     if data[:2] in {b"\xff\xfe", b"\xfe\xff"}:
@@ -215,12 +218,14 @@ def as_utf8(data: bytes) -> bytes:
             raise LookupError
         return data.decode(encoding).encode()
     except (LookupError, UnicodeError):
-        expected = "UTF-8, as FHIR writes it"
-        raise UnreadableResource(f"no text in the encoding {_shown(encoding)}", expected, line=1) from None
+        expected = "UTF-8, as FHIR specifies"
+        raise UnreadableResource(
+            f"data that cannot be decoded as {_shown(encoding)}", expected, line=1
+        ) from None
 
 
 def _finish(frame: _Frame) -> None:
-    """Write ids and extensions of values that repeat beside them, as JSON has it."""
+    """Add the ids and extensions of repeating primitives as `_name` lists, as in JSON."""
     for key, extras in frame.beside.items():
         if any(extras):
             frame.content[f"_{key}"] = extras
@@ -230,7 +235,7 @@ def _finish(frame: _Frame) -> None:
 
 
 def _attach(parent: _Frame, frame: _Frame) -> None:
-    """Put an element that is complete into the one around it."""
+    """Add a completed element to its parent."""
     key, content = frame.key, parent.content
     is_primitive = frame.type.is_primitive or frame.value is not None
     value = frame.value if is_primitive else frame.content
@@ -239,7 +244,7 @@ def _attach(parent: _Frame, frame: _Frame) -> None:
         if is_primitive:
             parent.beside.setdefault(key, []).append(frame.content or None)
         return
-    if key in content:  # validation finds a list where one value can be
+    if key in content:  # build a list, so that validation reports the illegal repetition
         before = content[key]
         if isinstance(before, list):
             before.append(value)
@@ -253,7 +258,7 @@ def _attach(parent: _Frame, frame: _Frame) -> None:
 
 
 def _typed(text: str, type_: ValueType) -> Any:
-    """As JSON has it; what is no such value stays a text."""
+    """Convert an attribute value to its JSON type. An invalid value stays a string."""
     if "boolean" in type_.names:
         return {"true": True, "false": False}.get(text, text)
     if "integer" in type_.names and _INTEGER.fullmatch(text):

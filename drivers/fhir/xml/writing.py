@@ -19,13 +19,16 @@ _UNWRITABLE: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\
 
 
 class UnwritableResource(ValueError):
-    """It has something that XML or its type cannot have: where and what."""
+    """A resource has content that XML or its type does not allow.
+
+    The message gives the path and the content.
+    """
 
 
 def write_xml(resource: Mapping[str, Any], definitions: Definitions) -> bytes:
-    """The resource in UTF-8, its elements in the order of their definitions, without blanks between them.
+    """Serialise a resource as compact UTF-8 XML, with its elements in definition order.
 
-    Equal resources give equal bytes; all digits stay. Raises `UnwritableResource`.
+    Equal resources give equal bytes, and numbers keep all digits. Raises `UnwritableResource`.
     """
     writer = _Writer(types_of(definitions))
     text = "".join(writer.resource(resource, "", ' xmlns="http://hl7.org/fhir"', 0))
@@ -36,34 +39,34 @@ class _Writer:
     def __init__(self, types: Types) -> None:
         self._types: Final = types
 
-    def resource(self, resource: Any, place: str, namespace: str, level: int) -> Iterator[str]:
-        """With its own tag."""
+    def resource(self, resource: Any, path: str, namespace: str, level: int) -> Iterator[str]:
+        """Yield the XML of a resource, including its own tag."""
         name = resource.get("resourceType") if isinstance(resource, dict) else None
         type_ = self._types.named(name) if isinstance(name, str) else None
         if type_ is None or not type_.is_resource or type_.is_abstract:
-            raise _unwritable(place or "resourceType", _shown(name), "a type such as Patient")
+            raise _unwritable(path or "resourceType", _shown(name), "a type such as Patient")
         yield f"<{name}{namespace}"
-        yield from self._content(resource, type_, place or type_.name, type_.name, level)
+        yield from self._content(resource, type_, path or type_.name, type_.name, level)
 
     def _content(
-        self, value: Mapping[str, Any], type_: ValueType, place: str, tag: str, level: int
+        self, value: Mapping[str, Any], type_: ValueType, path: str, tag: str, level: int
     ) -> Iterator[str]:
-        """From the attributes to the end tag."""
+        """Yield the XML of an element from its attributes to its end tag."""
         if level > LEVELS_MAX:
-            raise _unwritable(place, "more levels", f"{LEVELS_MAX} at most")
-        known = type_.keys
-        unknown = [name for name in value if name.removeprefix("_") not in known]
+            raise _unwritable(path, "too many levels of nesting", f"at most {LEVELS_MAX}")
+        children = type_.keys
+        unknown = [name for name in value if name.removeprefix("_") not in children]
         if unknown and not (unknown == ["resourceType"] and type_.is_resource):
             name = next(name for name in unknown if name != "resourceType")
-            raise _unwritable(place, _shown(name), f"an element of {type_.path}")
-        for name, child in known.items():
+            raise _unwritable(path, _shown(name), f"an element of {type_.path}")
+        for name, child in children.items():
             if child.is_attribute and value.get(name) is not None:
-                yield f' {name}="{_attribute(value[name], f"{place}.{name}")}"'
+                yield f' {name}="{_attribute(value[name], f"{path}.{name}")}"'
         inner = [
             part
-            for name, child in known.items()
+            for name, child in children.items()
             if not child.is_attribute and (name in value or f"_{name}" in value)
-            for part in self._elements(value, name, child, f"{place}.{name}", level)
+            for part in self._elements(value, name, child, f"{path}.{name}", level)
         ]
         if inner:
             yield ">"
@@ -73,46 +76,46 @@ class _Writer:
             yield "/>"
 
     def _elements(
-        self, content: Mapping[str, Any], name: str, child: Child, place: str, level: int
+        self, content: Mapping[str, Any], name: str, child: Child, path: str, level: int
     ) -> Iterator[str]:
-        """All of one name."""
+        """Yield the XML of all child elements with one name."""
         values = _listed(content.get(name))
         extras = _listed(content.get(f"_{name}"))
         for number in range(max(len(values), len(extras))):
             value = values[number] if number < len(values) else None
             extra = extras[number] if number < len(extras) else None
-            where = f"{place}[{number}]" if child.is_list else place
+            item_path = f"{path}[{number}]" if child.is_list else path
             if child.type.is_primitive:
-                yield from self._primitive(name, child.type, value, extra, where, level)
+                yield from self._primitive(name, child.type, value, extra, item_path, level)
             elif not isinstance(value, dict):
-                raise _unwritable(where, _shown(value), "an object")
+                raise _unwritable(item_path, _shown(value), "an object")
             elif child.type.is_resource:
                 yield f"<{name}>"
-                yield from self.resource(value, where, "", level + 1)
+                yield from self.resource(value, item_path, "", level + 1)
                 yield f"</{name}>"
             else:
                 yield f"<{name}"
-                yield from self._content(value, child.type, where, name, level + 1)
+                yield from self._content(value, child.type, item_path, name, level + 1)
 
     def _primitive(
-        self, name: str, type_: ValueType, value: Any, extra: Any, place: str, level: int
+        self, name: str, type_: ValueType, value: Any, extra: Any, path: str, level: int
     ) -> Iterator[str]:
         if type_.name == "xhtml":
-            yield _narrative(value, place)
+            yield _narrative(value, path)
             return
         yield f"<{name}"
         if value is not None:
-            yield f' value="{_attribute(value, place)}"'
+            yield f' value="{_attribute(value, path)}"'
         if extra is not None and not isinstance(extra, dict):
-            raise _unwritable(place, _shown(extra), "an object with id and extensions")
-        yield from self._content(extra or {}, type_, place, name, level + 1)
+            raise _unwritable(path, _shown(extra), "an object with id and extensions")
+        yield from self._content(extra or {}, type_, path, name, level + 1)
 
 
 def _listed(value: Any) -> Sequence[Any]:
     return value if isinstance(value, list) else () if value is None else (value,)
 
 
-def _attribute(value: Any, place: str) -> str:
+def _attribute(value: Any, path: str) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, Decimal):
@@ -121,22 +124,24 @@ def _attribute(value: Any, place: str) -> str:
     if isinstance(value, int):
         return str(value)
     if not isinstance(value, str):
-        raise _unwritable(place, _shown(value), "a text, a number, true or false")
+        raise _unwritable(path, _shown(value), "a string, a number, true or false")
     if _UNWRITABLE.search(value):
-        raise _unwritable(place, "a control character", "characters that XML can have")
+        raise _unwritable(path, "a control character", "characters that are allowed in XML")
     return escape(value, _ESCAPES)
 
 
-def _narrative(value: Any, place: str) -> str:
-    """As it is."""
-    fault = well_formed_fault(value) if isinstance(value, str) else f"found {_shown(value)}, expected a text"
-    if fault:
-        raise UnwritableResource(f"{place}: {fault}")
+def _narrative(value: Any, path: str) -> str:
+    """Return the narrative unchanged, after checking that it is well-formed."""
+    error = (
+        well_formed_fault(value) if isinstance(value, str) else f"found {_shown(value)}, expected a string"
+    )
+    if error:
+        raise UnwritableResource(f"{path}: {error}")
     return str(value)
 
 
-def _unwritable(place: str, found: str, expected: str) -> UnwritableResource:
-    return UnwritableResource(f"{place}: found {found}, expected {expected}")
+def _unwritable(path: str, found: str, expected: str) -> UnwritableResource:
+    return UnwritableResource(f"{path}: found {found}, expected {expected}")
 
 
 def _shown(value: Any) -> str:

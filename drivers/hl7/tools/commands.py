@@ -1,4 +1,4 @@
-"""`gateway probe hl7`, `gateway simulate hl7` and `gateway hl7`."""
+"""The commands `gateway probe hl7`, `gateway simulate hl7` and `gateway hl7`."""
 
 from __future__ import annotations
 
@@ -16,11 +16,13 @@ from gateway.terminal.options import DURATION, FILE, address
 @click.argument("host", type=address(PORT), metavar="HOST[:PORT]")
 @click.argument("file", type=FILE, required=False)
 @click.option(
-    "--ca", type=FILE, metavar="FILE", help="Use TLS: CA certificates that verify the other end (PEM)."
+    "--ca", type=FILE, metavar="FILE", help="Use TLS: CA certificates that verify the receiver (PEM)."
 )
 @click.option("--cert", type=FILE, metavar="FILE", help="With TLS: client certificate (PEM).")
-@click.option("--key", "key_file", type=FILE, metavar="FILE", help="With TLS: its private key.")
-@click.option("--timeout", "timeout_ns", type=DURATION, default="10s", help="Longest wait for an answer.")
+@click.option(
+    "--key", "key_file", type=FILE, metavar="FILE", help="With TLS: private key of the client certificate."
+)
+@click.option("--timeout", "timeout_ns", type=DURATION, default="10s", help="Acknowledgement timeout.")
 @click.option(
     "--state", type=click.Path(path_type=Path, file_okay=False), help="State directory of the gateway."
 )
@@ -33,11 +35,11 @@ def probe(
     timeout_ns: int,
     state: Path | None,
 ) -> None:
-    """Try a receiver of HL7 messages over MLLP.
+    """Test a receiver of HL7 messages over MLLP.
 
-    Without FILE only the connection is tried, and nothing is sent. With FILE its messages are sent, one after
-    the other, and the answers are shown. The receiver takes them for real ones. They are in the audit of the
-    gateway on this machine.
+    Without FILE, only the connection is tested and nothing is sent. With FILE, its messages are sent one at a
+    time and the acknowledgements are shown. The receiver treats them as real messages. They are recorded in
+    the audit log of the gateway on this machine.
     """
     from drivers.hl7.tools.probe import probe_receiver
     from gateway.aio.loop import run
@@ -49,18 +51,31 @@ def probe(
 
 
 @click.command()
-@click.option("--to", "receiver", type=address(PORT), metavar="HOST[:PORT]", help="Be a bedside monitor.")
-@click.option("--listen", type=address(PORT), metavar="HOST[:PORT]", help="Be a receiver.")
-@click.option("--every", "every_ns", type=DURATION, default="5s", help="How often the monitor sends.")
-@click.option("--patient", default="SIM-1", help="Number of the patient, who does not exist.")
+@click.option(
+    "--to",
+    "receiver",
+    type=address(PORT),
+    metavar="HOST[:PORT]",
+    help="Act as a bedside monitor that sends to this address.",
+)
+@click.option(
+    "--listen",
+    type=address(PORT),
+    metavar="HOST[:PORT]",
+    help="Act as a receiver that listens on this address.",
+)
+@click.option(
+    "--every", "every_ns", type=DURATION, default="5s", help="Interval between the monitor's messages."
+)
+@click.option("--patient", default="SIM-1", help="Number of the fictitious patient.")
 @click.option(
     "--answer",
     type=click.Choice(("AA", "AE", "AR", "none")),
     default="AA",
-    help="What the receiver answers.",
+    help="Acknowledgement code that the receiver sends.",
 )
-@click.option("--delay", "delay_ns", type=DURATION, default="0s", help="How long it takes for that.")
-@click.option("--for", "for_ns", type=DURATION, help="End after this time. Default: with Ctrl-C.")
+@click.option("--delay", "delay_ns", type=DURATION, default="0s", help="Delay before each acknowledgement.")
+@click.option("--for", "for_ns", type=DURATION, help="Stop after this time. Default: run until Ctrl-C.")
 def simulate(
     receiver: Any | None,
     listen: Any | None,
@@ -70,35 +85,35 @@ def simulate(
     delay_ns: int,
     for_ns: int | None,
 ) -> None:
-    """Simulate a bedside monitor, or a system that receives HL7 messages.
+    """Simulate a bedside monitor or an HL7 receiver.
 
-    The monitor sends ORU^R01 with heart rate, breathing, oxygen, blood pressure and temperature. The receiver
-    shows type, control id and size of what comes, and stores nothing.
+    The monitor sends ORU^R01 with heart rate, respiratory rate, oxygen saturation, blood pressure and
+    temperature. The receiver prints the type, control ID and size of each message, and stores nothing.
     """
     from drivers.hl7.tools.simulation import receive, send_vital_signs
     from gateway.aio.loop import run
 
     for_s = None if for_ns is None else for_ns / 1e9
     if (receiver is None) == (listen is None):
-        raise click.UsageError("found neither or both of --to and --listen, expected one of them")
+        raise click.UsageError("found neither or both of --to and --listen, expected exactly one")
     if listen is not None:
         run(receive(listen, answer=answer, delay_s=delay_ns / 1e9, for_s=for_s))
     elif receiver is not None:
         run(send_vital_signs(receiver, patient=patient, every_s=every_ns / 1e9, for_s=for_s))
 
 
-@click.group(short_help="Check which segments HL7 messages lack.")
+@click.group(short_help="Check HL7 messages for missing segments.")
 def hl7() -> None:
-    """Tools for HL7 v2 messages besides those of `probe`, `simulate` and `validate`."""
+    """HL7 v2 tools besides `probe`, `simulate`, `validate`."""
 
 
 @hl7.command(short_help="Report missing segments and fields, as warnings.")
 @click.argument("files", type=FILE, nargs=-1, required=True, metavar="FILE...")
 def structure(files: tuple[Path, ...]) -> None:
-    """Report segments and fields that messages of their type must have and lack.
+    """Report missing required segments and fields.
 
-    All of it are warnings, since sites agree on what they send. The package hl7apy judges that. It does not
-    understand some ordinary messages, and that is said.
+    All findings are warnings, because sites agree individually on what they send. The check uses the hl7apy
+    package, which cannot parse some ordinary messages; those are reported as such.
     """
     from drivers.hl7.tools.structure import findings
     from gateway.terminal.text import echo

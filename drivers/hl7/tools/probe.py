@@ -1,4 +1,4 @@
-"""Tries a receiver: whether it listens, and what it answers."""
+"""Probes an HL7 receiver: whether it is listening, and how it acknowledges messages."""
 
 from __future__ import annotations
 
@@ -30,24 +30,28 @@ async def probe_receiver(
     tls: TlsFiles | None,
     timeout_s: float,
 ) -> int:
-    """The exit code: 1 where a message was refused or got no answer. Raises `GatewayError`."""
+    """Probe a receiver and return the exit code: 1 if a message was rejected or not acknowledged.
+
+    Raises `GatewayError`.
+    """
     messages = [] if file is None else _read(file)
     exchange: Exchange | None = None
 
-    def take(answer: Answer) -> None:
-        if exchange is None or not exchange.take(answer):
-            echo(f"an answer to another message was ignored: {answer.code} {answer.control_id}")
+    def on_ack(ack: Answer) -> None:
+        if exchange is None or not exchange.take(ack):
+            echo(f"ignored an acknowledgement of another message: {ack.code} {ack.control_id}")
         elif not exchange.outcome.done():
-            echo(f"  {answer.code}: it is stored; the application answers later")
+            echo(f"  {ack.code}: stored; the application acknowledgement follows later")
 
-    client, code = MllpClient(host, tls, take=take, clock=SystemClock()), 0
-    begun = time.monotonic()
+    client, code = MllpClient(host, tls, take=on_ack, clock=SystemClock()), 0
+    started = time.monotonic()
     connection = await client.connect()
-    echo(f"{host} takes connections: {_ms(begun)}")
+    echo(f"connected to {host} in {_ms(started)}")
     if not messages:
-        await asyncio.sleep(min(0.2, timeout_s))  # one that closes at once takes none from here
+        # a receiver that closes immediately does not accept connections from this host
+        await asyncio.sleep(min(0.2, timeout_s))
         if connection.pump is not None and connection.pump.lost.done():
-            echo(f"it closed the connection at once: {connection.pump.lost.result()}")
+            echo(f"the receiver closed the connection immediately: {connection.pump.lost.result()}")
             return 1
         echo("nothing was sent")
     for number, message in enumerate(messages, 1):
@@ -56,19 +60,19 @@ async def probe_receiver(
         echo(f"{header.event} {header.control_id}, {len(message)} bytes")
         if audit is not None:
             audit.write("send", destination=str(host), label=f"{header.event} {header.control_id}")
-        begun = time.monotonic()
+        started = time.monotonic()
         pump = await client.send(message)
         exchange.was_written = True
         await exchange.wait(pump, timeout_s)
         if exchange.is_stored and exchange.expects_application_ack and not exchange.outcome.done():
             await exchange.wait(pump, timeout_s)
         if exchange.outcome.done():
-            answer = exchange.outcome.result()
-            echo(f"  {answer.code}{answer.reason and f': {answer.reason}'}, {_ms(begun)}")
-            code = code or int(not answer.is_positive)
+            ack = exchange.outcome.result()
+            echo(f"  {ack.code}{ack.reason and f': {ack.reason}'}, {_ms(started)}")
+            code = code or int(not ack.is_positive)
         elif exchange.is_answered_always and not exchange.is_stored:
-            why = pump.lost.result() if pump.lost.done() else f"within {timeout_s:g} s"
-            echo(f"  no answer: {why}")
+            reason = pump.lost.result() if pump.lost.done() else f"timed out after {timeout_s:g} s"
+            echo(f"  no acknowledgement: {reason}")
             code = 1
     client.drop("done")
     return code
@@ -79,11 +83,11 @@ def _read(file: Path) -> list[bytes]:
         data = read_whole(file, FILE_BYTES_MAX)
     except OSError as error:
         raise GatewayError(f"{file}: {error.strerror}") from None
-    messages = [as_sent(one) for one in split(data)]
+    messages = [as_sent(message) for message in split(data)]
     if not messages:
-        raise GatewayError(f"{file}: found no HL7 message, expected MSH at the start of one")
+        raise GatewayError(f"{file}: found no HL7 message, expected one that starts with MSH")
     return messages
 
 
-def _ms(begun: float) -> str:
-    return f"{(time.monotonic() - begun) * 1000:.0f} ms"
+def _ms(started: float) -> str:
+    return f"{(time.monotonic() - started) * 1000:.0f} ms"

@@ -13,7 +13,10 @@ from gateway.config.values import HostPort
 
 
 async def simulate_site(plant: SimulatedSite) -> None:
-    """A `SiteSimulator`: one monitor for each source. An item is `CODE at TIME`, its content the value."""
+    """Run one simulated monitor per source, as a `SiteSimulator`.
+
+    Each witness item is `CODE at TIME`, with the value as content.
+    """
     async with asyncio.TaskGroup() as group:
         for name, source in plant.sources(Hl7Source).items():
             group.create_task(_monitor(plant, name, source.listen))

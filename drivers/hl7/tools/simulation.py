@@ -1,4 +1,4 @@
-"""A bedside monitor that sends vital signs, and a system that receives messages."""
+"""A simulated bedside monitor that sends vital signs, and a simulated receiver of HL7 messages."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from gateway.core.errors import LinkError
 from gateway.terminal.text import echo
 
 MESSAGE_BYTES_MAX: Final = 200_000_000
-VITAL_SIGNS: Final = (  # LOINC code, name, UCUM unit, usual value, how far it moves, digits
+VITAL_SIGNS: Final = (  # LOINC code, name, UCUM unit, typical value, amplitude, decimal places
     ("8867-4", "Heart rate", "/min", 72.0, 9.0, 0),
     ("9279-1", "Respiratory rate", "/min", 15.0, 3.0, 0),
     ("59408-5", "Oxygen saturation by pulse oximetry", "%", 97.0, 1.5, 0),
@@ -37,7 +37,7 @@ VITAL_SIGNS: Final = (  # LOINC code, name, UCUM unit, usual value, how far it m
 
 
 def measured(seconds: float) -> dict[str, str]:
-    """The vital signs by their codes, as a monitor writes them."""
+    """Return the formatted vital sign values at a time in seconds, by LOINC code."""
     values = {}
     for row, (code, _, _, usual, range_, digits) in enumerate(VITAL_SIGNS, 1):
         swing = 0.7 * math.sin(seconds / (20 + 7 * row)) + 0.3 * math.sin(seconds * row)
@@ -46,7 +46,7 @@ def measured(seconds: float) -> dict[str, str]:
 
 
 def vital_signs(number: int, *, patient: str, at: datetime, seconds: float) -> bytes:
-    """ORU^R01 of a patient who does not exist. The same `seconds` give the same values."""
+    """Return an ORU^R01 for a fictitious patient. The same `seconds` always give the same values."""
     time = at.strftime("%Y%m%d%H%M%S+0000")
     lines = [
         f"MSH|^~\\&|SIMULATOR|BED-1|||{time}||ORU^R01^ORU_R01|SIM{number}|T|2.5.1",
@@ -60,14 +60,14 @@ def vital_signs(number: int, *, patient: str, at: datetime, seconds: float) -> b
 
 
 async def send_vital_signs(receiver: HostPort, *, patient: str, every_s: float, for_s: float | None) -> None:
-    """Send until cancelled or until the time is over. What is not answered is sent again."""
+    """Send vital signs for `for_s` seconds, or until cancelled. Unacknowledged messages are resent."""
     destination = destination_at(receiver, SystemClock())
     loop = asyncio.get_running_loop()
-    begun = loop.time()
+    started = loop.time()
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(for_s):
             for number in count(1):
-                seconds = loop.time() - begun
+                seconds = loop.time() - started
                 message = vital_signs(number, patient=patient, at=datetime.now(UTC), seconds=seconds)
                 await deliver(destination, number, message, say=echo)
                 await asyncio.sleep(every_s)
@@ -75,7 +75,7 @@ async def send_vital_signs(receiver: HostPort, *, patient: str, every_s: float, 
 
 
 def destination_at(receiver: HostPort, clock: Clock) -> Hl7Destination:
-    """A monitor's connection to its receiver."""
+    """Create the destination through which a simulated monitor sends to its receiver."""
     keys = {"driver": "hl7", "host": str(receiver), "timeout": "10s", "copies": 0}
     return Hl7Destination(DestinationModel.model_validate(keys), clock)
 
@@ -83,24 +83,24 @@ def destination_at(receiver: HostPort, clock: Clock) -> Hl7Destination:
 async def deliver(
     destination: Hl7Destination, number: int, message: bytes, *, say: Callable[[str], None]
 ) -> None:
-    """Send a message until it is answered."""
+    """Send a message, retrying until it is acknowledged."""
     document = OutgoingDocument(
         id=str(number), document=Document.of("hl7v2", message), label="", file_name="", may_be_repeated=False,
         chunks=lambda: iter([message]),
     )  # fmt: skip
     while True:
         try:
-            refusal = await destination.send(document)
+            rejection = await destination.send(document)
         except (LinkError, TimeoutError) as error:
-            say(f"SIM{number}: {error}; it is sent again")
+            say(f"SIM{number}: {error}; retrying")
             await asyncio.sleep(1)
         else:
-            say(f"SIM{number}: {'accepted' if refusal is None else refusal}")
+            say(f"SIM{number}: {'accepted' if rejection is None else rejection}")
             return
 
 
 async def receive(listen: HostPort, *, answer: str, delay_s: float, for_s: float | None) -> None:
-    """Receive until cancelled or until the time is over."""
+    """Receive messages for `for_s` seconds, or until cancelled."""
     async with asyncio.TaskGroup() as tasks:
         listener = Listener(
             "hl7",
@@ -110,15 +110,15 @@ async def receive(listen: HostPort, *, answer: str, delay_s: float, for_s: float
             clock=SystemClock(),
         )
         serving = tasks.create_task(listener.serve())
-        await asyncio.sleep(0.05)  # it binds at once, or says why it cannot
-        echo(listener.last_error or f"listens on {listener.address}")
+        await asyncio.sleep(0.05)  # long enough for the listener to bind or report an error
+        echo(listener.last_error or f"listening on {listener.address}")
         if for_s is not None:
             await asyncio.sleep(for_s)
             serving.cancel()
 
 
 class _Receiving:
-    """One connection. An `Owner`."""
+    """The `Owner` of one connection to the simulated receiver."""
 
     def __init__(
         self, connection: Connection, tasks: asyncio.TaskGroup, *, answer: str, delay_s: float
@@ -131,17 +131,17 @@ class _Receiving:
         self._numbers: Final = count(1)
 
     def link_up(self) -> None:
-        echo(f"{self._connection.peer} connects")
+        echo(f"{self._connection.peer} connected")
 
     def link_events(self, events: list[bytes]) -> None:
         for message in events:
             self._tasks.create_task(self._take(message))
 
     def link_closing(self) -> None:
-        """MLLP has no farewell."""
+        """Do nothing, because MLLP has no closing handshake."""
 
     def link_down(self, reason: str) -> None:
-        echo(f"{self._connection.peer} is gone: {reason}")
+        echo(f"{self._connection.peer} disconnected: {reason}")
 
     async def _take(self, message: bytes) -> None:
         try:
@@ -151,12 +151,12 @@ class _Receiving:
             return
         await asyncio.sleep(self._delay_s)
         codes = () if self._answer == "none" else codes_for(header, self._answer[1])
-        fault = None if self._answer in {"AA", "none"} else Fault("the simulator refuses everything")
+        fault = None if self._answer in {"AA", "none"} else Fault("the simulator rejects every message")
         for code in codes:
             time = datetime.now(UTC).strftime("%Y%m%d%H%M%S+0000")
             self.session.send(
                 make_answer(header, code, control_id=f"S{next(self._numbers)}", time=time, fault=fault)
             )
         self._connection.wake()
-        said = " ".join(codes) or "no answer"
-        echo(f"{header.event} {header.control_id}, {len(message)} bytes: {said}")
+        sent_codes = " ".join(codes) or "no acknowledgement"
+        echo(f"{header.event} {header.control_id}, {len(message)} bytes: {sent_codes}")

@@ -1,6 +1,6 @@
-"""What the package hl7apy finds missing in messages: segments and fields that their type must have.
+"""Uses the hl7apy package to find required segments and fields that a message lacks.
 
-It breaks down at many ordinary messages, so it works in a process of its own, and all it says is a warning.
+hl7apy fails on many ordinary messages, so it runs in a subprocess and all its findings are warnings.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from gateway.config.whole_file import read_whole
 from gateway.core.errors import GatewayError
 
 FILE_BYTES_MAX: Final = 200_000_000
-WAIT_S: Final = 60.0  # it takes 0.1 s for an ordinary message
+WAIT_S: Final = 60.0  # an ordinary message takes 0.1 s
 _MISSING: Final = "Error: Missing required child "
 _CHILD: Final = """\
 import sys, tempfile
@@ -36,32 +36,32 @@ with tempfile.NamedTemporaryFile("r") as report:
 
 
 def findings(file: Path) -> Iterator[str]:
-    """Lines for people. Raises `GatewayError` where nothing can be checked."""
+    """Yield the report lines for a file. Raises `GatewayError` if nothing can be checked."""
     if importlib.util.find_spec("hl7apy") is None:
-        raise GatewayError("the package hl7apy is missing, which knows the structures: pip install hl7apy")
+        raise GatewayError("this check needs the hl7apy package: pip install hl7apy")
     try:
         messages = split(read_whole(file, FILE_BYTES_MAX))
     except OSError as error:
         raise GatewayError(f"{file}: {error.strerror or error}") from None
     if not messages:
-        raise GatewayError(f"{file}: found no HL7 message, expected MSH at the start of one")
+        raise GatewayError(f"{file}: found no HL7 message, expected one that starts with MSH")
     for number, message in enumerate(messages, 1):
-        where = f"{file}: message {number}" if len(messages) > 1 else str(file)
+        label = f"{file}: message {number}" if len(messages) > 1 else str(file)
         missing = _missing(as_sent(message))
         if missing is None:
-            yield f"{where}: its structure cannot be checked: hl7apy does not understand it"
+            yield f"{label}: cannot check the structure: hl7apy cannot parse the message"
         elif not missing:
-            yield f"{where}: nothing is missing"
+            yield f"{label}: nothing is missing"
         else:
-            yield from (f"{where}: {one} is missing (warning)" for one in missing)
+            yield from (f"{label}: {name} is missing (warning)" for name in missing)
 
 
 def _missing(message: bytes) -> list[str] | None:
-    """Places that the message must have, such as EVN or PV1-2; None where the package breaks down."""
+    """Return the missing required segments and fields, such as EVN or PV1-2, or None if hl7apy fails."""
     header = read_header(message)
     text = message.decode(named_codec(header.character_set, header.delimiters) or "latin-1", "replace")
     try:
-        done = subprocess.run(  # noqa: S603 - our own words; the message is its input
+        done = subprocess.run(  # noqa: S603 - fixed script; the message is stdin
             python_command("-c", _CHILD),
             input=text.encode(),
             capture_output=True,
@@ -73,8 +73,8 @@ def _missing(message: bytes) -> list[str] | None:
     if done.returncode:
         return None
     lines = done.stdout.decode(errors="replace").splitlines()
-    places = [line.removeprefix(_MISSING) for line in lines if line.startswith(_MISSING)]
-    # Of a choice it misses all the others.
+    paths = [line.removeprefix(_MISSING) for line in lines if line.startswith(_MISSING)]
+    # For a choice, hl7apy reports all other alternatives as missing.
     return list(
-        dict.fromkeys(one.rpartition(".")[2].replace("_", "-") for one in places if "CHOICE" not in one)
+        dict.fromkeys(path.rpartition(".")[2].replace("_", "-") for path in paths if "CHOICE" not in path)
     )

@@ -1,4 +1,4 @@
-"""Acknowledgements (chapter 2, "Message acknowledgement"): when one is due, how it is made and read."""
+"""Acknowledgements (chapter 2, "Message acknowledgement"): which are due, and how to build and parse them."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ AckMode: TypeAlias = Literal["auto", "original", "commit", "none"]
 """Which acknowledgements a peer uses. `auto` follows MSH-15 and MSH-16; the others ignore these fields."""
 
 ACCEPTED: Final = "A"
-ERROR: Final = "E"  # there is something wrong in the message
-REJECTED: Final = "R"  # it cannot be taken at all
+ERROR: Final = "E"  # the message contains an error
+REJECTED: Final = "R"  # the message cannot be accepted at all
 CONDITIONS: Final = {
     "100": "Segment sequence error",
     "101": "Required field missing",
@@ -34,44 +34,48 @@ CONDITIONS: Final = {
     "206": "Application record locked",
     "207": "Application internal error",
 }
-"""Of ERR-3, table 0357."""
-_WANTED: Final = {"AL": (True, True), "SU": (True, False), "ER": (False, True)}  # (accepted, refused)
+"""The error condition codes of ERR-3 (table 0357)."""
+# whether to acknowledge (success, failure)
+_WANTED: Final = {"AL": (True, True), "SU": (True, False), "ER": (False, True)}
 _CODE: Final = re.compile(r"[AC][AER]")
 _PLACE: Final = re.compile(r"(?P<segment>[A-Z][A-Z0-9]{2})(?:-(?P<field>\d+))?")
 _ERROR_PLACE: Final = re.compile(r"([A-Z][A-Z0-9]{2})(?: \d{0,3})?(?: (\d{0,3}))?\Z")
 _ERRORS_SHOWN: Final = 5
 _SEGMENT_BYTES_READ: Final = 64 << 10
-_ERR_SINCE: Final = VERSIONS.index("2.5")  # its fields are others than before
+_ERR_SINCE: Final = VERSIONS.index("2.5")  # the ERR segment has a different layout from this version on
 
 
 class Fault(NamedTuple):
-    """Why a message is refused."""
+    """The reason why a message is rejected, as reported in the ERR segment."""
 
-    text: str  # for people, without anything of the message's content
-    place: str = ""  # MRG-1
-    condition: str = "207"  # of `CONDITIONS`
+    text: str  # human-readable, without any of the message's content
+    place: str = ""  # the field, such as MRG-1
+    condition: str = "207"  # a key of `CONDITIONS`
 
 
 class Answer(NamedTuple):
-    """What the receiver of a message said."""
+    """An acknowledgement from the receiver of a message."""
 
     code: str  # AA, AE, AR; CA, CE, CR
-    control_id: str  # of the message that it answers
-    reason: str = ""  # codes and places, no free text: that may have a patient's data
+    control_id: str  # control ID of the acknowledged message
+    reason: str = ""  # only codes and field paths, because free text may contain patient data
 
     @property
     def is_final(self) -> bool:
-        """Whether no application acknowledgement follows it: only CA lets one follow."""
+        """Whether no application acknowledgement can follow. One can follow only CA."""
         return self.code != "CA"
 
     @property
     def is_positive(self) -> bool:
-        """Whether the receiver has the message."""
+        """Whether the receiver accepted the message."""
         return self.code[1] == ACCEPTED
 
 
 def codes_for(header: MessageHeader, outcome: str, mode: AckMode = "auto") -> tuple[str, ...]:
-    """The codes of the answers that the sender wants, in order. `outcome`: ACCEPTED, ERROR or REJECTED."""
+    """Return the acknowledgement codes that the sender expects, in order.
+
+    `outcome` is ACCEPTED, ERROR or REJECTED.
+    """
     if mode != "auto":
         return () if mode == "none" else (f"{'C' if mode == 'commit' else 'A'}{outcome}",)
     if not header.is_enhanced:
@@ -88,19 +92,19 @@ def codes_for(header: MessageHeader, outcome: str, mode: AckMode = "auto") -> tu
 def make_answer(
     header: MessageHeader, code: str, *, control_id: str, time: str, fault: Fault | None = None
 ) -> bytes:
-    """An answer in the delimiters, the version and the character set of the message.
+    """Build an acknowledgement with the delimiters, version and character set of the message.
 
-    `control_id` and `time` are those of the answer itself.
+    `control_id` and `time` are those of the acknowledgement itself.
     """
     separators = header.delimiters
     field = separators.field
-    before, between, behind = _msh(
+    before, between, after = _msh(
         separators,
         (header.receiving_application, header.receiving_facility, header.application, header.facility),
         header.trigger,
         (header.processing_id, header.version, header.character_set),
     )
-    msa = f"{before}{time}{between}{control_id}{behind}{END}MSA{field}{code}{field}{header.control_id}"
+    msa = f"{before}{time}{between}{control_id}{after}{END}MSA{field}{code}{field}{header.control_id}"
     if fault is None:
         return f"{msa}{END}".encode("latin-1", "replace")
     is_old = header.version in VERSIONS and VERSIONS.index(header.version) < _ERR_SINCE
@@ -113,41 +117,45 @@ def make_answer(
 def _msh(
     separators: Delimiters, names: tuple[str, ...], trigger: str, about: tuple[str, str, str]
 ) -> tuple[str, str, str]:
-    """MSH of answers to one sender: what stands before the time, before the control id, and behind it."""
+    """Return the fixed parts of an acknowledgement's MSH: before the time, before the control ID, and after
+    it.
+    """
     field = separators.field
     type_ = separators.component.join(filter(None, ("ACK", trigger)))
     processing_id, version, character_set = about
     before = field.join(["MSH", separators.encoding, *names, ""])
-    behind = field.join(["", processing_id or "P", version or "2.5", *("",) * 5, character_set])
-    return before, f"{field}{field}{type_}{field}", behind.rstrip(field)
+    after = field.join(["", processing_id or "P", version or "2.5", *("",) * 5, character_set])
+    return before, f"{field}{field}{type_}{field}", after.rstrip(field)
 
 
 def read_answer(message: bytes) -> Answer | None:
-    """None where the message is no answer. Raises ValueError where it is no message."""
+    """Parse an acknowledgement. Return None for any other message; raises ValueError if it is not HL7."""
     header = read_header(message)
     separators = header.delimiters
     segments = _answer_segments(message, separators.field)
-    found = next((one for one in segments if one[0] == "MSA" and len(one) > 1), None)
-    if found is None or not _CODE.fullmatch(code := found[1].strip()):
+    msa = next((segment for segment in segments if segment[0] == "MSA" and len(segment) > 1), None)
+    if msa is None or not _CODE.fullmatch(code := msa[1].strip()):
         return None
     reasons = [
-        _reason(one, separators.component, separators.subcomponent) for one in segments if one[0] == "ERR"
+        _reason(segment, separators.component, separators.subcomponent)
+        for segment in segments
+        if segment[0] == "ERR"
     ]
-    control_id = found[2].strip() if len(found) > 2 else ""
+    control_id = msa[2].strip() if len(msa) > 2 else ""
     return Answer(code, control_id, "; ".join(filter(None, reasons)))
 
 
 def _answer_segments(message: bytes, field: str) -> list[list[str]]:
     """Return the first `MSA` and `ERR` segments as fields, without splitting the rest of a large message."""
-    found = []
+    segments = []
     for name in ("MSA", "ERR"):
         start, count, at = f"{name}{field}".encode("latin-1"), 0, 0
         while count < _ERRORS_SHOWN and (at := message.find(start, at + 1)) >= 0:
             if message[at - 1] in b"\r\n":
                 line = message[at : at + _SEGMENT_BYTES_READ].replace(b"\n", b"\r").partition(b"\r")[0]
-                found.append(line.decode("latin-1").split(field))
+                segments.append(line.decode("latin-1").split(field))
                 count += 1
-    return found
+    return segments
 
 
 def read_application_answer(message: bytes) -> Answer | None:
@@ -155,37 +163,37 @@ def read_application_answer(message: bytes) -> Answer | None:
     if b"MSA" + message.removeprefix(MARK)[3:4] not in message:
         return None
     try:
-        answer = read_answer(message)
+        ack = read_answer(message)
     except ValueError:
         return None
-    return answer if answer is not None and answer.code.startswith("A") else None
+    return ack if ack is not None and ack.code.startswith("A") else None
 
 
 def _err(header: MessageHeader, fault: Fault, text: str, *, is_old: bool) -> str:
     separators = header.delimiters
-    place = _PLACE.fullmatch(fault.place)
-    where = "" if place is None else separators.component.join(filter(None, (place[1], "1", place[2])))
+    match = _PLACE.fullmatch(fault.place)
+    location = "" if match is None else separators.component.join(filter(None, (match[1], "1", match[2])))
     condition = (fault.condition, CONDITIONS[fault.condition], "HL70357")
     if is_old:
-        where += separators.component * (3 - where.count(separators.component) if where else 3)
-        return separators.field.join(["ERR", where + separators.subcomponent.join(condition)])
+        location += separators.component * (3 - location.count(separators.component) if location else 3)
+        return separators.field.join(["ERR", location + separators.subcomponent.join(condition)])
     return separators.field.join(
-        ["ERR", "", where, separators.component.join(condition), "E", "", "", "", text]
+        ["ERR", "", location, separators.component.join(condition), "E", "", "", "", text]
     )
 
 
 def _reason(err: Sequence[str], component: str, subcomponent: str) -> str:
-    """`101 Required field missing at PID-3`, of both forms of the segment.
+    """Describe an ERR segment of either layout, such as `101 Required field missing at PID-3`.
 
-    The words are those of the table: receivers write the patient's name into theirs.
+    The text comes from table 0357, because receivers put patient names into their own texts.
     """
     if len(err) > 3 and err[3]:
-        place, condition = err[2].split(component), err[3].split(component)
+        error_location, condition = err[2].split(component), err[3].split(component)
     else:
-        place = (err[1] if len(err) > 1 else "").split(component)
-        condition = (place[3] if len(place) > 3 else "").split(subcomponent)
+        error_location = (err[1] if len(err) > 1 else "").split(component)
+        condition = (error_location[3] if len(error_location) > 3 else "").split(subcomponent)
     code = condition[0].strip()
-    what = f"{code} {CONDITIONS[code]}" if code in CONDITIONS else ""
-    found = _ERROR_PLACE.match(" ".join(place[:3]))  # segment, its number, field
-    where = "" if found is None else "-".join(filter(None, found.groups()))
-    return " at ".join(filter(None, (what, where)))
+    description = f"{code} {CONDITIONS[code]}" if code in CONDITIONS else ""
+    match = _ERROR_PLACE.match(" ".join(error_location[:3]))  # segment name, segment number, field number
+    location = "" if match is None else "-".join(filter(None, match.groups()))
+    return " at ".join(filter(None, (description, location)))

@@ -13,7 +13,7 @@ from gateway.core.document import ATTACHED_BYTES_MAX, DocumentTooLarge
 
 _HEADS: Final = (b"MSH", b"FHS", b"BHS", b"BTS", b"FTS")
 """The segments that begin or end a message, a file or a batch."""
-_HEAD_BYTES: Final = 4  # the name and the field separator
+_HEAD_BYTES: Final = 4  # the segment name and the field separator
 _BEFORE_HEAD: Final = (b"\r", b"\n", b"\x0b", MARK)
 
 
@@ -62,16 +62,16 @@ def _heads(data: bytes | bytearray, start: int) -> Iterator[int]:
     """Yield the offsets, from `start` on, of the lines that begin with one of `_HEADS`."""
     for low in range(start, len(data), BLOCK_BYTES):
         high = low + BLOCK_BYTES
-        if low and all(data.find(one[-1:], low - 1, high) < 0 for one in _BEFORE_HEAD):
+        if low and all(data.find(terminator[-1:], low - 1, high) < 0 for terminator in _BEFORE_HEAD):
             continue  # in the middle of an attachment
-        found = []
+        offsets = []
         for name in _HEADS:
             at = data.find(name, low, high + 2)
             while at >= 0:
                 if _is_head(data, at):
-                    found.append(at)
+                    offsets.append(at)
                 at = data.find(name, at + 1, high + 2)
-        yield from sorted(found)
+        yield from sorted(offsets)
 
 
 def _is_head(data: bytes | bytearray, at: int) -> bool:

@@ -11,14 +11,14 @@ from collections.abc import Iterator
 from typing import Final
 
 BLOCK_BYTES: Final = 128 << 10
-FIELD_BYTES_SHOWN: Final = 65_536  # of a long field, where a message is read without its attachments
+FIELD_BYTES_SHOWN: Final = 65_536  # bytes kept of a long field when a message is read without its attachments
 MARK: Final = b"\xef\xbb\xbf"
 """The byte order mark, which some files and some messages begin with."""
-_FRAME_END: Final = re.compile(rb"\x1c(?=[\r\n\x0b]|\Z)")  # elsewhere it is a character of a text
+_FRAME_END: Final = re.compile(rb"\x1c(?=[\r\n\x0b]|\Z)")  # anywhere else, this byte is part of a text
 
 
 def segment_blocks(data: bytes, end: bytes) -> Iterator[bytes]:
-    """Yield `data` in blocks of whole segments. A segment that is longer than a block comes alone."""
+    """Yield `data` in blocks of whole segments. A segment longer than a block is yielded on its own."""
     start = 0
     while len(data) - start > BLOCK_BYTES:
         limit = start + BLOCK_BYTES
@@ -32,9 +32,9 @@ def before_frame_end(data: bytes) -> bytes:
     """Return what precedes the end of an MLLP frame, or all of `data` if there is none."""
     at = data.find(b"\x1c")
     while at >= 0:
-        found = _FRAME_END.search(data, at, at + BLOCK_BYTES + 1)
-        if found is not None and found.start() < at + BLOCK_BYTES:
-            return data[: found.start()]
+        match = _FRAME_END.search(data, at, at + BLOCK_BYTES + 1)
+        if match is not None and match.start() < at + BLOCK_BYTES:
+            return data[: match.start()]
         at = data.find(b"\x1c", at + BLOCK_BYTES)
     return data
 
@@ -42,7 +42,7 @@ def before_frame_end(data: bytes) -> bytes:
 def with_one_end(data: bytes) -> bytes:
     """Replace each LF that ends a segment with CR, in a message that has both.
 
-    Any other LF is in a text: it is not followed by the name of a segment and the field separator.
+    An LF that is not followed by a segment name and the field separator is part of a text and stays.
     """
     if b"\n" not in data or b"\r" not in data:
         return data
@@ -63,15 +63,15 @@ def with_short_fields(data: bytes) -> bytes:
     field = data[head + 3 : head + 4]
     if head < 0 or not field:
         return data
-    kept, kept_from, start = [], 0, 0  # `start` is always the beginning of a field
+    chunks, copy_from, start = [], 0, 0  # `start` is always the beginning of a field
     while len(data) - start > FIELD_BYTES_SHOWN:
         cut = start + FIELD_BYTES_SHOWN
         if (last := data.rfind(field, start, cut + 1)) >= 0:
             start = last + 1
             continue
         start = data.find(field, cut) + 1 or len(data) + 1
-        # The field may be the last of its segment: then the name of the next segment stays.
+        # The field may be the last of its segment, in which case the next segment's name is kept.
         line_end = max(data.rfind(b"\r", cut, start - 1), data.rfind(b"\n", cut, start - 1))
-        kept.append(data[kept_from:cut])
-        kept_from = start - 1 if line_end < 0 else line_end
-    return b"".join([*kept, data[kept_from:]]) if kept else data
+        chunks.append(data[copy_from:cut])
+        copy_from = start - 1 if line_end < 0 else line_end
+    return b"".join([*chunks, data[copy_from:]]) if chunks else data

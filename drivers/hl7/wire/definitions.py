@@ -1,7 +1,7 @@
-"""Names and types that HL7 v2 defines, as far as messages are judged by them.
+"""The HL7 v2 names and types against which messages are validated.
 
-A field is listed if its type is the same in all versions from 2.1 to 2.8.2. Where versions have a date or a
-time, it counts as a time, which can be a date alone.
+A field is listed if its type is the same in all versions from 2.1 to 2.8.2. A field that is a date in some
+versions and a timestamp in others counts as a timestamp, which may be just a date.
 """
 
 from __future__ import annotations
@@ -10,13 +10,13 @@ from typing import Final
 
 _VERSIONS: Final = "2.0 2.0D 2.1 2.2 2.3 2.3.1 2.3.2 2.4 2.5 2.5.1 2.6 2.7 2.7.1 2.8 2.8.1 2.8.2 2.9 2.9.1"
 VERSIONS: Final = tuple(_VERSIONS.split())
-"""MSH-12.1, table 0104."""
+"""The values of MSH-12.1 (table 0104)."""
 PROCESSING_IDS: Final = ("P", "T", "D")  # MSH-11.1, table 0103
 WHEN_TO_ANSWER: Final = ("AL", "NE", "ER", "SU")  # MSH-15 and MSH-16, table 0155
 OTHER_CHARACTER_SETS: Final = (
     "CNS 11643-1992", "UNICODE UTF-16", "UNICODE UTF-32",
 )  # fmt: skip
-"""MSH-18, table 0211: those that the gateway does not read."""
+"""The character sets of MSH-18 (table 0211) that the gateway cannot read."""
 _SEGMENTS: Final = """
 ABS ACC ADD ADJ AFF AIG AIL AIP AIS AL1 APR ARQ ARV AUT BHS BLC BLG BPO BPX BTS BTX BUI CDM CDO CER CM0 CM1
 CM2 CNS CON CSP CSR CSS CTD CTI CTR DB1 DG1 DMI DON DPS DRG DSC DSP DST ECD ECR EDU EQL EQP EQU ERQ ERR EVN
@@ -28,7 +28,7 @@ RX1 RXA RXC RXD RXE RXG RXO RXR RXV SAC SCD SCH SCP SDD SFT SGH SGT SHP SID SLT 
 TXA UAC UB1 UB2 URD URS VAR VND VTQ
 """
 SEGMENTS: Final = frozenset(_SEGMENTS.split())
-"""Others begin with Z."""
+"""The standard segment names. Custom segments start with Z."""
 _FIELD_TYPES: Final = """
 AIG 1:SI 6:NM 8:TS 9:NM 11:NM
 AIL 1:SI 6:TS 7:NM 9:NM
@@ -60,9 +60,9 @@ TXA 1:SI 4:TS 6:TS 7:TS 8:TS
 """
 FIELD_TYPES: Final = {
     line.split()[0]: tuple(
-        (int(field), type_) for field, type_ in (word.split(":") for word in line.split()[1:])
+        (int(field), type_) for field, type_ in (item.split(":") for item in line.split()[1:])
     )
     for line in _FIELD_TYPES.split("\n")
     if line
 }
-"""Segment → its fields that are numbers or times, with their types."""
+"""For each segment, its number and time fields with their types."""

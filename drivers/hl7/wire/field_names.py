@@ -1,4 +1,4 @@
-"""What HL7 v2.5.1 calls segments and their fields, for people who look at a message."""
+"""The HL7 v2.5.1 names of segments and their fields, for displaying a message."""
 # ruff: noqa: E501 - a line for each segment
 
 from __future__ import annotations
@@ -34,6 +34,9 @@ QPD Query parameter definition: Message query name|Query tag|User parameters
 QAK Query acknowledgment: Query tag|Query response status|Message query name|Hit count|This payload|Hits remaining
 """
 SEGMENTS: Final = {line[:3]: line[4:].partition(": ")[0] for line in _TABLE.split("\n") if line}
-"""Segment → what it is."""
+"""The descriptive name of each segment."""
 FIELDS: Final = {line[:3]: line.partition(": ")[2].split("|") for line in _TABLE.split("\n") if line}
-"""Segment → names of its fields, from field 1 on. Other segments and later fields have none here."""
+"""The field names of each segment, starting at field 1.
+
+Other segments and later fields have no names here.
+"""

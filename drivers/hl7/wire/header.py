@@ -1,4 +1,4 @@
-"""What the segment MSH of a message says about answering it (chapter 2, "Message header")."""
+"""Reads the MSH fields that are needed to acknowledge a message (chapter 2, "Message header")."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from drivers.hl7.wire.definitions import WHEN_TO_ANSWER
 from drivers.hl7.wire.message import DEFAULT, MARK, NULL, Delimiters, delimiters_of, unescape
 
 # Limit (HL7): Bytes of `MSH` that are read to acknowledge a message.
-# Beyond: Later fields count as empty. The message is stored whole.
+# Beyond: Later fields count as empty. The message is stored in full.
 HEADER_BYTES_MAX: Final = 64 << 10
-_CODE: Final = re.compile(r"[A-Z][A-Z0-9]{2}")  # of a type or an event; anything else may be a patient's name
+# a message type or trigger event; anything else may be a patient's name
+_CODE: Final = re.compile(r"[A-Z][A-Z0-9]{2}")
 _SALVAGEABLE: Final = re.compile(rb"MSH[!-/:-@\[-`{-~][^\r\n]*")
 _NONE: Final = ("",) * 19
 _PICK: Final = itemgetter(3, 4, 5, 6, 10, 11, 12, 15, 16, 18)  # from `application` to `character_set`
@@ -21,7 +22,7 @@ _STRIP: Final = str.strip
 
 
 class MessageHeader(NamedTuple):
-    """Texts as they stand in the message, with their escape sequences; empty where there is none."""
+    """The MSH fields as written in the message, with their escape sequences. Missing fields are empty."""
 
     delimiters: Delimiters = DEFAULT
     type: str = ""
@@ -39,38 +40,46 @@ class MessageHeader(NamedTuple):
 
     @property
     def is_enhanced(self) -> bool:
-        """Whether the sender wants answers in enhanced mode. Other texts there say nothing."""
+        """Whether the sender requests enhanced acknowledgement mode.
+
+        Invalid values in MSH-15 and MSH-16 are ignored.
+        """
         return self.accept_answer in WHEN_TO_ANSWER or self.application_answer in WHEN_TO_ANSWER
 
     @property
     def event(self) -> str:
-        """`ADT^A01`, for people."""
+        """The message type and trigger event for display, such as `ADT^A01`."""
         return "^".join(filter(None, (self.type, self.trigger))) or "(no type)"
 
     def title(self, codec: str) -> str:
-        """Type and trigger, if they look like it, the message's control id, and who sent it."""
+        """Return a title made of the type and trigger (if they are valid codes), the control ID and the
+        sender.
+        """
         control_id, facility, application = [
-            one if one.isalnum() else first_part(one, self.delimiters, codec)
-            for one in (self.control_id, self.facility, self.application)
+            field if field.isalnum() else first_part(field, self.delimiters, codec)
+            for field in (self.control_id, self.facility, self.application)
         ]
         sender = facility or application
-        words = (
+        parts = (
             "^".join(filter(_CODE.fullmatch, (self.type, self.trigger))),
             control_id,
             sender and f"from {sender}",
         )
-        return " ".join(filter(None, words))
+        return " ".join(filter(None, parts))
 
 
 def first_part(text: str, delimiters: Delimiters, codec: str) -> str:
-    """The first subcomponent of a field as text; empty where it is deleted."""
+    """Return the first subcomponent of a field as text, or an empty string if it is deleted."""
     for delimiter in (delimiters.repetition, delimiters.component, delimiters.subcomponent):
         text = text.partition(delimiter)[0]
     return "" if text == NULL else unescape(text, delimiters, codec)
 
 
 def read_header(message: bytes) -> MessageHeader:
-    """Raises ValueError, for people, where no message begins there."""
+    """Parse the header of a message.
+
+    Raises ValueError with a message for the user if there is no valid MSH.
+    """
     message = message[:HEADER_BYTES_MAX].removeprefix(MARK)
     if message[:3] != b"MSH" or len(message) < 8:
         raise ValueError("found no MSH segment at the start, expected an HL7 v2 message")
@@ -84,14 +93,14 @@ def read_header(message: bytes) -> MessageHeader:
 
 
 def salvage_header(message: bytes) -> MessageHeader | None:
-    """Read a header whose MSH-2 is invalid, so that the refusal can name the message in MSA-2.
+    """Read a header whose MSH-2 is invalid, so that the rejection can name the message in MSA-2.
 
-    Returns None if there is no MSH segment with a usable field separator.
+    Return None if there is no MSH segment with a usable field separator.
     """
-    found = _SALVAGEABLE.match(message[:HEADER_BYTES_MAX].removeprefix(MARK))
-    if found is None:
+    match = _SALVAGEABLE.match(message[:HEADER_BYTES_MAX].removeprefix(MARK))
+    if match is None:
         return None
-    line = found[0].decode("latin-1")
+    line = match[0].decode("latin-1")
     field = line[3]
     if field in DEFAULT.encoding:
         return None
@@ -99,7 +108,7 @@ def salvage_header(message: bytes) -> MessageHeader | None:
 
 
 def header_of(fields: Sequence[str], delimiters: Delimiters) -> MessageHeader:
-    """Of the segment MSH: `fields[3]` is MSH-3."""
+    """Build a header from the fields of an MSH segment, where `fields[3]` is MSH-3."""
     fields = [*fields, *_NONE[len(fields) :]]
     type_, _, rest = fields[9].partition(delimiters.component)
     trigger = rest.partition(delimiters.component)[0]

@@ -1,6 +1,6 @@
 """HL7 v2 messages as text (chapter 2, "Control"): delimiters, segments, escape sequences, character sets.
 
-A field is not taken apart before somebody asks for it.
+Fields are split only on demand.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from drivers.hl7.wire.blocks import MARK as MARK  # noqa: PLC0414 - exported
 from gateway.core.document import DocumentTooLarge
 
 # Limit (HL7): Segments in a message that a map or `where` reads.
-# Beyond: The source refuses it (`AE`) if `where` needs it, or if all its routes have a map.
+# Beyond: The source rejects it (`AE`) if `where` needs it, or if all its routes have a map.
 SEGMENTS_MAX: Final = 100_000
-_FIELDS_SPLIT: Final = 10_000  # of a segment; no path can name a later one
-END: Final = "\r"  # of a segment; no message can choose another one
-NULL: Final = '""'  # the value is deleted; an empty field says nothing
+_FIELDS_SPLIT: Final = 10_000  # fields per segment; no path can address a later one
+END: Final = "\r"  # the segment terminator; a message cannot choose another one
+NULL: Final = '""'  # deletes the value, whereas an empty field leaves it unspecified
 CHARACTER_SETS: Final = {
     "": "ascii",
     "ASCII": "ascii",
@@ -32,7 +32,7 @@ CHARACTER_SETS: Final = {
     "KS X 1001": "euc_kr",
     "BIG-5": "big5",
 }
-"""Of MSH-18, table 0211. Without one it is ASCII."""
+"""The Python codec for each value of MSH-18 (table 0211). The default is ASCII."""
 _CODECS_BY_ALIAS: Final = {
     **{re.sub(r"[^A-Z0-9]", "", name): codec for name, codec in CHARACTER_SETS.items() if name},
     **{f"ISO8859{part}": f"iso8859-{part}" for part in (*range(1, 12), 13, 14, 15, 16)},
@@ -51,7 +51,7 @@ _CODECS_BY_ALIAS: Final = {
 }
 """Names that senders use instead of those of table 0211, in upper case and without punctuation."""
 _HEADER: Final = re.compile(rb"[^\r\n]*")
-_NAME: Final = re.compile(r"[A-Z][A-Z0-9]{2}")  # of a segment
+_NAME: Final = re.compile(r"[A-Z][A-Z0-9]{2}")  # a segment name
 _TO_ASCII: Final = b"\x1b(B"  # ISO 2022
 _BEFORE: Final = b"\x0b\r\n \t"
 _BEHIND: Final = b"\x1c\r\n"
@@ -59,36 +59,39 @@ _HEX: Final = re.compile(r"X((?:[0-9A-Fa-f]{2})+)")
 _SKIP: Final = re.compile(r"\.sp ?\+?(\d{0,2})")
 _SPACES: Final = re.compile(r"\.sk ?\+?(\d{0,2})")
 _INDENT: Final = re.compile(r"\.(?:in|ti) ?[+-]?\d{1,3}")
-_CHARACTER_SET: Final = re.compile(r"[CM]((?:[0-9A-Fa-f]{2}){2,3})")  # behind ESC, as ISO 2022 has it
-_OTHER: Final = re.compile(r"[CMXZ][0-9A-Za-z]*|\.[a-z]{2} ?[+-]?\d*")  # a sequence that is no text
+_CHARACTER_SET: Final = re.compile(r"[CM]((?:[0-9A-Fa-f]{2}){2,3})")  # the bytes that follow ESC in ISO 2022
+# an escape sequence that has no text equivalent
+_OTHER: Final = re.compile(r"[CMXZ][0-9A-Za-z]*|\.[a-z]{2} ?[+-]?\d*")
 
 
 class Delimiters(NamedTuple):
-    """What a message divides itself with: MSH-1 and MSH-2."""
+    """The delimiters of a message, from MSH-1 and MSH-2."""
 
     field: str = "|"
     component: str = "^"
     repetition: str = "~"
     escape: str = "\\"
     subcomponent: str = "&"
-    truncation: str = ""  # behind a text that was cut, since version 2.7; empty where none is declared
+    truncation: str = ""  # marks a truncated text, since version 2.7; empty if none is declared
 
     @property
     def encoding(self) -> str:
-        """MSH-2."""
+        """The encoding characters, as written in MSH-2."""
         return self.component + self.repetition + self.escape + self.subcomponent
 
 
 DEFAULT: Final = Delimiters()
 DELIMITER_FIELDS: Final = (1, 2)
-"""Of MSH: they are the delimiters themselves."""
+"""The MSH fields that hold the delimiters themselves."""
 _USUAL: Final = f"MSH{DEFAULT.field}{DEFAULT.encoding}{DEFAULT.field}"
 
 
 class Message:
-    """One message: a segment is its fields as they stand, `segment[0]` its name, `segment[3]` its field 3.
+    """A parsed message.
 
-    Segments are taken apart when somebody asks for them: routes need one or two of a hundred.
+    Each segment is a tuple of raw fields: `segment[0]` is its name and `segment[3]` its field 3.
+
+    Segments are split lazily, because routes typically need only one or two out of a hundred.
     """
 
     __slots__ = ("_first", "_lines", "_segments", "codec", "delimiters")
@@ -102,39 +105,46 @@ class Message:
 
     @property
     def segments(self) -> tuple[tuple[str, ...], ...]:
-        """All of them, in their order."""
+        """All segments, in order."""
         if self._segments is None:
             self._segments = tuple(map(self._fields, self._lines))
         return self._segments
 
     def first(self, name: str) -> tuple[str, ...]:
-        """The first segment of this name; empty where there is none."""
-        found = self._first.get(name)
-        if found is None:
+        """Return the first segment with this name, or an empty tuple."""
+        segment = self._first.get(name)
+        if segment is None:
             starts = name, name + self.delimiters.field
-            line = next((one for one in self._lines if one.startswith(starts[1]) or one == starts[0]), None)
-            found = self._first[name] = () if line is None else self._fields(line)
-        return found
+            line = next(
+                (
+                    candidate
+                    for candidate in self._lines
+                    if candidate.startswith(starts[1]) or candidate == starts[0]
+                ),
+                None,
+            )
+            segment = self._first[name] = () if line is None else self._fields(line)
+        return segment
 
     def count(self, name: str) -> int:
-        """How many segments have this name."""
+        """Return the number of segments with this name."""
         start = name + self.delimiters.field
-        return sum([one.startswith(start) for one in self._lines])
+        return sum([candidate.startswith(start) for candidate in self._lines])
 
     def _fields(self, line: str) -> tuple[str, ...]:
         field = self.delimiters.field
         fields = line.split(field, _FIELDS_SPLIT)
-        if fields[0] == "MSH":  # MSH-1 is the separator itself, so that the first field behind it is MSH-2
+        if fields[0] == "MSH":  # MSH-1 is the separator itself, so the first field after it is MSH-2
             fields.insert(1, field)
         return tuple(fields)
 
 
 def parse(data: bytes, *, is_lenient: bool = False) -> Message:
-    """Read a message. Raises ValueError, for people, without anything of its content.
+    """Parse a message. Raises ValueError with a message for the user that contains none of the content.
 
-    Segments end with CR. Where there is none at all, LF or CRLF is taken for it: files have that, and some
-    the frame of MLLP or a byte order mark. `is_lenient`: bytes that are not of its character set become
-    replacement characters, and anything may be a segment: good to route a message, not to translate it.
+    Segments end with CR. If there is no CR, LF is used instead; files may also have CRLF, MLLP framing or a
+    byte order mark. With `is_lenient`, invalid bytes become replacement characters and any line counts as a
+    segment, which is good enough for routing but not for translation.
     """
     data = data.removeprefix(MARK).lstrip(_BEFORE).rstrip(_BEHIND)
     if data[:3] != b"MSH" or len(data) < 8:
@@ -148,40 +158,46 @@ def parse(data: bytes, *, is_lenient: bool = False) -> Message:
     codec = named_codec(named, delimiters) or ("ascii" if is_lenient else None)
     if codec is None:
         raise ValueError(
-            f"found another character set at MSH-18, expected {', '.join(filter(None, CHARACTER_SETS))}"
+            "found an unsupported character set in MSH-18, "
+            f"expected {', '.join(filter(None, CHARACTER_SETS))}"
         )
     lines: list[str] = []
     for block in (data,) if len(data) <= BLOCK_BYTES else segment_blocks(data, end):
-        # In ISO 2022 each segment begins in ASCII, whatever the previous one left.
+        # In ISO 2022 each segment starts in ASCII, whatever state the previous one ended in.
         encoded = block.replace(end, _TO_ASCII + end) if codec.startswith("iso2022") else block
         try:
             lines += _lines(encoded.decode(codec, "replace" if is_lenient else "strict"), end.decode())
         except UnicodeDecodeError as error:
             number = len(lines) + len(_lines(encoded[: error.start + 1].decode("latin-1"), end.decode()))
-            expected = f"{codec}, as MSH-18 says" if named else "ASCII, or another character set at MSH-18"
-            raise ValueError(f"found other bytes in segment {number}, expected {expected}") from None
+            expected = (
+                f"{codec}, according to MSH-18" if named else "ASCII, or another character set in MSH-18"
+            )
+            raise ValueError(f"found invalid bytes in segment {number}, expected {expected}") from None
         if len(lines) > SEGMENTS_MAX:
             raise DocumentTooLarge(f"found more than {SEGMENTS_MAX} segments, which is the limit")
     if not is_lenient:
         field = delimiters.field
         starts = {line[:4] for line in lines}
-        unsound = {one for one in starts if one[3:] not in {"", field} or not _NAME.fullmatch(one[:3])}
-        if unsound:
-            number = next(number for number, line in enumerate(lines, 1) if line[:4] in unsound)
-            expected = "expected one: PID"
-            raise ValueError(f"found no name of a segment at the start of segment {number}, {expected}")
+        invalid = {
+            start for start in starts if start[3:] not in {"", field} or not _NAME.fullmatch(start[:3])
+        }
+        if invalid:
+            number = next(number for number, line in enumerate(lines, 1) if line[:4] in invalid)
+            expected = "expected one such as PID"
+            raise ValueError(f"found no segment name at the start of segment {number}, {expected}")
     return Message(delimiters, lines, codec)
 
 
 def _lines(text: str, end: str) -> list[str]:
-    """The segments, without empty lines."""
+    """Split text into segments, skipping blank lines."""
     return [line.strip("\n") for line in text.split(end) if line and not line.isspace()]
 
 
 def as_sent(data: bytes) -> bytes:
-    """The message of a file as it goes out: without mark and frame, and with CR behind each segment.
+    """Prepare a message from a file for sending: remove the byte order mark and framing, and end segments
+    with CR.
 
-    One that came as it has to be stays as it is, byte for byte.
+    A message that is already in this form is returned byte for byte.
     """
     data = data.removeprefix(MARK)
     if data[:1] == b"\x0b":
@@ -193,8 +209,8 @@ def as_sent(data: bytes) -> bytes:
 
 
 def with_character_set(message: bytes, delimiters: Delimiters, name: str) -> bytes:
-    """The message with this text at MSH-18, where it has none."""
-    header = _HEADER.match(message)[0]  # type: ignore[index]  # it matches anything
+    """Return the message with `name` in MSH-18, for a message that specifies no character set."""
+    header = _HEADER.match(message)[0]  # type: ignore[index]  # it always matches
     rest = message[len(header) :]
     field = delimiters.field.encode()
     fields = header.split(field, 18)
@@ -204,33 +220,34 @@ def with_character_set(message: bytes, delimiters: Delimiters, name: str) -> byt
 
 
 def delimiters_of(start: str) -> Delimiters:
-    """What a message that begins so divides itself with. Raises ValueError, for people."""
+    """Parse the delimiters from the start of a message. Raises ValueError with a message for the user."""
     if start.startswith(_USUAL):
         return DEFAULT
-    field = start[3:4] or "\r"  # a header that ends after MSH is refused below
+    field = start[3:4] or "\r"  # a header that ends after MSH is rejected below
     encoding = start[4:].split(field, maxsplit=1)[0].split("\r", maxsplit=1)[0]
     if len(encoding) > 4 and encoding[2] == encoding[3]:  # the sender escaped the escape character
         encoding = encoding[:3] + encoding[4:]
-    given = field + encoding[:4]
-    characters = given + DEFAULT.encoding[len(encoding) :]
-    is_sound = len(given) >= 2 and len(set(given)) == len(given)
-    if not is_sound or any(one.isalnum() or not " " < one < "\x7f" for one in given):
-        raise ValueError("found no delimiters in MSH-1 and MSH-2, expected different ones, such as |^~\\&")
+    declared = field + encoding[:4]
+    characters = declared + DEFAULT.encoding[len(encoding) :]
+    is_valid = len(declared) >= 2 and len(set(declared)) == len(declared)
+    if not is_valid or any(char.isalnum() or not " " < char < "\x7f" for char in declared):
+        raise ValueError("found invalid delimiters in MSH-1 and MSH-2, expected distinct ones such as |^~\\&")
     truncation = encoding[4:5]
     return Delimiters(*characters)._replace(truncation="" if truncation in characters else truncation)
 
 
 def unescape(text: str, delimiters: Delimiters, codec: str) -> str:
-    r"""What a text means: \F\ \S\ \T\ \R\ \E\ \P\, \X…\ in the message's own character set, \.br\ and \.sp\.
+    """Resolve the escape sequences in a text: delimiters (F, S, T, R, E, P), hexadecimal (X), .br and .sp.
 
-    Lines end with LF, however the sender ended them. Highlighting (\H\, \N\), filling and indents are left
-    out. Behind \C…\ and \M…\ the text has another character set (ISO 2022). What cannot be shown as text
-    stays as it is, also an escape character alone.
+    Hexadecimal data is decoded in the message's character set. Line breaks become LF, however the sender
+    wrote them. Highlighting (H, N), fill modes and indents are dropped. The C and M sequences switch the
+    character set of the following text (ISO 2022). Sequences without a text equivalent, and a lone escape
+    character, are left as they are.
     """
     escape = delimiters.escape
     if escape not in text:
         return text
-    known = {
+    replacements = {
         "F": delimiters.field,
         "S": delimiters.component,
         "T": delimiters.subcomponent,
@@ -244,22 +261,22 @@ def unescape(text: str, delimiters: Delimiters, codec: str) -> str:
         ".nf": "",
     }
     if delimiters.truncation:
-        known["P"] = delimiters.truncation
+        replacements["P"] = delimiters.truncation
     parts = text.split(escape)
-    made, at = [parts[0]], 1
+    output, at = [parts[0]], 1
     while at < len(parts):
         code, is_closed = parts[at], at + 1 < len(parts)
-        meaning = known.get(code) if is_closed else None
+        meaning = replacements.get(code) if is_closed else None
         if meaning is None and is_closed:
             meaning = _meaning(code, codec, escape)
-        if meaning is None:  # an escape character alone
-            made += [escape, code]
+        if meaning is None:  # a lone escape character
+            output += [escape, code]
             at += 1
         else:
             switched = _switched(code, parts[at + 1])
-            made += [meaning, parts[at + 1]] if switched is None else [switched]
+            output += [meaning, parts[at + 1]] if switched is None else [switched]
             at += 2
-    return _with_own_line_ends("".join(made))
+    return _with_own_line_ends("".join(output))
 
 
 def _with_own_line_ends(text: str) -> str:
@@ -267,15 +284,18 @@ def _with_own_line_ends(text: str) -> str:
 
 
 def _switched(code: str, text: str) -> str | None:
-    """The text behind a sequence that names its character set; None where it names none that is known."""
+    """Decode the text after a sequence that switches the character set.
+
+    Return None if it is not such a known sequence.
+    """
     named = _CHARACTER_SET.fullmatch(code)
     if named is None:
         return None
     try:
-        found = (b"\x1b" + bytes.fromhex(named[1]) + text.encode("ascii")).decode("iso2022_jp_2")
+        decoded = (b"\x1b" + bytes.fromhex(named[1]) + text.encode("ascii")).decode("iso2022_jp_2")
     except UnicodeError:
         return None
-    return None if "\x1b" in found else found
+    return None if "\x1b" in decoded else decoded
 
 
 def _meaning(code: str, codec: str, escape: str) -> str | None:
@@ -300,10 +320,13 @@ def _decoded(data: bytes, codec: str) -> str | None:
 
 
 def escape(text: str, delimiters: Delimiters = DEFAULT) -> str:
-    r"""The text so that nothing in it divides; line ends as \.br\, other control characters as \X…\."""
+    """Escape the delimiters in a text.
+
+    Line breaks become the .br sequence, and other control characters hexadecimal ones.
+    """
     text = _with_own_line_ends(text)
     if text == NULL:
-        return f"{delimiters.escape}X2222{delimiters.escape}"  # the two characters, not a deletion
+        return f"{delimiters.escape}X2222{delimiters.escape}"  # two literal quotation marks, not a deletion
     table = _escape_table(delimiters)
     return "".join([text[at : at + BLOCK_BYTES].translate(table) for at in range(0, len(text), BLOCK_BYTES)])
 
@@ -319,14 +342,14 @@ def _escape_table(delimiters: Delimiters) -> dict[int, str]:
         delimiters.repetition: "R",
         "\n": ".br",
     }
-    return {ord(one): f"{delimiters.escape}{code}{delimiters.escape}" for one, code in codes.items()}
+    return {ord(char): f"{delimiters.escape}{code}{delimiters.escape}" for char, code in codes.items()}
 
 
 def named_codec(character_sets: str, delimiters: Delimiters) -> str | None:
-    """Python's name for what MSH-18 says; None for one that is not known.
+    """Return the Python codec for an MSH-18 value, or None if it is unknown.
 
-    The first one is that of the message. Those behind it are for parts of texts, which say so themselves;
-    Japanese texts switch between them, so that one codec reads them all.
+    The first repetition is the message's character set. Later ones apply to parts of texts, which select them
+    with escape sequences. Japanese texts switch between them, so one ISO 2022 codec reads them all.
     """
     if delimiters.repetition not in character_sets:
         return codec_by_name(character_sets)
@@ -340,7 +363,7 @@ def codec_by_name(name: str) -> str | None:
 
 
 def codec_of(character_set: str) -> str:
-    """Python's name for what MSH-18 says. Raises ValueError."""
+    """Return the Python codec for an MSH-18 value. Raises ValueError if it is unknown."""
     codec = codec_by_name(character_set)
     if codec is None:
         raise ValueError(f"MSH-18: expected one of {', '.join(filter(None, CHARACTER_SETS))}")

@@ -1,4 +1,4 @@
-"""MLLP, release 1: how HL7 messages follow each other on a connection (`<VT> message <FS><CR>`)."""
+"""MLLP release 1: the framing of HL7 messages on a connection (`<VT> message <FS><CR>`)."""
 
 from __future__ import annotations
 
@@ -16,15 +16,21 @@ _LAST_TWO: Final = END + LAST
 # Limit (HL7): Bytes outside of an MLLP frame.
 # Beyond: The connection is closed.
 NOISE_BYTES_MAX: Final = 4096
-LAST_BYTE_NS: Final = 500_000_000  # some senders leave the CR behind the end out
-STALL_NS: Final = 60_000_000_000  # so long a message may stand still before its connection is given up
-_FRAME: Final = "expected MLLP: 0B in front of each, 1C 0D behind it (hexadecimal)"
+LAST_BYTE_NS: Final = 500_000_000  # wait for the final CR, which some senders omit
+STALL_NS: Final = 60_000_000_000  # how long an incomplete message may stall before its connection is closed
+_FRAME: Final = "expected MLLP framing: 0B before each message and 1C 0D after it (hexadecimal)"
 _UNFRAMED: Final = (
-    (re.compile(rb"(?:\xef\xbb\xbf)?MSH[^A-Za-z0-9\r\n]"), f"an HL7 message without its frame, {_FRAME}"),
-    (re.compile(rb"\x16\x03[\x00-\x04]"), "TLS, expected a plain connection, or set `transport: tls` here"),
+    (re.compile(rb"(?:\xef\xbb\xbf)?MSH[^A-Za-z0-9\r\n]"), f"an unframed HL7 message, {_FRAME}"),
+    (
+        re.compile(rb"\x16\x03[\x00-\x04]"),
+        "a TLS handshake, expected an unencrypted connection, or set `transport: tls` here",
+    ),
 )
-"""What some begin with instead: they would wait for an answer for ever."""
-_BETWEEN: Final = b"\x00\t\n\r \x1c"  # what may stand between two messages and says nothing
+"""What misconfigured peers send instead of a frame.
+
+They would otherwise wait for an acknowledgement forever.
+"""
+_BETWEEN: Final = b"\x00\t\n\r \x1c"  # harmless bytes that may occur between messages
 _BEHIND_END: Final = b"\r\n\x0b"
 _FRAME_END: Final = re.compile(rb"\x1c(?=[\r\n\x0b]|\Z)")
 LARGE_BYTES: Final = 256 << 10  # from this size on, the growth of an unfinished message is reported
@@ -36,33 +42,33 @@ def framed(message: bytes) -> bytes:
 
 
 class MllpSession:
-    """Both ends of a connection. Events are whole messages, without their frame."""
+    """MLLP framing for either end of a connection. Its events are complete messages without their frame."""
 
     ignores_sent: Final = True
 
     def __init__(self, *, size_max: int, on_growth: Callable[[], None] | None = None) -> None:
-        """A message of more than `size_max` bytes raises `RemoteProtocolError`.
+        """Create a session. Receiving a message of more than `size_max` bytes raises `RemoteProtocolError`.
 
         `on_growth` is called after each read that leaves an unfinished message of `LARGE_BYTES` or more.
         """
-        self.queued_bytes = 0  # that the transport has not taken yet
+        self.queued_bytes = 0  # bytes not yet handed to the transport
         self._on_growth: Final = on_growth
-        self.noise_bytes = 0  # received outside of messages
-        self.unfinished = 0  # messages that were begun anew before they ended
-        self.is_broken = False  # the other end sent what no message can be
-        self.is_read = True  # what the other end sends; else it is no wonder that nothing comes
+        self.noise_bytes = 0  # bytes received outside of messages
+        self.unfinished = 0  # messages that were interrupted by the start of a new one
+        self.is_broken = False  # the peer violated the protocol
+        self.is_read = True  # False while reading is paused, when a stall is not the peer's fault
         self._size_max: Final = size_max
         self._buffer = bytearray()
         self._is_inside = False
-        self._searched = 0  # bytes of the message that have no end in them
-        self._ends_ns: int | None = None  # when the end counts without its last byte
-        self._stalls_ns: int | None = None  # when a message that was begun is given up
-        self._noise = 0  # since the last message
+        self._searched = 0  # bytes of the message already searched for the end marker
+        self._ends_ns: int | None = None  # when the end marker counts without its final CR
+        self._stalls_ns: int | None = None  # when an incomplete message times out
+        self._noise = 0  # noise bytes since the last message
         self._to_send: list[bytes] = []
 
     @property
     def held_bytes(self) -> int:
-        """Of a message that has not ended."""
+        """The buffered size of an incomplete message."""
         return len(self._buffer)
 
     def send(self, message: bytes) -> None:
@@ -71,26 +77,28 @@ class MllpSession:
         self.queued_bytes += len(message)
 
     def send_framed(self, frames: bytes) -> None:
-        """Queue messages that have their frames already."""
+        """Queue messages that are already framed."""
         self._to_send.append(frames)
         self.queued_bytes += len(frames)
 
-    # Session
+    # Session interface
 
-    def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[bytes]:  # noqa: ARG002 - TCP
-        """The messages that are complete now."""
+    # TCP
+    def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[bytes]:  # noqa: ARG002
+        """Process received bytes and return the messages that they complete."""
         if not self._buffer and not self._is_inside and data[:1] == START and data[-2:] == _LAST_TWO:
             message = data[1:-2]
-            if START not in message and END not in message:  # nearly always
+            if START not in message and END not in message:  # fast path for the usual case
                 self._noise = 0
                 return [message]
         self._buffer += data
         self._ends_ns = None
-        found: list[bytes] = []
+        messages: list[bytes] = []
         while self._buffer and (self._is_inside or self._begin()):
             end = self._buffer.find(END, self._searched)
             if 0 <= end < len(self._buffer) - 1 and self._buffer[end + 1] not in _BEHIND_END:
-                later = _FRAME_END.search(self._buffer, end)  # that was a control character in the text
+                # that byte was a control character within the text
+                later = _FRAME_END.search(self._buffer, end)
                 end = -1 if later is None else later.start()
             if end < 0:
                 self._searched = len(self._buffer)
@@ -98,25 +106,28 @@ class MllpSession:
             if end + 1 == len(self._buffer):
                 self._searched, self._ends_ns = end, now_ns + LAST_BYTE_NS
                 break
-            found.append(self._take(end))
+            messages.append(self._take(end))
         if self._is_inside and len(self._buffer) > self._size_max:
             raise self._broken(f"a message of more than {self._size_max} bytes, which is the limit")
         self._stalls_ns = now_ns + STALL_NS if self._is_inside else None
         if self._on_growth is not None and len(self._buffer) >= LARGE_BYTES:
             self._on_growth()
-        return found
+        return messages
 
-    def to_send(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - as the interface has it
-        """As `Session.to_send`."""
+    def to_send(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - required by the interface
+        """Return the queued frames."""
         queued, self._to_send, self.queued_bytes = self._to_send, [], 0
         return [b"".join(queued)] if queued else []
 
-    def sent(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - as above
+    def sent(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - required by the interface
         """Never called: see `ignores_sent`."""
         return []
 
-    def lost(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - as above
-        """What was not complete never was a message: its sender has no answer, and sends it again."""
+    def lost(self, now_ns: int) -> list[bytes]:  # noqa: ARG002 - required by the interface
+        """Discard all buffered data.
+
+        The sender of an incomplete message gets no acknowledgement and resends it.
+        """
         self._buffer.clear()
         self._to_send.clear()
         self.queued_bytes = 0
@@ -125,36 +136,39 @@ class MllpSession:
         return []
 
     def deadline_ns(self) -> int | None:
-        """As `Session.deadline_ns`."""
+        """Return the deadline for the final CR or for a stalled message."""
         return self._stalls_ns if self._ends_ns is None else self._ends_ns
 
     def on_deadline(self, now_ns: int) -> list[bytes]:
-        """The last byte is left out, or nothing more comes of a message."""
+        """Accept a message whose final CR was omitted, or raise for a stalled one."""
         if self._ends_ns is not None:
             self._ends_ns = self._stalls_ns = None
             return [self._take(self._searched)]
         if self._stalls_ns is None:
             return []
         if self.is_read:
-            raise self._broken(f"a message that stopped in the middle, {_FRAME}")
+            raise self._broken(f"an incomplete message that stalled, {_FRAME}")
         self._stalls_ns = now_ns + STALL_NS
         return []
 
-    # Parts
+    # Helpers
 
-    def _broken(self, found: str) -> RemoteProtocolError:
+    def _broken(self, problem: str) -> RemoteProtocolError:
         self.is_broken = True
-        return RemoteProtocolError(found)
+        return RemoteProtocolError(problem)
 
     def _begin(self) -> bool:
-        """Find the start of the next message. Raises `RemoteProtocolError` where somebody speaks no MLLP."""
+        """Find the start of the next message.
+
+        Raises `RemoteProtocolError` if the peer does not speak MLLP.
+        """
         start = self._buffer.find(START)
         before = bytes(self._buffer if start < 0 else self._buffer[:start])
         noise = len(before.translate(None, _BETWEEN))
         if noise:
-            for pattern, what in _UNFRAMED:
+            for pattern, problem in _UNFRAMED:
                 if pattern.match(before.lstrip(_BETWEEN)):
-                    raise self._broken(what)
+                    raise self._broken(problem)
         self.noise_bytes += noise
         self._noise += noise
         if self._noise > NOISE_BYTES_MAX:
@@ -168,14 +182,14 @@ class MllpSession:
         return True
 
     def _take(self, end: int) -> bytes:
-        with memoryview(self._buffer) as view:  # one copy: it may be long
+        with memoryview(self._buffer) as view:  # copy only once, because the message may be large
             message = bytes(view[:end])
         del self._buffer[: end + 1]
         self._is_inside, self._searched = False, 0
         if START not in message:
             return message
-        unfinished, begun_anew, whole = message.rpartition(START + b"MSH")
-        if begun_anew:
+        unfinished, restart, complete = message.rpartition(START + b"MSH")
+        if restart:
             self.unfinished += 1 + unfinished.count(START + b"MSH")
-            return b"MSH" + whole
+            return b"MSH" + complete
         return message

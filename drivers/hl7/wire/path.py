@@ -1,4 +1,4 @@
-"""Places in HL7 v2 messages as people write them: `PID-5.1`, `PID-3[2].4.1`, `OBX[2]-5`."""
+"""Field paths in HL7 v2 messages as users write them: `PID-5.1`, `PID-3[2].4.1`, `OBX[2]-5`."""
 
 from __future__ import annotations
 
@@ -13,23 +13,24 @@ _PATH: Final = re.compile(
 
 
 class FieldPath(NamedTuple):
-    """All count from 1. What is not written is the first: `PID-5` is `PID-5[1].1.1`."""
+    """A parsed field path. All numbers start at 1, which is also the default: `PID-5` is `PID-5[1].1.1`."""
 
     segment: str
     field: int
     repetition: int = 1
     component: int = 1
     subcomponent: int = 1
-    occurrence: int | None = None  # which segment of this name in the message; None: the one that counts here
+    # which segment with this name; None means the one that applies in the current context
+    occurrence: int | None = None
 
 
 def parse_path(text: str) -> FieldPath:
-    """Raises ValueError, for people."""
-    found = _PATH.fullmatch(text)
-    if found is None:
-        raise ValueError(f"found {text!r}, expected a place such as PID-5.1, PID-3[2].4.1 or OBX[2]-5")
-    numbers = {name: int(value) for name, value in found.groupdict().items() if value and name != "segment"}
-    return FieldPath(found["segment"], **numbers)
+    """Parse a field path. Raises ValueError with a message for the user."""
+    match = _PATH.fullmatch(text)
+    if match is None:
+        raise ValueError(f"found {text!r}, expected a field path such as PID-5.1, PID-3[2].4.1 or OBX[2]-5")
+    numbers = {name: int(value) for name, value in match.groupdict().items() if value and name != "segment"}
+    return FieldPath(match["segment"], **numbers)
 
 
 class WildcardPath(NamedTuple):
@@ -45,6 +46,6 @@ def parse_wildcard_path(text: str) -> WildcardPath:
     try:
         first = parse_path(text.replace("[*]", "[1]"))
     except ValueError:
-        raise ValueError(f"found {text!r}, expected a place such as OBX[*]-8 or PID-3[*].1") from None
+        raise ValueError(f"found {text!r}, expected a field path such as OBX[*]-8 or PID-3[*].1") from None
     segment, _, field = text.partition("-")
     return WildcardPath(first, "*" in segment, "*" in field)

@@ -1,4 +1,7 @@
-"""Times of HL7 v2 (DTM): `200808151030-0700` says how exact it is by its length. Nothing is made up."""
+"""Converts HL7 v2 timestamps (DTM) such as `200808151030-0700`.
+
+Their length gives their precision, which is preserved.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +19,14 @@ _LIMITS: Final = ((1, 12), (1, 31), (0, 23), (0, 59), (0, 59))
 
 
 def to_iso(text: str) -> str:
-    """`2008-08-15T10:30-07:00`. Raises ValueError, for people."""
-    found = _DTM.fullmatch(text)
-    if found is None or not _is_sound(found[1], found.groups()[1:6]):
+    """Convert a timestamp to ISO 8601, such as `2008-08-15T10:30-07:00`.
+
+    Raises ValueError with a message for the user.
+    """
+    match = _DTM.fullmatch(text)
+    if match is None or not _is_sound(match[1], match.groups()[1:6]):
         raise ValueError("expected a time such as 20080815 or 20080815103000-0700")
-    year, month, day, hour, minute, second, fraction, zone = found.groups()
+    year, month, day, hour, minute, second, fraction, zone = match.groups()
     date = "-".join(filter(None, (year, month, day)))
     if hour is None:
         return date
@@ -29,11 +35,15 @@ def to_iso(text: str) -> str:
 
 
 def from_iso(text: str) -> str:
-    """`200808151030-0700`; of a fraction four digits, as there are no more. Raises ValueError, for people."""
-    found = _ISO.fullmatch(text)
-    if found is None or not _is_sound(found[1], found.groups()[1:6]):
+    """Convert an ISO 8601 time to a timestamp such as `200808151030-0700`, with at most four fractional
+    digits.
+
+    Raises ValueError with a message for the user.
+    """
+    match = _ISO.fullmatch(text)
+    if match is None or not _is_sound(match[1], match.groups()[1:6]):
         raise ValueError("expected a time such as 2008-08-15 or 2008-08-15T10:30:00-07:00")
-    *digits, fraction, zone = found.groups()
+    *digits, fraction, zone = match.groups()
     offset = "+0000" if zone == "Z" else (zone or "").replace(":", "")
     return "".join(filter(None, digits)) + (fraction or "")[:5] + offset
 

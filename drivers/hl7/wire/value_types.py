@@ -1,4 +1,4 @@
-"""Data types of HL7 v2 whose values can be wrong: numbers and times (chapter 2A, "Data types")."""
+"""The HL7 v2 data types whose values are validated: numbers and times (chapter 2A, "Data types")."""
 
 from __future__ import annotations
 
@@ -16,39 +16,39 @@ _MOMENT: Final = re.compile(rf"(\d{{4,8}})(?:(?<=\d{{8}}){_CLOCK})?{_ZONE}", re.
 
 
 class ValueType(NamedTuple):
-    """What a value of a type looks like."""
+    """A data type: its validity predicate and its description."""
 
     is_valid: Callable[[str], bool]
-    expected: str  # for people
+    expected: str  # the description used in messages
 
 
 def is_number(text: str) -> bool:
-    """NM: digits, with a sign and a decimal point where needed."""
+    """Return whether text is a valid NM: digits with an optional sign and decimal point."""
     return _NUMBER.fullmatch(text) is not None
 
 
 def is_date(text: str) -> bool:
-    """DT: YYYY[MM[DD]], a day that there is."""
-    found = _DATE.fullmatch(text)
-    if found is None:
+    """Return whether text is a valid DT: YYYY[MM[DD]], and an existing date."""
+    match = _DATE.fullmatch(text)
+    if match is None:
         return False
-    year, month, day = (int(part) if part else 1 for part in found.groups())
+    year, month, day = (int(part) if part else 1 for part in match.groups())
     return year > 0 and 1 <= month <= 12 and 1 <= day <= calendar.monthrange(year, month)[1]
 
 
 def is_time(text: str) -> bool:
-    """TM: HH[MM[SS[.SSSS]]][+/-ZZZZ]."""
+    """Return whether text is a valid TM: HH[MM[SS[.SSSS]]][+/-ZZZZ]."""
     return _TIME.fullmatch(text) is not None
 
 
 def is_moment(text: str) -> bool:
-    """TS and DTM: YYYY[MM[DD[HH[MM[SS[.S[S[S[S]]]]]]]]][+/-ZZZZ]."""
-    found = _MOMENT.fullmatch(text)
-    return found is not None and is_date(found[1])
+    """Return whether text is a valid TS or DTM: YYYY[MM[DD[HH[MM[SS[.S[S[S[S]]]]]]]]][+/-ZZZZ]."""
+    match = _MOMENT.fullmatch(text)
+    return match is not None and is_date(match[1])
 
 
 def is_count(text: str) -> bool:
-    """SI: a number from 0 to 9999."""
+    """Return whether text is a valid SI: an integer from 0 to 9999."""
     return text.isascii() and text.isdigit() and len(text) <= 4
 
 
@@ -59,5 +59,5 @@ VALUE_TYPES: Final[Mapping[str, ValueType]] = {
     "TM": ValueType(is_time, "a time of day such as 0805"),
     "TS": _MOMENT_TYPE,
     "DTM": _MOMENT_TYPE,
-    "SI": ValueType(is_count, "a whole number from 0 to 9999"),
+    "SI": ValueType(is_count, "an integer from 0 to 9999"),
 }
