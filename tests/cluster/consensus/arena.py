@@ -1,6 +1,6 @@
-"""Members of one group on a network and disks that fail, one seed deciding everything.
+"""Seeded simulation of one Raft group on an unreliable network and unreliable disks.
 
-Cores only: the production log, store and member run in tests/simulation.
+It runs only the algorithm cores. The production log, store and member are simulated in tests/simulation.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ SETTINGS = Settings(
 
 @dataclass
 class Disk:
-    """What is durable, and what was asked to be."""
+    """The durable records and snapshot of a node."""
 
     records: list[Record] = field(default_factory=list)
     snapshot: Snapshot | None = None
@@ -61,7 +61,7 @@ class Node:
         self.raft = Raft(self.id, saved, self.arena.settings, seed=seed, now_ns=self.arena.now_ns)
 
     def crash(self) -> None:
-        """Some of what was not synced is there all the same: a prefix."""
+        """Crash the node. A random prefix of its unsynced writes survives."""
         self.raft = None
         for ready in self.pending:
             if self.arena.chance.random() < 0.5:
@@ -114,15 +114,15 @@ class Node:
                     log[record.index] = record
                 elif record.kind == Kind.TRUNCATE:
                     log = {i: r for i, r in log.items() if i < record.index}
-            found = []
+            entries = []
             for index in range(load.first, min(load.upto, load.first + 5) + 1):
                 if index not in log or index <= raft._core.log.view.base:
                     break
-                found.append(log[index])
-            raft.entries_loaded(load, found, self.arena.now_ns)
+                entries.append(log[index])
+            raft.entries_loaded(load, entries, self.arena.now_ns)
 
     def compact(self) -> None:
-        """Snapshot what was applied, and forget the log in front of it."""
+        """Snapshot the applied state and discard the log up to it."""
         raft = self.raft
         if raft is None or self.pending or self.state <= raft._core.log.view.base:
             return
@@ -130,8 +130,8 @@ class Node:
         self.disk.snapshot = snapshot = raft.snapshot_at(index)
         raft.compact(index)
         base = Record(Kind.BASE, index, snapshot.term, encode_members(snapshot.members))
-        kept = [r for r in self.disk.records if r.kind >= 16 or r.index > index]
-        states = [r for r in kept if r.kind == Kind.STATE][-1:]
+        retained = [r for r in self.disk.records if r.kind >= 16 or r.index > index]
+        states = [r for r in retained if r.kind == Kind.STATE][-1:]
         log: dict[int, Record] = {}
         for record in self.disk.records:
             if record.kind < 16:
@@ -194,29 +194,29 @@ class Arena:
             sender.snapshot_sent(to, is_taken=raft is not None)
 
     def on_apply(self, node: Node, entry: Record) -> None:
-        """State machine safety: nobody ever applies another entry at the same index (5.4.3)."""
-        what = (entry.index, entry.term, entry.data)
+        """Check state machine safety: no two nodes apply different entries at the same index (5.4.3)."""
+        applied = (entry.index, entry.term, entry.data)
         witness = node.raft is not None and node.id in node.raft.audit().members.witnesses
         if not witness:
-            assert self.history.setdefault(entry.index, what) == what, (
+            assert self.history.setdefault(entry.index, applied) == applied, (
                 node.id,
-                what,
+                applied,
                 self.history[entry.index],
             )
 
-    def on_read(self, node: Node, asked: int, index: int) -> None:
-        self.answers.append((node.id, asked, index))
+    def on_read(self, node: Node, read_id: int, index: int) -> None:
+        self.answers.append((node.id, read_id, index))
 
     def check(self) -> None:
-        """Election safety: at most one leader in a term (5.2)."""
+        """Check election safety: at most one leader per term (5.2)."""
         for node in self.nodes.values():
             if node.raft is not None:
-                told = node.raft.audit()
-                if told.role == "leader":
-                    assert self.leaders.setdefault(told.term, node.id) == node.id, told
+                audit = node.raft.audit()
+                if audit.role == "leader":
+                    assert self.leaders.setdefault(audit.term, node.id) == node.id, audit
 
     def run(self, for_ns: int) -> None:
-        """Everything that happens until then."""
+        """Run the simulation for `for_ns` nanoseconds."""
         until_ns = self.now_ns + for_ns
         while True:
             for node in self.nodes.values():
@@ -245,6 +245,6 @@ class Arena:
                 call(*args)
 
     def leader(self) -> Node | None:
-        """The one of the highest term."""
-        found = [n for n in self.nodes.values() if n.raft is not None and n.raft.audit().role == "leader"]
-        return max(found, key=lambda node: node.raft.audit().term, default=None)
+        """Return the leader with the highest term, if any."""
+        leaders = [n for n in self.nodes.values() if n.raft is not None and n.raft.audit().role == "leader"]
+        return max(leaders, key=lambda node: node.raft.audit().term, default=None)

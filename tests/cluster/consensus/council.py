@@ -1,6 +1,6 @@
-"""PBFT members round a table: every message waits until a test lets it through, disks write at once.
+"""A PBFT group under test control: messages are queued until the test delivers them, and writes are instant.
 
-What came of it can be told as a text that a reviewer reads.
+Events are recorded in a human-readable transcript.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ from tests.cluster.consensus.laws_of_pbft import PbftLaws
 from tests.simulation.liars import ToyKeys
 
 MS = 1_000_000
-CLIENT = 99  # whose key all members know
+CLIENT = 99  # a client whose key all members know
 NAMES: dict[Any, str] = {
     Request: "request",
     PrePrepare: "pre-prepare",
@@ -65,7 +65,7 @@ NAMES: dict[Any, str] = {
 
 
 class Council:
-    """`members` of them; one whose number is in `puppets` says only what the test makes it say."""
+    """A group of `members` PBFT members. Those in `puppets` send only the messages that the test scripts."""
 
     def __init__(self, members: int = 4, *, puppets: tuple[NodeId, ...] = (), interval: int = 4) -> None:
         self.members = Members(tuple(range(1, members + 1)))
@@ -78,13 +78,13 @@ class Council:
         self.logs: dict[NodeId, list[Record]] = {node: [] for node in self.members.voters}
         self.snapshots: dict[NodeId, Snapshot] = {}
         self.waiting: list[tuple[NodeId, NodeId, Sealed]] = []
-        self.parcels: list[tuple[NodeId, NodeId]] = []  # snapshots that are wanted: from whom, for whom
+        self.parcels: list[tuple[NodeId, NodeId]] = []  # requested snapshots: (sender, recipient)
         self.done: dict[NodeId, dict[int, tuple[bytes, ...]]] = {node: {} for node in self.members.voters}
-        self.reads: list[tuple[NodeId, int]] = []  # who may answer which
-        self.disposable: dict[NodeId, int] = {}  # up to where the log may be gone
+        self.reads: list[tuple[NodeId, int]] = []  # reads that may be served: (member, read ID)
+        self.disposable: dict[NodeId, int] = {}  # index up to which each member may discard its log
         self.story: list[str] = []
-        self.is_saving = True  # else snapshots take for ever
-        self.is_writing = True  # else disks do nothing, and the power goes before they would
+        self.is_saving = True  # if false, snapshots never complete
+        self.is_writing = True  # if false, writes never become durable, as before a power cut
         self.cores: dict[NodeId, Any] = {}
         self.laws = PbftLaws("council")
         self.laws.made, self.laws.liars = self.made, frozenset(puppets)
@@ -93,7 +93,7 @@ class Council:
                 self.start(node)
 
     def start(self, node: NodeId) -> None:
-        """From what is on its disk."""
+        """Start a member from its stored log and snapshot."""
         fold = Saved(self.members, window=self.settings.window)
         for record in self.logs[node]:
             fold.add(record)
@@ -111,7 +111,7 @@ class Council:
         self.pump()
 
     def pump(self) -> None:
-        """Everything that members want done; messages only queue."""
+        """Process the pending output of all members. Messages are only queued."""
         is_busy = True
         while is_busy:
             is_busy = False
@@ -147,23 +147,23 @@ class Council:
                 led = f"follows {event.leader}" if event.leader else "waits"
                 self.story.append(f"{node} {led} in view {_view(event.term)}")
 
-    # What happens
+    # Events
 
     def ask(self, node: NodeId, command: bytes) -> None:
-        """A member wants something."""
+        """Propose `command` at a member."""
         self.cores[node].propose(command, 0, self.now_ns)
         self.pump()
 
     def join(self, node: NodeId) -> None:
-        """A new one runs, and knows who was there at first."""
+        """Start a new member that knows the initial membership."""
         self.keys[node] = ToyKeys(node, self.made)
         self.logs[node], self.done[node] = [], {}
         self.start(node)
 
-    def agree(self, wanted: tuple[NodeId, ...], *nodes: NodeId) -> None:
-        """These say that those should take part."""
+    def agree(self, voters: tuple[NodeId, ...], *nodes: NodeId) -> None:
+        """Make each of `nodes` request `voters` as the new membership."""
         for node in nodes:
-            self.cores[node].reconfigure(Members(wanted), 0, self.now_ns)
+            self.cores[node].reconfigure(Members(voters), 0, self.now_ns)
         self.pump()
 
     def _bring_parcels(self) -> None:
@@ -185,12 +185,15 @@ class Council:
             core.tick(self.now_ns)
         self.pump()
 
-    def deliver(self, is_wanted: Callable[[NodeId, NodeId, Message], bool] = lambda *_: True) -> int:
-        """Those that wait now and are wanted, in order; how many. What comes of them waits again."""
+    def deliver(self, is_selected: Callable[[NodeId, NodeId, Message], bool] = lambda *_: True) -> int:
+        """Deliver the queued messages that match the filter, in order, and return their count.
+
+        Messages sent in response are queued.
+        """
         waiting, self.waiting = self.waiting, []
         count = 0
         for sender, to, message in waiting:
-            if is_wanted(sender, to, DECODER.decode(message.body)):
+            if is_selected(sender, to, DECODER.decode(message.body)):
                 self._tell(f"{sender}", to, message, "→")
                 count += 1
                 if to in self.cores:
@@ -200,24 +203,24 @@ class Council:
                 self.waiting.append((sender, to, message))
         return count
 
-    def settle(self, is_wanted: Callable[[NodeId, NodeId, Message], bool] = lambda *_: True) -> None:
-        """Until nothing that is wanted is on its way."""
-        while self.deliver(is_wanted):
+    def settle(self, is_selected: Callable[[NodeId, NodeId, Message], bool] = lambda *_: True) -> None:
+        """Deliver messages until none that matches the filter is left."""
+        while self.deliver(is_selected):
             pass
 
     def lose(self) -> None:
-        """Whatever is on its way."""
+        """Drop all queued messages."""
         self.waiting.clear()
 
     def say(self, sender: NodeId, to: NodeId, message: Message, *, by: NodeId = 0) -> None:
-        """A puppet speaks, and `by` another one who passes for it; it arrives at once."""
+        """Deliver a scripted message from `sender` immediately. If `by` is given, that member forges it."""
         body = ENCODER.encode(message)
         code = self.keys[by].forge(sender, to, body) if by else self.keys[sender].code(to, body)
         self._tell(f"{by} as {sender}" if by else f"{sender}", to, Sealed(body, code), "says to")
         self.cores[to].step(sender, Sealed(body, code), self.now_ns)
         self.pump()
 
-    # Things to say
+    # Message builders
 
     def request(self, command: bytes, *, client: int = CLIENT, timestamp: int = 1) -> Request:
         return signed(Request(client, timestamp, (command,)), self.keys[client])
@@ -231,32 +234,32 @@ class Council:
         return signed(ViewChange(view, node, 0, (), prepared, seen or prepared), self.keys[node])
 
     def heard(self, sender: NodeId, kind: type[Any]) -> list[Any]:
-        """What somebody has said of that kind, and is on its way."""
-        plain = [DECODER.decode(message.body) for one, _, message in self.waiting if one == sender]
-        return [message for message in plain if isinstance(message, kind)]
+        """Return the queued messages of type `kind` from `sender`."""
+        decoded = [DECODER.decode(message.body) for source, _, message in self.waiting if source == sender]
+        return [message for message in decoded if isinstance(message, kind)]
 
-    def _tell(self, sender: str, to: NodeId, message: Sealed, how: str) -> None:
-        """One line for all that hear the same at once."""
-        plain = DECODER.decode(message.body)
-        if isinstance(plain, Status | Proof | WantBatch | GotBatch | WantState | Done):
+    def _tell(self, sender: str, to: NodeId, message: Sealed, arrow: str) -> None:
+        """Add a delivery to the transcript, merging consecutive recipients of a message into one line."""
+        decoded = DECODER.decode(message.body)
+        if isinstance(decoded, Status | Proof | WantBatch | GotBatch | WantState | Done):
             return
-        what = f" {NAMES[type(plain)]}"
-        if isinstance(plain, PrePrepare | Prepare | Commit):
-            what += f" view {_view(plain.view)} slot {plain.slot} {plain.digest.hex()[:6]}"
-        elif isinstance(plain, ViewChange | NewView):
-            what += f" {_view(plain.view)}"
-        elif isinstance(plain, Checkpoint):
-            what += f" slot {plain.slot}"
-        start = f"    {sender} {how}"
+        description = f" {NAMES[type(decoded)]}"
+        if isinstance(decoded, PrePrepare | Prepare | Commit):
+            description += f" view {_view(decoded.view)} slot {decoded.slot} {decoded.digest.hex()[:6]}"
+        elif isinstance(decoded, ViewChange | NewView):
+            description += f" {_view(decoded.view)}"
+        elif isinstance(decoded, Checkpoint):
+            description += f" slot {decoded.slot}"
+        start = f"    {sender} {arrow}"
         last = self.story[-1] if self.story else ""
-        if last.startswith(start) and last.endswith(what):
-            self.story[-1] = f"{last.removesuffix(what)} {to}{what}"
+        if last.startswith(start) and last.endswith(description):
+            self.story[-1] = f"{last.removesuffix(description)} {to}{description}"
         else:
-            self.story.append(f"{start} {to}{what}")
+            self.story.append(f"{start} {to}{description}")
 
 
 def _view(view: int) -> str:
-    """Of the first era; or of a later one, and of which."""
+    """Format a view number, with its era unless that is the first one."""
     era = era_of(view)
     return f"{view - first_view(era)} of era {era}" if era else f"{view}"
 

@@ -1,4 +1,4 @@
-"""How members of each algorithm speak in transcripts: in the words of its paper."""
+"""Transcript formatting for each algorithm, in the terminology of its paper."""
 
 from __future__ import annotations
 
@@ -24,30 +24,30 @@ from tests.simulation.algorithms import paxos, zab
 
 
 class Dialect(NamedTuple):
-    """What differs from algorithm to algorithm on a stage."""
+    """The algorithm-specific parts of a `Stage`."""
 
     algorithm: Callable[..., Algorithm]
-    laws: Callable[..., Laws]  # for a name, and the settings given
-    say: Callable[[Any], str]  # a message
-    state: Callable[[Record], str]  # of `Kind.STATE`
-    election: tuple[type, ...]  # messages that make a leader
+    laws: Callable[..., Laws]  # builds the invariant checker from a name and the settings
+    say: Callable[[Any], str]  # formats a message
+    state: Callable[[Record], str]  # formats a `Kind.STATE` record
+    election: tuple[type, ...]  # message types used in leader election
     term: Callable[[int], str] = str
 
     def entry(self, record: Record) -> str:
-        """Its place, and what it says."""
+        """Format an entry's position and content."""
         return entry_text(record, self.term)
 
 
 def entry_text(entry: Record, term: Callable[[int], str] = str) -> str:
-    """Index and term, and what it says."""
-    place = f"{entry.index}/{term(entry.term)}"
+    """Format an entry's index, term and content."""
+    position = f"{entry.index}/{term(entry.term)}"
     if entry.kind == Kind.MEMBERS:
         members = msgspec.msgpack.decode(entry.data, type=Members)
         parts = [f"voters {_numbers(members.voters)}"]
         parts += [f"before {_numbers(members.outgoing)}"] * bool(members.outgoing)
         parts += [f"learners {_numbers(members.learners)}"] * bool(members.learners)
-        return f"{place} {', '.join(parts)}"
-    return f"{place} {entry.data.decode() or '-'}" if entry.kind <= ENTRY_KIND_MAX else f"{place} ?"
+        return f"{position} {', '.join(parts)}"
+    return f"{position} {entry.data.decode() or '-'}" if entry.kind <= ENTRY_KIND_MAX else f"{position} ?"
 
 
 def _numbers(numbers: Iterable[NodeId]) -> str:
@@ -55,7 +55,7 @@ def _numbers(numbers: Iterable[NodeId]) -> str:
 
 
 def raft_text(message: Any) -> str:
-    """Short, in the paper's words."""
+    """Format a Raft message briefly, in the paper's terminology."""
     if isinstance(message, Vote):
         kind = "would you vote" if message.is_trial else "vote"
         return f"{kind} in term {message.term}, my log ends at {message.last_index}/{message.last_term}"
@@ -63,9 +63,9 @@ def raft_text(message: Any) -> str:
         return f"{'yes' if message.is_granted else 'no'}, term {message.term}"
     if isinstance(message, Append):
         entries = ", ".join(map(entry_text, message.entries))
-        what = f"append {entries}" if entries else "heartbeat"
-        place = f"behind {message.previous_index}/{message.previous_term}"
-        return f"{what} {place}, decided {message.committed}, term {message.term}"
+        action = f"append {entries}" if entries else "heartbeat"
+        position = f"behind {message.previous_index}/{message.previous_term}"
+        return f"{action} {position}, decided {message.committed}, term {message.term}"
     if isinstance(message, Appended):
         if message.is_refused:
             return f"refused, perhaps behind {message.index}/{message.hint_term}, term {message.term}"
@@ -75,9 +75,9 @@ def raft_text(message: Any) -> str:
     return str(message)
 
 
-def _laws(kind: Callable[..., Laws], *known: str) -> Callable[..., Laws]:
-    """Laws that know some of the settings."""
-    return lambda name, **given: kind(name, **{key: given[key] for key in known if key in given})
+def _laws(kind: Callable[..., Laws], *keys: str) -> Callable[..., Laws]:
+    """Return a factory for `kind` that passes on only the settings named in `keys`."""
+    return lambda name, **given: kind(name, **{key: given[key] for key in keys if key in given})
 
 
 def _raft_state(record: Record) -> str:
@@ -97,7 +97,7 @@ RAFT = Dialect(
 
 
 def ballot_text(ballot: int) -> str:
-    """Round, and whose it is."""
+    """Format a ballot as its round and its owner."""
     return f"{round_of(ballot)}.{leader_of(ballot)}"
 
 
@@ -106,17 +106,17 @@ def _slot(record: Record) -> str:
 
 
 def paxos_text(message: Any) -> str:
-    """Phases 1a to 2b, for many slots at once."""
+    """Format a Multi-Paxos message (phases 1a to 2b, for many slots at once)."""
     ballot = ballot_text(message.ballot)
     if isinstance(message, paxos_messages.Prepare):
         return f"prepare {ballot} from slot {message.first}"
     if isinstance(message, paxos_messages.Promise):
         upto = "" if message.upto == ENDLESS else f" up to {message.upto}"
-        found = ", ".join(map(_slot, message.accepted)) or "nothing"
-        return f"promise {ballot}, accepted{upto}: {found}"
+        accepted = ", ".join(map(_slot, message.accepted)) or "nothing"
+        return f"promise {ballot}, accepted{upto}: {accepted}"
     if isinstance(message, paxos_messages.Accept):
-        what = ", ".join(map(_slot, message.entries))
-        return f"accept {what}" if what else f"heartbeat of {ballot}, decided {message.committed}"
+        action = ", ".join(map(_slot, message.entries))
+        return f"accept {action}" if action else f"heartbeat of {ballot}, decided {message.committed}"
     if isinstance(message, paxos_messages.Accepted):
         slots = f"accepted {_numbers(message.slots)} in" if message.slots else "follow"
         return f"{slots} {ballot}, decided {message.committed}"
@@ -136,7 +136,7 @@ PAXOS = Dialect(
 
 
 def zab_text(message: Any) -> str:
-    """Phases 0 to 3."""
+    """Format a Zab message (phases 0 to 3)."""
     if isinstance(message, zab_messages.Notification):
         vote = message.vote
         if message.standing is not zab_messages.Standing.LOOKING:
@@ -153,8 +153,10 @@ def zab_text(message: Any) -> str:
         return f"epoch {message.epoch} ends, {message.to} goes on"
     if isinstance(message, zab_messages.Propose):
         entries = ", ".join(map(entry_text, message.entries))
-        what = f"propose {entries}" if entries else "heartbeat"
-        return f"{what} behind {message.previous_index}/{message.previous_term}, decided {message.committed}"
+        action = f"propose {entries}" if entries else "heartbeat"
+        return (
+            f"{action} behind {message.previous_index}/{message.previous_term}, decided {message.committed}"
+        )
     if isinstance(message, zab_messages.Ack):
         return f"{'differ, perhaps behind' if message.is_behind else 'ack'} {message.index}"
     return f"{type(message).__name__.lower()} {message.epoch}"

@@ -1,8 +1,7 @@
-"""What must always be true of members that decide together, looked at in everything they say.
+"""Consensus invariants, checked against all output of the members.
 
-`Watched` stands between an algorithm and whoever carries it out. It changes nothing and tells the laws what
-was asked, written, decided and believed. Nothing here knows what a member ought to do next: only what must
-never be.
+`Watched` wraps an algorithm and, without changing its behaviour, reports its reads, writes, commits and state
+to the checker. The checks cover safety only: they do not predict what a member should do next.
 """
 
 from __future__ import annotations
@@ -28,31 +27,32 @@ from gateway.cluster.consensus.strategy import (
 
 
 class Broken(AssertionError):
-    """Something is so that must never be."""
+    """A consensus invariant was violated."""
 
 
 class Laws:
-    """Those of every algorithm. One of it for each group, told by all its members."""
+    """Checker for the invariants common to all algorithms. All members of a group report to one instance."""
 
     def __init__(self, name: str) -> None:
-        """`name`: stands in front of what is wrong, such as the seed."""
+        """Create a checker whose error messages start with `name`, for example the seed."""
         self.name = name
         self.leaders: dict[int, NodeId] = {}  # by term
-        self.applied: dict[int, tuple[int, bytes]] = {}  # (kind, data) of each entry, as first handed out
-        self.shown = 0  # the last entry that anybody applied: its answer may be known to a client
-        self.members: Members | None = None  # of the last change that anybody applied
-        self.on_decided: Callable[[int, int | None, Members], None] | None = None  # (entry, its term, who)
+        self.applied: dict[int, tuple[int, bytes]] = {}  # (kind, data) of each entry, as first applied
+        self.shown = 0  # highest index applied by any member; a client may know its result
+        self.members: Members | None = None  # membership from the last change applied by any member
+        self.on_decided: Callable[[int, int | None, Members], None] | None = None  # (index, term, members)
         self._told: dict[NodeId, Audit] = {}
         self._asked: dict[tuple[NodeId, int], int] = {}
         self._decided = 0
 
     def fork(self) -> Laws:
-        """All that was said, for a member that is only asked what it would say: nobody else hears of it."""
+        """Return an independent copy, for probing a member without affecting the real run."""
         other = copy.copy(self)
         for name, value in vars(self).items():
             if isinstance(value, dict):
                 inner = {
-                    key: copy.copy(one) if isinstance(one, dict | set) else one for key, one in value.items()
+                    key: copy.copy(item) if isinstance(item, dict | set) else item
+                    for key, item in value.items()
                 }
                 setattr(other, name, inner)
             elif isinstance(value, list):
@@ -60,89 +60,89 @@ class Laws:
         other.on_decided = None
         return other
 
-    def broken(self, what: str) -> Broken:
-        """To be raised."""
-        return Broken(f"{self.name}: {what}")
+    def broken(self, message: str) -> Broken:
+        """Return the exception to raise for a violation."""
+        return Broken(f"{self.name}: {message}")
 
-    # What members say
+    # Reports from members
 
     def forget(self, node: NodeId) -> None:
-        """A member is about to read its log."""
+        """Note that a member is about to replay its log."""
 
     def found(self, node: NodeId, record: Record) -> None:
-        """A member that starts reads a record of its log."""
+        """Note a record that a starting member replays from its log."""
 
     def began(self, node: NodeId, snapshot: Snapshot | None) -> None:
-        """A member starts; what it believed before is forgotten."""
+        """Note that a member has started, and discard its previous volatile state."""
         self._told.pop(node, None)
         for key in [key for key in self._asked if key[0] == node]:
             del self._asked[key]
 
     def asks(self, node: NodeId, number: int) -> None:
-        """A read is asked for."""
+        """Note that a read was requested."""
         self._asked[node, number] = self.shown
 
-    def said(self, node: NodeId, ready: Ready, told: Audit) -> None:
-        """A member wants something done."""
+    def said(self, node: NodeId, ready: Ready, audit: Audit) -> None:
+        """Check a `Ready` batch produced by a member."""
         for entry in ready.committed:
-            self._apply(node, entry, told)
+            self._apply(node, entry, audit)
         for read in ready.reads:
-            shown = self._asked.pop((node, read.id), 0)
-            if read.index < shown:
+            visible = self._asked.pop((node, read.id), 0)
+            if read.index < visible:
                 raise self.broken(
-                    f"member {node} reads at entry {read.index}, {shown} was shown before it asked"
+                    f"member {node} reads at entry {read.index}, {visible} was shown before it asked"
                 )
 
-    def _apply(self, node: NodeId, entry: Record, told: Audit) -> None:
+    def _apply(self, node: NodeId, entry: Record, audit: Audit) -> None:
         if entry.index > self.shown:
             self.shown = entry.index
             if entry.kind == Kind.MEMBERS:
                 self.members = msgspec.msgpack.decode(entry.data, type=Members)
-        if node in told.members.witnesses and not entry.data:
+        if node in audit.members.witnesses and not entry.data:
             return
-        what = (entry.kind, entry.data)
-        if self.applied.setdefault(entry.index, what) != what:
+        content = (entry.kind, entry.data)
+        if self.applied.setdefault(entry.index, content) != content:
             raise self.broken(
-                f"member {node} applies {what} as entry {entry.index}, another applied"
+                f"member {node} applies {content} as entry {entry.index}, another applied"
                 f" {self.applied[entry.index]}"
             )
 
     def sent(self, node: NodeId, to: NodeId, message: Any) -> None:
-        """A message goes out: what it promises holds from now on, whatever happens to its sender."""
+        """Check an outgoing message. Its promises must hold from now on, even if the sender crashes."""
 
     def new_book(self) -> Book:
-        """To write along what is on a disk."""
+        """Return an empty model of a member's on-disk log."""
         return Book()
 
     def term_of(self, node: NodeId, index: int) -> int | None:
-        """Of an entry as this member has it; None where terms do not tell entries apart."""
+        """Return the term of a member's entry, or None if terms do not identify entries in this algorithm."""
         return None
 
-    def members_of(self, told: Audit) -> Members:
-        """Those that had to agree on the last entry that a member knows as decided."""
-        return told.members
+    def members_of(self, audit: Audit) -> Members:
+        """Return the members that had to agree on the last entry that a member knows to be committed."""
+        return audit.members
 
-    def look(self, node: NodeId, told: Audit) -> None:
-        """What a member believes, after each of its steps."""
+    def look(self, node: NodeId, audit: Audit) -> None:
+        """Check a member's state after each of its steps."""
         before = self._told.get(node)
-        self._told[node] = told
+        self._told[node] = audit
         if before is not None:
-            if told.term < before.term:
-                raise self.broken(f"member {node} goes from term {before.term} back to {told.term}")
-            if told.committed < before.committed:
+            if audit.term < before.term:
+                raise self.broken(f"member {node} goes from term {before.term} back to {audit.term}")
+            if audit.committed < before.committed:
                 raise self.broken(
-                    f"member {node} knew entries up to {before.committed} as decided, now {told.committed}"
+                    f"member {node} knew entries up to {before.committed} as decided, now {audit.committed}"
                 )
-        if told.role == "leader" and self.leaders.setdefault(told.term, node) != node:
-            raise self.broken(f"members {self.leaders[told.term]} and {node} both lead in term {told.term}")
-        if told.committed > self._decided:
-            self._decided = told.committed
+        if audit.role == "leader" and self.leaders.setdefault(audit.term, node) != node:
+            raise self.broken(f"members {self.leaders[audit.term]} and {node} both lead in term {audit.term}")
+        if audit.committed > self._decided:
+            self._decided = audit.committed
             if self.on_decided is not None:
-                self.on_decided(told.committed, self.term_of(node, told.committed), self.members_of(told))
+                self.on_decided(audit.committed, self.term_of(node, audit.committed), self.members_of(audit))
 
 
 class Book:
-    """The log of one member of one group, written along."""
+    """A model of one member's log, built from the records that it writes."""
 
     def __init__(self) -> None:
         self.base = 0
@@ -156,7 +156,7 @@ class Book:
         return None if entry is None else entry.term
 
     def has(self, index: int, term: int | None) -> bool:
-        """`term` None: whichever."""
+        """Return whether the log has the entry. A `term` of None matches any term."""
         return index <= self.base or (index in self.entries and term in {None, self.entries[index].term})
 
     def begin(self, base: int, term: int | None) -> None:
@@ -166,23 +166,23 @@ class Book:
     def add(self, record: Record) -> None:
         index = record.index
         if record.kind <= ENTRY_KIND_MAX:
-            if not self.entries and index != self.base + 1:  # the log was cut off in front
+            if not self.entries and index != self.base + 1:  # the start of the log was compacted
                 self.begin(index - 1, None)
             self.entries[index] = record
         elif record.kind == Kind.TRUNCATE:
-            for void in [known for known in self.entries if known >= index]:
+            for void in [stored for stored in self.entries if stored >= index]:
                 del self.entries[void]
         elif record.kind == Kind.BASE:
             self.begin(index, record.term)
 
 
 class RaftLaws(Laws):
-    """Figure 3 of the extended paper, and one vote in a term."""
+    """The invariants in figure 3 of the extended Raft paper, plus one vote per term."""
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
         self.votes: dict[tuple[int, NodeId], NodeId] = {}
-        self.decided: dict[int, int] = {}  # the term of each entry that some member knows as decided
+        self.decided: dict[int, int] = {}  # term of each entry that some member knows to be committed
         self._books: dict[NodeId, Book] = {}
         self._entries: dict[tuple[int, int], tuple[int | None, int, bytes]] = {}
 
@@ -201,70 +201,71 @@ class RaftLaws(Laws):
         if snapshot is not None and book.term_of(snapshot.index) != snapshot.term:
             book.begin(snapshot.index, snapshot.term)
 
-    def said(self, node: NodeId, ready: Ready, told: Audit) -> None:
+    def said(self, node: NodeId, ready: Ready, audit: Audit) -> None:
         for record in ready.records:
-            self._write(node, record, is_witness=node in told.members.witnesses)
-        super().said(node, ready, told)
+            self._write(node, record, is_witness=node in audit.members.witnesses)
+        super().said(node, ready, audit)
 
     def sent(self, node: NodeId, to: NodeId, message: Any) -> None:
         if isinstance(message, Voted) and message.is_granted and not message.is_trial:
             self._vote(node, to, message.term)
 
     def _vote(self, voter: NodeId, candidate: NodeId, term: int) -> None:
-        """5.2: each server will vote for at most one candidate in a given term."""
-        known = self.votes.setdefault((term, voter), candidate)
-        if known != candidate:
-            raise self.broken(f"member {voter} votes for {known} and for {candidate} in term {term}")
+        """Check that each server votes for at most one candidate in a given term (5.2)."""
+        first_vote = self.votes.setdefault((term, voter), candidate)
+        if first_vote != candidate:
+            raise self.broken(f"member {voter} votes for {first_vote} and for {candidate} in term {term}")
 
     def _write(self, node: NodeId, record: Record, *, is_witness: bool) -> None:
-        """Log matching: same index and term, same entry and the same before it."""
+        """Check log matching: the same index and term imply the same entry and the same predecessors."""
         book = self._books.setdefault(node, Book())
         if record.kind <= ENTRY_KIND_MAX:
             before = book.term_of(record.index - 1)
-            place = (record.index, record.term)
-            known = self._entries.get(place)
-            if known is None and not is_witness:
-                self._entries[place] = (before, record.kind, record.data)
-            elif known is not None:
-                is_same = is_witness or known[1:] == (record.kind, record.data)
-                if not is_same or (None not in {before, known[0]} and before != known[0]):
+            position = (record.index, record.term)
+            existing = self._entries.get(position)
+            if existing is None and not is_witness:
+                self._entries[position] = (before, record.kind, record.data)
+            elif existing is not None:
+                is_same = is_witness or existing[1:] == (record.kind, record.data)
+                if not is_same or (None not in {before, existing[0]} and before != existing[0]):
                     raise self.broken(
-                        f"member {node} has {record} behind term {before}, another has {known} there"
+                        f"member {node} has {record} behind term {before}, another has {existing} there"
                     )
         book.add(record)
 
-    def look(self, node: NodeId, told: Audit) -> None:
+    def look(self, node: NodeId, audit: Audit) -> None:
         before = self._told.get(node)
-        was_leader = before is not None and before.role == "leader" and before.term == told.term
-        if before is not None and before.term == told.term and before.voted_for not in {0, told.voted_for}:
-            raise self.broken(f"member {node} forgets its vote for {before.voted_for} in term {told.term}")
-        super().look(node, told)
-        if told.role == "leader" and not was_leader:
-            self._vote(node, node, told.term)
+        was_leader = before is not None and before.role == "leader" and before.term == audit.term
+        if before is not None and before.term == audit.term and before.voted_for not in {0, audit.voted_for}:
+            raise self.broken(f"member {node} forgets its vote for {before.voted_for} in term {audit.term}")
+        super().look(node, audit)
+        if audit.role == "leader" and not was_leader:
+            self._vote(node, node, audit.term)
             for index, term in self.decided.items():
-                self._must_have(node, told.term, index, term)
-        self._decide(node, told, 0 if before is None else before.committed)
+                self._must_have(node, audit.term, index, term)
+        self._decide(node, audit, 0 if before is None else before.committed)
 
-    def _decide(self, node: NodeId, told: Audit, after: int) -> None:
-        """A committed entry never changes, and every later leader has it."""
+    def _decide(self, node: NodeId, audit: Audit, after: int) -> None:
+        """Check that a committed entry never changes and that every later leader has it."""
         book = self._books.setdefault(node, Book())
-        for index in range(max(after, book.base) + 1, told.committed + 1):
+        for index in range(max(after, book.base) + 1, audit.committed + 1):
             term = book.term_of(index)
             if term is None:
                 raise self.broken(f"member {node} knows entry {index} as decided, and does not have it")
-            known = self.decided.get(index)
-            if known is None:
+            committed_term = self.decided.get(index)
+            if committed_term is None:
                 self.decided[index] = term
                 for other, leader in self._told.items():
-                    if leader.role == "leader" and leader.term > told.term:
+                    if leader.role == "leader" and leader.term > audit.term:
                         self._must_have(other, leader.term, index, term)
-            elif known != term:
+            elif committed_term != term:
                 raise self.broken(
-                    f"entry {index} was decided in term {known}, member {node} knows it as of term {term}"
+                    f"entry {index} was decided in term {committed_term}, member {node} knows it as of "
+                    f"term {term}"
                 )
 
     def _must_have(self, leader: NodeId, leads: int, index: int, term: int) -> None:
-        """Leader completeness (5.4)."""
+        """Check leader completeness (5.4)."""
         book = self._books[leader]
         if term <= leads and index > book.base and book.term_of(index) != term:
             raise self.broken(
@@ -273,7 +274,7 @@ class RaftLaws(Laws):
 
 
 class Watched:
-    """A strategy that is looked at; everything it is told and says passes here."""
+    """A wrapper that reports a strategy's input and output to the invariant checker."""
 
     def __init__(self, strategy: Any, node: NodeId, laws: Laws) -> None:
         self._strategy, self._node, self._laws = strategy, node, laws
@@ -281,19 +282,19 @@ class Watched:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._strategy, name)
 
-    def read_index(self, id: int, now_ns: int) -> None:  # noqa: A002 - the protocol's
+    def read_index(self, id: int, now_ns: int) -> None:  # noqa: A002 - name set by the protocol
         self._laws.asks(self._node, id)
         self._strategy.read_index(id, now_ns)
 
     def ready(self, now_ns: int) -> Ready | None:
         ready: Ready | None = self._strategy.ready(now_ns)
-        told = self._strategy.audit()
+        audit = self._strategy.audit()
         if ready is not None:
-            self._laws.said(self._node, ready, told)
-        self._laws.look(self._node, told)
+            self._laws.said(self._node, ready, audit)
+        self._laws.look(self._node, audit)
         return ready
 
 
 def has_quorum(members: Members, holders: set[NodeId]) -> bool:
-    """Whether so many are enough, whichever way members are changing."""
+    """Return whether `holders` form a quorum, also during a membership change."""
     return quorum.is_quorum(members, holders)

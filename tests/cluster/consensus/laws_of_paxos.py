@@ -1,4 +1,4 @@
-"""What must always be true of acceptors, proposers and learners: sentences of "Paxos Made Simple"."""
+"""Invariants of acceptors, proposers and learners, from "Paxos Made Simple"."""
 
 from __future__ import annotations
 
@@ -19,14 +19,16 @@ from gateway.cluster.consensus.strategy import (
 )
 from tests.cluster.consensus.laws import Book, Laws
 
-WINDOW = 8  # small, so that it is met
+WINDOW = 8  # small, so that tests reach the limit
 
 
 class Acceptances(Book):
-    """Slots are filled in any order, and what was accepted behind a snapshot stays."""
+    """A Paxos log model: slots are filled in any order, and values accepted after a snapshot's index are
+    kept.
+    """
 
     def has(self, index: int, term: int | None) -> bool:
-        """Under a higher ballot a decided slot has the same value."""
+        """Return whether the slot was accepted in this ballot or a higher one, which has the same value."""
         entry = self.entries.get(index)
         return index <= self.base or (entry is not None and entry.term >= (term or 0))
 
@@ -42,15 +44,15 @@ class Acceptances(Book):
 
 
 class PaxosLaws(Laws):
-    """One value in each slot, and what an acceptor said holds whatever happens to it."""
+    """Checks that each slot has one value and that an acceptor's promises survive any failure."""
 
     def __init__(self, name: str, *, window: int = WINDOW) -> None:
         super().__init__(name)
         self._window = window
-        self._rosters: list[tuple[int, Members]] = []  # (the first slot that they hold in, who)
+        self._rosters: list[tuple[int, Members]] = []  # (first slot in which it is in effect, membership)
         self._books: dict[NodeId, Acceptances] = {}
         self._promised: dict[NodeId, int] = {}
-        self._accepted: dict[NodeId, dict[int, int]] = {}  # the ballot of each slot, as told to others
+        self._accepted: dict[NodeId, dict[int, int]] = {}  # ballot of each slot, as reported to other members
         self._proposed: dict[tuple[int, int], tuple[int, bytes]] = {}  # by ballot and slot
         self._chosen: dict[int, tuple[int, int, bytes]] = {}  # by slot: (ballot, kind, data)
 
@@ -60,7 +62,7 @@ class PaxosLaws(Laws):
     def term_of(self, node: NodeId, index: int) -> int | None:
         return self._books[node].term_of(index)
 
-    # What is on disk
+    # Disk state
 
     def forget(self, node: NodeId) -> None:
         self._books[node] = Acceptances()
@@ -74,12 +76,12 @@ class PaxosLaws(Laws):
         if snapshot is not None:
             book.begin(snapshot.index, snapshot.term)
 
-    def said(self, node: NodeId, ready: Ready, told: Audit) -> None:
+    def said(self, node: NodeId, ready: Ready, audit: Audit) -> None:
         for record in ready.records:
             self._books[node].add(record)
-        super().said(node, ready, told)
+        super().said(node, ready, audit)
 
-    # What is said
+    # Messages
 
     def sent(self, node: NodeId, to: NodeId, message: Any) -> None:
         if isinstance(message, Accept):
@@ -94,48 +96,48 @@ class PaxosLaws(Laws):
             self._compare(node, message)
 
     def _propose(self, node: NodeId, entry: Record) -> None:
-        """P2b, and numbers that are never used for two different values."""
-        what = (entry.kind, entry.data)
-        if self._proposed.setdefault((entry.term, entry.index), what) != what:
+        """Check P2b, and that a proposal number is never used for two different values."""
+        value = (entry.kind, entry.data)
+        if self._proposed.setdefault((entry.term, entry.index), value) != value:
             raise self.broken(f"member {node} proposes {entry}, and proposed another value in that ballot")
-        ballot, *chosen = self._chosen.get(entry.index, (entry.term + 1, *what))
-        if entry.term >= ballot and what != tuple(chosen):
+        ballot, *chosen = self._chosen.get(entry.index, (entry.term + 1, *value))
+        if entry.term >= ballot and value != tuple(chosen):
             raise self.broken(f"member {node} proposes {entry}, and {chosen} was chosen in ballot {ballot}")
 
     def _answer(self, node: NodeId, ballot: int) -> None:
-        """P1a: whoever answered a prepare request accepts nothing with a lower number."""
+        """Check P1a: an acceptor that responded to a prepare request accepts nothing with a lower number."""
         promised = self._promised.get(node, 0)
         if ballot < promised:
             raise self.broken(f"member {node} takes part in ballot {ballot}, and promised {promised}")
         self._promised[node] = ballot
 
     def _compare(self, node: NodeId, promise: Promise) -> None:
-        """The response has "the highest-numbered proposal (if any) that it has accepted".
+        """Check that the response has "the highest-numbered proposal (if any) that it has accepted".
 
-        What is decided is not accepted again in a higher ballot: its value cannot change.
+        A decided slot is not accepted again in a higher ballot, because its value cannot change.
         """
-        told = {entry.index: entry.term for entry in promise.accepted}
+        reported = {entry.index: entry.term for entry in promise.accepted}
         for slot, ballot in self._accepted.get(node, {}).items():
             if slot in self._chosen:
                 ballot = min(ballot, self._chosen[slot][0])
-            is_asked = max(promise.first, promise.committed + 1) <= slot <= promise.upto
-            if is_asked and told.get(slot, 0) < ballot:
+            is_covered = max(promise.first, promise.committed + 1) <= slot <= promise.upto
+            if is_covered and reported.get(slot, 0) < ballot:
                 raise self.broken(
-                    f"member {node} accepted slot {slot} in ballot {ballot}, and says {told.get(slot)}"
+                    f"member {node} accepted slot {slot} in ballot {ballot}, and says {reported.get(slot)}"
                 )
 
-    # What is decided
+    # Decisions
 
-    def _apply(self, node: NodeId, entry: Record, told: Audit) -> None:
-        super()._apply(node, entry, told)
+    def _apply(self, node: NodeId, entry: Record, audit: Audit) -> None:
+        super()._apply(node, entry, audit)
         if self._rosters:
             self.members = self._members_at(self.shown + 1)
 
-    def look(self, node: NodeId, told: Audit) -> None:
+    def look(self, node: NodeId, audit: Audit) -> None:
         if not self._rosters:
-            self._rosters = [(0, told.members)]
+            self._rosters = [(0, audit.members)]
         book, before = self._books[node], self._told.get(node)
-        for slot in range(max(book.base, before.committed if before else 0) + 1, told.committed + 1):
+        for slot in range(max(book.base, before.committed if before else 0) + 1, audit.committed + 1):
             entry = book.entries.get(slot)
             if entry is None:
                 raise self.broken(f"member {node} knows slot {slot} as decided, and has nothing there")
@@ -144,11 +146,11 @@ class PaxosLaws(Laws):
                 if entry.kind == Kind.MEMBERS:
                     members = msgspec.msgpack.decode(entry.data, type=Members)
                     self._rosters.append((slot + self._window, members))
-        super().look(node, told)
+        super().look(node, audit)
 
-    def members_of(self, told: Audit) -> Members:
-        """Members hold a window later than they are decided."""
-        return self._members_at(told.committed)
+    def members_of(self, audit: Audit) -> Members:
+        """Return the membership in effect. A change takes effect one window after it is decided."""
+        return self._members_at(audit.committed)
 
     def _members_at(self, slot: int) -> Members:
         return next(members for start, members in reversed(self._rosters) if start <= slot)

@@ -1,4 +1,4 @@
-"""What must always be true of honest PBFT members, whatever the others do."""
+"""Invariants of honest PBFT members, regardless of what faulty members do."""
 
 from __future__ import annotations
 
@@ -25,48 +25,52 @@ WINDOW = 16  # slots above a stable checkpoint, in simulations
 
 
 class PbftLaws(Laws):
-    """No two honest members carry out different things in one slot, and nothing that no client signed."""
+    """Checks that honest members execute the same batch in each slot, and only requests
+    signed by a client.
+    """
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
-        self.liars: frozenset[NodeId] = frozenset()  # nothing is expected of them
-        self.made: dict[int, set[bytes]] = {}  # the text of every signature, by who really made it
-        self.eras: dict[int, tuple[NodeId, ...]] = {}  # who takes part, as some honest member knows
-        self._reached: dict[NodeId, int] = {}  # the last slot that an honest member ever carried out
+        self.liars: frozenset[NodeId] = frozenset()  # Byzantine members, which are not checked
+        self.made: dict[int, set[bytes]] = {}  # signed payloads, by their real signer
+        self.eras: dict[int, tuple[NodeId, ...]] = {}  # voters of each era, as known to some honest member
+        self._reached: dict[NodeId, int] = {}  # highest slot that each honest member has ever executed
         self._done: dict[
             NodeId, set[tuple[int, int]]
-        ] = {}  # requests that a member carried out, since it began
+        ] = {}  # requests that each member has executed since it started
 
-        self._slots: dict[tuple[int, int], int] = {}  # where each request was carried out, by whomever
-        self._words: dict[tuple[NodeId, str, int, int], bytes] = {}  # digests: who, what, view, slot
-        self._left: dict[NodeId, int] = {}  # the view that an honest member waited for last
-        self.is_said: Callable[[NodeId, NodeId, Sealed], bool] = lambda *_: True  # by its sender, truly
+        self._slots: dict[tuple[int, int], int] = {}  # slot in which each request was executed
+        # digest by (member, message type, view, slot)
+        self._words: dict[tuple[NodeId, str, int, int], bytes] = {}
+        self._left: dict[NodeId, int] = {}  # latest view that each honest member asked to change to
+        # whether it really comes from its sender
+        self.is_said: Callable[[NodeId, NodeId, Sealed], bool] = lambda *_: True
 
     def sent(self, node: NodeId, to: NodeId, message: Any) -> None:
-        """An honest member never says two things of one place, nor votes in a view that it left."""
+        """Check that an honest member never equivocates about a slot or votes in a view that it has left."""
         if node in self.liars or not isinstance(message, Sealed) or not self.is_said(node, to, message):
             return
-        plain = DECODER.decode(message.body)
-        if isinstance(plain, ViewChange):
+        decoded = DECODER.decode(message.body)
+        if isinstance(decoded, ViewChange):
             left = self._left.get(node, 0)
-            for claim in plain.prepared:  # a crash may have kept the commit back; now all know of it
+            for claim in decoded.prepared:  # a crash may have suppressed the commit; the claim reveals it
                 if claim.view >= left:
                     self._words.setdefault((node, "Commit", claim.view, claim.slot), claim.digest)
-            self._left[node] = max(plain.view, left)
-        elif isinstance(plain, PrePrepare | Prepare | Commit):
-            place = (node, type(plain).__name__, plain.view, plain.slot)
-            if place not in self._words and plain.view < self._left.get(node, 0):
-                raise self.broken(f"member {node} left for view {self._left[node]}, and says {plain}")
-            if self._words.setdefault(place, plain.digest) != plain.digest:
-                raise self.broken(f"member {node} says {plain}, and said {self._words[place].hex()} there")
+            self._left[node] = max(decoded.view, left)
+        elif isinstance(decoded, PrePrepare | Prepare | Commit):
+            key = (node, type(decoded).__name__, decoded.view, decoded.slot)
+            if key not in self._words and decoded.view < self._left.get(node, 0):
+                raise self.broken(f"member {node} left for view {self._left[node]}, and says {decoded}")
+            if self._words.setdefault(key, decoded.digest) != decoded.digest:
+                raise self.broken(f"member {node} says {decoded}, and said {self._words[key].hex()} there")
 
     def began(self, node: NodeId, snapshot: Snapshot | None) -> None:
         super().began(node, snapshot)
         self._done[node] = set()
 
-    def said(self, node: NodeId, ready: Ready, told: Audit) -> None:
+    def said(self, node: NodeId, ready: Ready, audit: Audit) -> None:
         if node not in self.liars:
-            super().said(node, ready, told)
+            super().said(node, ready, audit)
             for entry in ready.committed:
                 self._check(node, entry)
 
@@ -88,20 +92,22 @@ class PbftLaws(Laws):
             raise self.broken(f"member {node} carries out request {name[1]} of client {name[0]} again")
         self._done[node].add(name)
 
-    def look(self, node: NodeId, told: Audit) -> None:
+    def look(self, node: NodeId, audit: Audit) -> None:
         if node in self.liars:
             return
-        super().look(node, told)
-        era = era_of(told.term)
-        if self.eras.setdefault(era, told.members.voters) != told.members.voters:
+        super().look(node, audit)
+        era = era_of(audit.term)
+        if self.eras.setdefault(era, audit.members.voters) != audit.members.voters:
             raise self.broken(
-                f"member {node} knows {told.members.voters} in era {era}, others know {self.eras[era]}"
+                f"member {node} knows {audit.members.voters} in era {era}, others know {self.eras[era]}"
             )
-        self._reached[node] = max(told.committed, self._reached.get(node, 0))
-        holders = sum(reached >= told.durable for reached in self._reached.values())
-        if told.durable and holders <= sizes.faults_of(len(told.members.voters)):
+        self._reached[node] = max(audit.committed, self._reached.get(node, 0))
+        holders = sum(reached >= audit.durable for reached in self._reached.values())
+        if audit.durable and holders <= sizes.faults_of(len(audit.members.voters)):
             raise self.broken(
-                f"member {node} forgets slots up to {told.durable}, {holders} honest members carried them out"
+                f"member {node} forgets slots up to {audit.durable}, {holders} honest members carried "
+                "them out"
             )
-        if told.last > max(told.durable + WINDOW, told.committed):  # a state may come before its proof
-            raise self.broken(f"member {node} has taken slot {told.last} above checkpoint {told.durable}")
+        # a snapshot may arrive before its proof
+        if audit.last > max(audit.durable + WINDOW, audit.committed):
+            raise self.broken(f"member {node} has taken slot {audit.last} above checkpoint {audit.durable}")

@@ -1,7 +1,7 @@
-"""Honest PBFT members in any order of events, and one that lies with all he has.
+"""Random schedules for a PBFT group with one Byzantine member, the liar.
 
-He proposes what was carried out long ago, tells each something else, and puts proofs together from what
-others truly signed and what he made up. He can sign for himself only.
+The liar proposes requests that were executed long ago, equivocates, and builds proofs from a mix of genuine
+signed messages and fabricated ones. It can sign only with its own key.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ CALM_ROUNDS: Final = 300
 
 
 class LiarSchedule(Council):
-    """`run` it; whatever must never be raises `Broken`."""
+    """One random schedule. `run` raises `Broken` if an invariant is violated."""
 
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(seed)
@@ -49,24 +49,25 @@ class LiarSchedule(Council):
         super().__init__(puppets=(self.liar,))
         self.laws.name = f"schedule with a liar {seed}"
         self.past: deque[tuple[NodeId, NodeId, Sealed]] = deque(maxlen=400)
-        self.votes: deque[Claim] = deque(maxlen=12)  # places that were spoken of lately
-        self.requests: list[Request] = []  # that the liar has seen
-        self.signed: dict[int, dict[NodeId, Checkpoint]] = {}  # checkpoints of the honest, by slot
-        self.left: dict[int, dict[NodeId, ViewChange]] = {}  # their view-changes, by view
+        self.votes: deque[Claim] = deque(maxlen=12)  # claims from recent votes
+        self.requests: list[Request] = []  # requests that the liar has seen
+        self.signed: dict[int, dict[NodeId, Checkpoint]] = {}  # checkpoints of honest members, by slot
+        self.left: dict[int, dict[NodeId, ViewChange]] = {}  # view-changes of honest members, by view
         self.count = 0
-        self.deaf: NodeId = 0  # hears nothing for a while: the others need the liar, who helps them
+        # member that temporarily receives nothing, so that the others need the liar's votes
+        self.deaf: NodeId = 0
 
-    def _tell(self, sender: str, to: NodeId, message: Sealed, how: str) -> None:
-        """No story is written."""
+    def _tell(self, sender: str, to: NodeId, message: Sealed, arrow: str) -> None:
+        """Do nothing: random schedules keep no transcript."""
 
-    # The network
+    # Network events
 
     def bring(self) -> None:
-        """Mostly in order."""
-        places = [place for place, (_, to, _) in enumerate(self.waiting) if to != self.deaf]
-        if places:
+        """Deliver one message, usually the oldest."""
+        positions = [position for position, (_, to, _) in enumerate(self.waiting) if to != self.deaf]
+        if positions:
             late = self.chance.random() < 0.2
-            sender, to, message = self.waiting.pop(self.chance.choice(places) if late else places[0])
+            sender, to, message = self.waiting.pop(self.chance.choice(positions) if late else positions[0])
             self.past.append((sender, to, message))
             self.arrive(sender, to, message)
 
@@ -79,7 +80,7 @@ class LiarSchedule(Council):
             self.look(to)
 
     def look(self, node: NodeId) -> None:
-        """No honest member has that state, and none may be told that one has."""
+        """Check that a member would not accept a state that no honest member has."""
         for slot in self.signed:
             later = slot + self.settings.interval
             if self.cores[node].is_vouched(slot, LIE) or self.cores[node].is_vouched(
@@ -95,7 +96,7 @@ class LiarSchedule(Council):
         if self.waiting:
             del self.waiting[self.chance.randrange(len(self.waiting))]
 
-    # The honest
+    # Events at honest members
 
     def honest(self) -> NodeId:
         return self.chance.choice(sorted(self.cores))
@@ -105,37 +106,37 @@ class LiarSchedule(Council):
         self.ask(self.honest(), b"%d" % self.count)
 
     def deafen(self) -> None:
-        """Somebody, or nobody any more."""
+        """Cut off a random honest member, or reconnect the one that is cut off."""
         self.deaf = 0 if self.deaf else self.honest()
-        self.waiting = [one for one in self.waiting if one[1] != self.deaf]
+        self.waiting = [delivery for delivery in self.waiting if delivery[1] != self.deaf]
 
     def restart(self) -> None:
         self.start(self.honest())
 
     def lose_power(self) -> None:
-        """In the middle of something."""
+        """Cut a member's power while it has unsynced writes, then restart it."""
         node = self.honest()
         self.is_writing = False
         self.count += 1
         self.ask(node, b"%d" % self.count)
         for _ in range(self.chance.randrange(4)):
-            mine = [one for one in self.waiting if one[1] == node]
-            if mine:
-                self.waiting.remove(mine[0])
-                self.arrive(*mine[0])
-        mine = [one for one in self.past if one[1] == node][-12:]
-        for one in mine:  # somebody asks again
-            self.arrive(*one)
+            inbound = [delivery for delivery in self.waiting if delivery[1] == node]
+            if inbound:
+                self.waiting.remove(inbound[0])
+                self.arrive(*inbound[0])
+        inbound = [delivery for delivery in self.past if delivery[1] == node][-12:]
+        for delivery in inbound:  # redeliver recent messages
+            self.arrive(*delivery)
         self.is_writing = True
         self.start(node)
 
     def wait(self) -> None:
         self.pass_time(self.chance.choice((50, 100, 100, 1500)))
 
-    # The liar
+    # Actions of the liar
 
     def hear(self, sender: NodeId, message: Message) -> None:
-        """Anything may be of use."""
+        """Let the liar receive a message and keep it for later use."""
         if isinstance(message, PrePrepare):
             self.requests += decode_batch(message.batch).requests
         if isinstance(message, PrePrepare | Prepare | Commit):
@@ -150,8 +151,8 @@ class LiarSchedule(Council):
             if self.deaf:
                 self.lie(Proof(self.proof_of(message.slot)), self.deaf)
         elif isinstance(message, Proof):
-            for one in message.checkpoints:
-                self.signed.setdefault(one.slot, {})[one.member] = one
+            for checkpoint in message.checkpoints:
+                self.signed.setdefault(checkpoint.slot, {})[checkpoint.member] = checkpoint
         elif isinstance(message, ViewChange):
             self.left.setdefault(message.view, {})[sender] = message
 
@@ -161,38 +162,45 @@ class LiarSchedule(Council):
             self.look(node)
 
     def propose(self) -> None:
-        """What is asked for now, and what was done long ago; to some something else."""
-        told = self.cores[self.honest()].audit()
-        if told.leader != self.liar:
+        """Propose a mix of new and already executed requests, sometimes differently to different members."""
+        audit = self.cores[self.honest()].audit()
+        if audit.leader != self.liar:
             return
         self.count += 1
         fresh = self.request(b"%d" % self.count, timestamp=self.count)
         old = self.chance.sample(self.requests, min(len(self.requests), self.chance.randrange(3)))
-        for wanted in ([fresh, *old], old) if self.chance.random() < 0.3 else ([fresh, *old],):
-            batch = self.batch(*wanted)
-            some = self.chance.sample(sorted(self.cores), self.chance.randrange(1, 4))
-            slot = told.last + self.chance.choice((1, 1, 1, 0, 2))
-            self.lie(PrePrepare(told.term, max(1, slot), digest_of(batch), batch), *some)
+        for requests in ([fresh, *old], old) if self.chance.random() < 0.3 else ([fresh, *old],):
+            batch = self.batch(*requests)
+            recipients = self.chance.sample(sorted(self.cores), self.chance.randrange(1, 4))
+            slot = audit.last + self.chance.choice((1, 1, 1, 0, 2))
+            self.lie(PrePrepare(audit.term, max(1, slot), digest_of(batch), batch), *recipients)
         self.requests.append(fresh)
 
     def vote(self) -> None:
-        """For what he likes, with some."""
+        """Send an arbitrary vote to a random subset of the members."""
         if self.votes:
             slot, view, digest = msgspec.structs.astuple(self.chance.choice(self.votes))
             digest = self.chance.choice((digest, digest, digest, NULL, LIE))
             kind = self.chance.choice((Prepare, Commit, Commit))
-            told: Any = Done(slot, digest) if self.chance.random() < 0.2 else kind(view, slot, digest)
-            self.lie(told, *self.chance.sample(sorted(self.cores), self.chance.randrange(1, 4)))
+            message: Any = Done(slot, digest) if self.chance.random() < 0.2 else kind(view, slot, digest)
+            self.lie(message, *self.chance.sample(sorted(self.cores), self.chance.randrange(1, 4)))
 
     def proof_of(self, slot: int) -> tuple[Checkpoint, ...]:
-        """True parts, and a false one."""
-        own = signed(Checkpoint(slot, LIE, self.liar), self.keys[self.liar])
-        others = [one for known in self.signed.values() for one in known.values()]
+        """Return a checkpoint proof that mixes genuine checkpoints with a false one."""
+        forged = signed(Checkpoint(slot, LIE, self.liar), self.keys[self.liar])
+        others = [checkpoint for by_member in self.signed.values() for checkpoint in by_member.values()]
         same = list(self.signed.get(slot, {}).values())
         moved = Checkpoint(slot + self.settings.interval, b"state %d" % slot, self.liar)
         later = signed(moved, self.keys[self.liar])
         parts = self.chance.choice(
-            ([own, *same], [later, *same], [*same, own], [own, own, *same], [own, *others], [own] * 3)
+            (
+                [forged, *same],
+                [later, *same],
+                [*same, forged],
+                [forged, forged, *same],
+                [forged, *others],
+                [forged] * 3,
+            )
         )
         return tuple(parts[: self.chance.choice((3, 3, 4))])
 
@@ -201,9 +209,9 @@ class LiarSchedule(Council):
             self.lie(Proof(self.proof_of(self.chance.choice(sorted(self.signed)[-3:]))))
 
     def leave(self) -> ViewChange:
-        """A view-change with claims of his own."""
-        told = self.cores[self.honest()].audit()
-        view = told.term + self.chance.choice((0, 1, 1))
+        """Return a view-change with fabricated claims."""
+        audit = self.cores[self.honest()].audit()
+        view = audit.term + self.chance.choice((0, 1, 1))
         stable = self.chance.choice([0, *sorted(self.signed)[-2:]])
         proof = self.proof_of(stable) if stable else ()
         claims = tuple(
@@ -221,21 +229,23 @@ class LiarSchedule(Council):
         self.lie(self.leave())
 
     def begin_view(self) -> None:
-        """As its primary, from what some said, one of them twice, or with a part of his own."""
+        """Send a new-view built from received view-changes, possibly with a duplicate or a forged one."""
         if not self.left:
             return
         view = max(self.left)
-        heard = [*self.left[view].values()]
-        own = msgspec.structs.replace(self.leave(), view=view, signature=b"")
-        parts = self.chance.choice(([*heard, signed(own, self.keys[self.liar])], heard, [*heard, heard[0]]))
-        told = tuple(parts[-self.chance.choice((2, 3, 3, 4)) :])
-        found = changes.begin(told, quorum=sizes.quorum_of(4), faults=1)
-        chosen = () if found is None else found.chosen
+        received = [*self.left[view].values()]
+        forged = msgspec.structs.replace(self.leave(), view=view, signature=b"")
+        parts = self.chance.choice(
+            ([*received, signed(forged, self.keys[self.liar])], received, [*received, received[0]])
+        )
+        view_changes = tuple(parts[-self.chance.choice((2, 3, 3, 4)) :])
+        beginning = changes.begin(view_changes, quorum=sizes.quorum_of(4), faults=1)
+        chosen = () if beginning is None else beginning.chosen
         if self.chance.random() < 0.3:
             chosen = tuple(NULL for _ in chosen)
-        self.lie(signed(NewView(view, told, chosen), self.keys[self.liar]))
+        self.lie(signed(NewView(view, view_changes, chosen), self.keys[self.liar]))
 
-    # All of it
+    # Running a schedule
 
     def run(self, steps: int) -> None:
         for event in self.chance.choices(list(EVENTS), list(EVENTS.values()), k=steps):
@@ -243,20 +253,20 @@ class LiarSchedule(Council):
         self.calm()
 
     def calm(self) -> None:
-        """He is silent: the others need each other's votes, and get on."""
+        """Silence the liar and check that the honest members, which now all have to vote, make progress."""
         self.deaf = 0
         for node in self.cores:
             self.ask(node, b"the last of %d" % node)
         for _ in range(CALM_ROUNDS):
             self.deliver()
             self.pass_time(100)
-            told = [core.audit() for core in self.cores.values()]
+            audits = [core.audit() for core in self.cores.values()]
             lasts = {b"the last of %d" % node for node in self.cores}
-            done = [{one for slot in known.values() for one in slot} for known in self.done.values()]
-            heard = set().union(*done)
-            if lasts <= heard and len({(one.committed, one.term) for one in told}) == 1:
+            done = [{command for slot in slots.values() for command in slot} for slots in self.done.values()]
+            executed = set().union(*done)
+            if lasts <= executed and len({(audit.committed, audit.term) for audit in audits}) == 1:
                 return
-        raise self.laws.broken(f"after all lies they do not get on: {told}")
+        raise self.laws.broken(f"after all lies they do not get on: {audits}")
 
 
 EVENTS: Final[dict[Callable[[LiarSchedule], None], int]] = {

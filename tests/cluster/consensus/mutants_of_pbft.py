@@ -1,4 +1,4 @@
-"""PBFT with one decision replaced by a wrong one, each of which liars can use."""
+"""PBFT mutants, each with one deliberate bug that a Byzantine member can exploit."""
 
 from __future__ import annotations
 
@@ -27,30 +27,30 @@ Patch: TypeAlias = Callable[[pytest.MonkeyPatch], None]
 
 
 def new_view_not_recomputed(patch: pytest.MonkeyPatch) -> None:
-    """A backup believes what the new primary says of O."""
-    judge = Views.judge
+    """Make a backup trust the set O in a new-view instead of recomputing it."""
+    original = Views.judge
 
     def believe(self: Views, message: NewView) -> changes.Beginning | None:
-        found = self._compute(message.changes)
-        if found is None or found.chosen == message.chosen:
-            return judge(self, message)
-        return changes.Beginning(found.stable, found.proof, message.chosen)
+        beginning = self._compute(message.changes)
+        if beginning is None or beginning.chosen == message.chosen:
+            return original(self, message)
+        return changes.Beginning(beginning.stable, beginning.proof, message.chosen)
 
     patch.setattr(Views, "judge", believe)
 
 
 def lower_view_chosen(patch: pytest.MonkeyPatch) -> None:
-    """Of two requests that prepared in a slot, the older one."""
+    """Choose the older of two requests that were prepared in a slot."""
 
-    def choose(slot: int, heard: Sequence[ViewChange], *, quorum: int, faults: int) -> bytes | None:
-        claims = [claim for change in heard for claim in change.prepared if claim.slot == slot]
+    def choose(slot: int, view_changes: Sequence[ViewChange], *, quorum: int, faults: int) -> bytes | None:
+        claims = [claim for change in view_changes for claim in change.prepared if claim.slot == slot]
         return min(claims, key=lambda claim: claim.view).digest if claims else NULL
 
     patch.setattr(changes, "choose", choose)
 
 
 def primary_prepares(patch: pytest.MonkeyPatch) -> None:
-    """Its prepare counts beside its pre-prepare."""
+    """Count the primary's prepare in addition to its pre-prepare."""
 
     def is_prepared(self: Slot, primary: int, quorum: int) -> bool:
         return self.is_taken and list(self.prepares.values()).count(self.digest) >= quorum - 1
@@ -59,64 +59,64 @@ def primary_prepares(patch: pytest.MonkeyPatch) -> None:
 
 
 def quorum_of_the_paper(patch: pytest.MonkeyPatch) -> None:
-    """2f + 1, whatever n is."""
+    """Use a quorum of 2f + 1 regardless of n."""
     patch.setattr(sizes, "quorum_of", lambda members: 2 * sizes.faults_of(members) + 1)
 
 
 def checkpoint_too_soon(patch: pytest.MonkeyPatch) -> None:
-    """Stable once f + 1 members say so."""
-    begin = Checkpoints.__init__
+    """Treat a checkpoint as stable once f + 1 members report it."""
+    original_init = Checkpoints.__init__
 
     def begin_with_less(
         self: Checkpoints, members: Sequence[int], quorum: int, keys: Keys, *, origin: int
     ) -> None:
-        begin(self, members, sizes.faults_of(len(members)) + 1, keys, origin=origin)
+        original_init(self, members, sizes.faults_of(len(members)) + 1, keys, origin=origin)
 
     patch.setattr(Checkpoints, "__init__", begin_with_less)
 
 
 def no_high_watermark(patch: pytest.MonkeyPatch) -> None:
-    """A primary may use any number."""
+    """Let a primary use any sequence number."""
     patch.setattr(Slots, "is_within", lambda self, number: number > self.stable)
 
 
 def one_key_for_all(patch: pytest.MonkeyPatch) -> None:
-    """So anybody can speak for anybody."""
-    patch.setattr(ToyKeys, "_secret", staticmethod(lambda one, other: b"shared"))
+    """Share one key among all members, so that any member can impersonate any other."""
+    patch.setattr(ToyKeys, "_secret", staticmethod(lambda node, other: b"shared"))
 
 
 def timestamps_not_checked(patch: pytest.MonkeyPatch) -> None:
-    """What was carried out is carried out again when a primary proposes it again."""
+    """Execute a request again when a primary proposes it again."""
     patch.setattr(Clients, "is_done", lambda self, client, timestamp: False)
 
 
 def nobody_vouches(patch: pytest.MonkeyPatch) -> None:
-    """A new view takes what one member says was prepared (without condition A2)."""
+    """Let a new view accept a prepared claim from a single member (omit condition A2)."""
     choose = changes.choose
 
-    def believe(slot: int, heard: Sequence[ViewChange], *, quorum: int, faults: int) -> bytes | None:
-        return choose(slot, heard, quorum=quorum, faults=0 * faults)
+    def believe(slot: int, view_changes: Sequence[ViewChange], *, quorum: int, faults: int) -> bytes | None:
+        return choose(slot, view_changes, quorum=quorum, faults=0 * faults)
 
     patch.setattr(changes, "choose", believe)
 
 
 def any_snapshot(patch: pytest.MonkeyPatch) -> None:
-    """Whoever is behind takes the state that he is given."""
+    """Let a lagging member accept any snapshot."""
     patch.setattr(Pbft, "is_vouched", lambda self, index, digest: index > self._reached.executed)
 
 
 def said_before_durable(patch: pytest.MonkeyPatch) -> None:
-    """Votes go out while the disk still writes them."""
+    """Send votes before they are durable."""
     patch.setattr(Authenticator, "promise", Authenticator.say)
 
 
 def gives_up_alone(patch: pytest.MonkeyPatch) -> None:
-    """As soon as its own patience ends, like in the papers."""
+    """Leave a view as soon as the member's own timeout expires, as in the papers."""
     patch.setattr(Era, "_wish", Era.want_view)
 
 
 def new_view_forgotten(patch: pytest.MonkeyPatch) -> None:
-    """After a restart nobody can tell others how the view began."""
+    """Drop the new-view record on restart, so that it cannot be forwarded to other members."""
     add = Saved.add
 
     def add_others(self: Saved, record: Record) -> None:
@@ -127,17 +127,17 @@ def new_view_forgotten(patch: pytest.MonkeyPatch) -> None:
 
 
 def eras_mixed(patch: pytest.MonkeyPatch) -> None:
-    """What was said in another era counts."""
+    """Accept messages from other eras."""
     patch.setattr(era, "_OF_ONE_VIEW", ())
 
 
 def era_left_alone(patch: pytest.MonkeyPatch) -> None:
-    """Whoever has the last state goes on to the next era, whether a quorum has it or not."""
+    """Start the next era as soon as the member has the final state, even if no quorum has it."""
     patch.setattr(Era, "has_ended", lambda self: self.keeping.kept >= self._reached.executed)
 
 
 class Mutant(NamedTuple):
-    """One decision, and who would use it."""
+    """A deliberate bug and the scenario that exposes it."""
 
     patch: Patch
     story: Callable[[], Council]

@@ -1,7 +1,7 @@
-"""What may be asked of a member at any moment, so that it shows whether it remembers what it said.
+"""Probe messages that reveal whether a member remembers its earlier promises.
 
-Nobody has to ask it in the run that is looked at: whoever could have, must have got an answer that
-contradicts no word given before.
+A probe need not occur in the run under test. It could arrive at any moment, so the response must never
+contradict an earlier message.
 """
 
 from __future__ import annotations
@@ -18,34 +18,34 @@ from gateway.cluster.consensus.strategy import Audit, NodeId, Record
 from gateway.cluster.consensus.zab import messages as zab
 
 Question: TypeAlias = tuple[NodeId, Any]
-"""Who asks, and what."""
+"""The sender and the message."""
 
 FAR: Final = 1 << 40
 WORST: Final = {"is_granted": True, "is_promise": True, "is_refused": False, "is_behind": False}
-TERMS: Final = ("epoch", "ballot", "term")  # in this order: Zab's `term` is that of an entry
+TERMS: Final = ("epoch", "ballot", "term")  # order matters: in Zab, `term` is the term of an entry
 
 
-def of_raft(told: Audit, others: list[NodeId], known: int) -> Iterator[Question]:
-    """Everybody wants its vote, in each term that it may have voted in."""
-    for term in range(max(told.term, 1), known + 1):
+def of_raft(audit: Audit, others: list[NodeId], newest_term: int) -> Iterator[Question]:
+    """Yield a vote request from every other member for each term in which the member may have voted."""
+    for term in range(max(audit.term, 1), newest_term + 1):
         for other in others:
             yield other, raft.Vote(term, FAR, FAR, False, is_transfer=True)
 
 
-def of_paxos(told: Audit, others: list[NodeId], known: int) -> Iterator[Question]:
-    """A lower ballot than it promised, then a higher one, which wants to know all that it accepted."""
-    for round_ in range(max(1, round_of(known) - 2), round_of(known) + 2):
+def of_paxos(audit: Audit, others: list[NodeId], newest_term: int) -> Iterator[Question]:
+    """Yield prepares with ballots below and above the promised one; the latter reveal all accepted values."""
+    for round_ in range(max(1, round_of(newest_term) - 2), round_of(newest_term) + 2):
         for other in others:
-            yield other, paxos.Prepare(ballot_of(round_, other), told.committed + 1, is_transfer=True)
-    record = Record(0, told.committed + 1, ballot_of(1, others[0]), b"late")
+            yield other, paxos.Prepare(ballot_of(round_, other), audit.committed + 1, is_transfer=True)
+    record = Record(0, audit.committed + 1, ballot_of(1, others[0]), b"late")
     yield others[0], paxos.Accept(record.term, 0, 0, (record,))
 
 
-def of_zab(told: Audit, others: list[NodeId], known: int) -> Iterator[Question]:
-    """Everybody says that he leads, and wants an epoch acknowledged."""
+def of_zab(audit: Audit, others: list[NodeId], newest_term: int) -> Iterator[Question]:
+    """Yield messages in which every other member claims leadership and proposes an epoch."""
     for other in others:
         vote = zab.Vote(FAR, FAR, other)
-        for epoch in range(max(1, told.term - 1), known + 1):
+        for epoch in range(max(1, audit.term - 1), newest_term + 1):
             yield other, zab.Notification(FAR, vote, zab.Standing.LEADING)
             yield other, zab.NewEpoch(epoch)
 
@@ -58,29 +58,29 @@ QUESTIONS: Final[dict[str, Callable[[Audit, list[NodeId], int], Iterator[Questio
 
 
 def from_the_past(message: Any, term: int, last: int) -> Any | None:
-    """What the same sender may have said in an earlier term, at its worst; None for what has no term.
+    """Return the worst-case variant of `message` from an earlier term, or None if it has no term.
 
-    Whoever gets it late must not care what it says. `last`: the newest entry that anybody has.
+    The recipient must ignore such a stale message. `last` is the highest index that any member has.
     """
     name = next((name for name in TERMS if hasattr(message, name)), "")
     if not name or getattr(message, "is_trial", False):
         return None
     changed: dict[str, Any] = {name: term}
     if hasattr(message, "entries"):
-        behind = getattr(message, "previous_index", getattr(message, "committed", 0))
-        places = [entry.index for entry in message.entries] or [behind + 1]
-        changed["entries"] = tuple(Record(0, place, term, b"past") for place in places)
-        changed["committed"] = places[-1]
+        previous = getattr(message, "previous_index", getattr(message, "committed", 0))
+        indexes = [entry.index for entry in message.entries] or [previous + 1]
+        changed["entries"] = tuple(Record(0, index, term, b"past") for index in indexes)
+        changed["committed"] = indexes[-1]
     elif hasattr(message, "slots"):
         changed["slots"] = tuple(range(max(1, last - 3), last + 1))
     elif hasattr(message, "round") and hasattr(message, "index"):
         changed["index"] = last
-    changed |= {word: worst for word, worst in WORST.items() if hasattr(message, word)}
+    changed |= {field: worst for field, worst in WORST.items() if hasattr(message, field)}
     return msgspec.structs.replace(message, **changed)
 
 
 def term_in(message: Any) -> int:
-    """Of which term, ballot or epoch a message is; 0 where it is of none."""
+    """Return the term, ballot or epoch of a message, or 0 if it has none."""
     for name in TERMS:
         if (term := getattr(message, name, None)) is not None:
             return int(term)

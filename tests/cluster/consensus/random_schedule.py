@@ -1,10 +1,10 @@
-"""Members of one group in a random schedule: whatever may happen next does, in an order that a seed decides.
+"""Seeded random schedules of events for one consensus group.
 
-Any message arrives at any time, again and long after its term. A member dies right after a word, loses any
-end of what it had not written, and comes back from what its disk has, older parts of the log deleted. Several
-want to lead at once. The laws (`tests.cluster.consensus.laws`) look at all that is said and done.
-In the end all
-faults end, and everybody must have the same.
+Any message can arrive at any time, repeatedly and long after its term. A member can crash right after
+sending, lose any suffix of its unsynced writes, and restart from a compacted log. Several members can
+campaign at once. The invariants in `tests.cluster.consensus.laws` are checked throughout.
+
+Finally the faults stop, and all members must converge.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ from tests.cluster.consensus.questions import QUESTIONS, from_the_past, term_in
 from tests.simulation.algorithms import paxos, zab
 
 MS: Final = 1_000_000
-REMEMBERED: Final = 600  # messages that may come again
-UNDER_WAY_MAX: Final = 60  # the oldest get lost
+REMEMBERED: Final = 600  # past messages kept for redelivery
+UNDER_WAY_MAX: Final = 60  # beyond this, the oldest messages are dropped
 CALM_ROUNDS: Final = 400
 
 
@@ -55,7 +55,7 @@ ALGORITHMS: Final[dict[str, tuple[Callable[[], Algorithm], Callable[[str], Laws]
 
 
 class SimulatedMember:
-    """One member, its disk and its clock."""
+    """A member with its own disk and clock."""
 
     def __init__(self, schedule: RandomSchedule, number: NodeId) -> None:
         self.schedule, self.number = schedule, number
@@ -83,7 +83,10 @@ class SimulatedMember:
         self.pump()
 
     def die(self) -> None:
-        """Of what was not synced a beginning may be there; the log passes over what stands behind a hole."""
+        """Crash the member.
+
+        A prefix of its unsynced writes may survive; the log ignores records after a gap.
+        """
         while self.waiting and self.schedule.chance.random() < 0.4:
             self.write(self.waiting.popleft())
         self.waiting.clear()
@@ -136,15 +139,17 @@ class SimulatedMember:
         book = self.schedule.laws.new_book()
         for record in (*self.log, *(record for ready in self.waiting for record in ready.records)):
             book.add(record)
-        found: list[Record] = []
+        entries: list[Record] = []
         for index in range(load.first, load.upto + 1):
             if index not in book.entries:
                 break
-            found.append(book.entries[index])
-        self.strategy.entries_loaded(load, found, self.now_ns)
+            entries.append(book.entries[index])
+        self.strategy.entries_loaded(load, entries, self.now_ns)
 
     def examine(self) -> None:
-        """Ask who would start from this disk after a power cut: what it was heard to say must hold."""
+        """Probe a copy of the member restarted from its disk, to check that its promises
+        survive a power cut.
+        """
         schedule = self.schedule
         ghost = SimulatedMember(schedule, self.number)
         ghost.log, ghost.snapshot, ghost.now_ns = list(self.log), self.snapshot, self.now_ns
@@ -155,10 +160,10 @@ class SimulatedMember:
         try:
             ghost.start()
             others = [number for number in schedule.present if number != self.number]
-            for sender, question in QUESTIONS[schedule.name](
+            for sender, probe in QUESTIONS[schedule.name](
                 ghost.strategy.audit(), others, schedule.newest_term()
             ):
-                ghost.do(ghost.strategy.step, sender, question, ghost.now_ns)
+                ghost.do(ghost.strategy.step, sender, probe, ghost.now_ns)
                 while ghost.waiting:
                     ghost.persist()
         finally:
@@ -166,7 +171,9 @@ class SimulatedMember:
             schedule.dies_after_a_word = dies
 
     def compact(self) -> None:
-        """Keep the state and what follows it; of the segments before, only what is carried on stays."""
+        """Take a snapshot and keep only the entries after it, plus the records that the strategy carries
+        over.
+        """
         if (
             self.strategy is None
             or self.waiting
@@ -178,7 +185,11 @@ class SimulatedMember:
         self.strategy.compact(index)
         entries = self.book().entries
         base = Record(Kind.BASE, index, snapshot.term, encode_members(snapshot.members))
-        self.log = [base, *self.strategy.carry(), *(entries[one] for one in sorted(entries) if one > index)]
+        self.log = [
+            base,
+            *self.strategy.carry(),
+            *(entries[entry_index] for entry_index in sorted(entries) if entry_index > index),
+        ]
 
     def do(self, call: Callable[..., None], *args: Any) -> None:
         if self.strategy is not None:
@@ -187,7 +198,7 @@ class SimulatedMember:
 
 
 class RandomSchedule:
-    """`run` it; whatever must never be raises `Broken`."""
+    """One random schedule. `run` raises `Broken` if an invariant is violated."""
 
     def __init__(self, seed: int, algorithm: str, *, members: int = 3) -> None:
         self.chance = random.Random(seed)
@@ -223,37 +234,37 @@ class RandomSchedule:
         if not has_quorum(members, holders):
             raise self.laws.broken(f"entry {index} is decided, and durable only on {sorted(holders)}")
 
-    # What may happen
+    # Events
 
     def someone(self) -> SimulatedMember:
         return self.chance.choice(list(self.present.values()))
 
     def deliver(self) -> None:
-        """Mostly in order, as on a connection."""
+        """Deliver one message, usually the oldest, as a connection would."""
         if self.under_way:
             late = self.chance.random() < 0.2
             self.bring(*self.under_way.pop(self.chance.randrange(len(self.under_way)) if late else 0))
 
     def repeat(self) -> None:
-        """Something of any time, again."""
+        """Redeliver a random past message."""
         if self.past:
             self.bring(*self.chance.choice(self.past))
 
     def bring_back(self) -> None:
-        """A word from an earlier time between two that have a leader and his follower now."""
+        """Redeliver a message from an earlier term between the current leader and one of its followers."""
         for sender, to, message in self.chance.sample(list(self.past), min(len(self.past), 30)):
-            here, there = (self.present[one].strategy for one in (sender, to))
-            if here is not None and there is not None:
-                leaders = {here.audit().leader, there.audit().leader}
-                if leaders <= {sender, to} and 0 < term_in(message) < there.audit().term:
+            sender_strategy, recipient = (self.present[number].strategy for number in (sender, to))
+            if sender_strategy is not None and recipient is not None:
+                leaders = {sender_strategy.audit().leader, recipient.audit().leader}
+                if leaders <= {sender, to} and 0 < term_in(message) < recipient.audit().term:
                     self.bring(sender, to, message)
                     return
 
     def bring_worse(self) -> None:
-        """The same, as bad as it may have been."""
+        """Deliver the worst-case variant of a recent message, backdated to an earlier term."""
         for sender, to, message in self.chance.sample(list(self.past), min(len(self.past), 10)):
-            there = self.present[to].strategy
-            now = 0 if there is None else there.audit().term
+            recipient = self.present[to].strategy
+            now = 0 if recipient is None else recipient.audit().term
             if 1 < term_in(message) == now:
                 earlier = [term for term in self.laws.leaders if term < now]
                 if earlier:
@@ -266,26 +277,30 @@ class RandomSchedule:
                         return
 
     def newest_term(self) -> int:
-        """That anybody has heard of."""
-        return max((one.strategy.audit().term for one in self.present.values() if one.strategy), default=0)
+        """Return the highest term that any running member knows."""
+        return max(
+            (member.strategy.audit().term for member in self.present.values() if member.strategy), default=0
+        )
 
     def examine(self) -> None:
         self.someone().examine()
 
     def bring(self, sender: NodeId, to: NodeId, message: Any) -> None:
-        there = self.present[to]
-        if there.strategy is not None:
-            there.do(there.strategy.step, sender, message, there.now_ns)
-            if self.chance.random() < 0.5:  # a quick disk
-                there.persist()
+        recipient = self.present[to]
+        if recipient.strategy is not None:
+            recipient.do(recipient.strategy.step, sender, message, recipient.now_ns)
+            if self.chance.random() < 0.5:  # a fast disk
+                recipient.persist()
 
     def persist(self) -> None:
         self.someone().persist()
 
     def pass_time(self) -> None:
-        """A leader says that he lives; hardly ever somebody else becomes impatient."""
+        """Advance a clock: usually a leader's, for a heartbeat, and rarely that of a random member."""
         leads = [
-            one for one in self.present.values() if one.strategy and one.strategy.audit().role == "leader"
+            member
+            for member in self.present.values()
+            if member.strategy and member.strategy.audit().role == "leader"
         ]
         if leads and self.chance.random() < 0.95:
             self.let_time_pass(self.chance.choice(leads))
@@ -298,7 +313,7 @@ class RandomSchedule:
             member.do(member.strategy.tick, member.now_ns)
 
     def rival(self) -> None:
-        """Nobody heard a leader for long, and two lose patience at once."""
+        """Let the election timeouts of two members expire at the same time."""
         for member in self.present.values():
             member.now_ns += 700 * MS
         for member in self.chance.sample(list(self.present.values()), 2):
@@ -319,7 +334,7 @@ class RandomSchedule:
             member.do(member.strategy.read_index, self.count, member.now_ns)
 
     def die(self) -> None:
-        """And come back at once, or later."""
+        """Crash a random member, and usually restart it immediately."""
         member = self.someone()
         member.die()
         if self.chance.random() < 0.8:
@@ -335,7 +350,7 @@ class RandomSchedule:
             del self.under_way[self.chance.randrange(len(self.under_way))]
 
     def compact(self) -> None:
-        """The segments before are deleted: what was promised must stand in those that stay."""
+        """Compact a random member's log, and check that its promises survive."""
         member = self.someone()
         member.compact()
         member.examine()
@@ -350,23 +365,25 @@ class RandomSchedule:
         if not self.wanted:
             return
         sender, to, after = self.wanted.popleft()
-        here, there = self.present[sender], self.present[to]
-        if here.strategy is None:
+        source, recipient = self.present[sender], self.present[to]
+        if source.strategy is None:
             return
-        if here.snapshot is None or here.snapshot.index <= after:
-            here.persist()
-            here.compact()
-        if here.snapshot is None or here.snapshot.index <= after:
-            here.do(lambda: here.strategy.snapshot_sent(to, is_taken=False))
+        if source.snapshot is None or source.snapshot.index <= after:
+            source.persist()
+            source.compact()
+        if source.snapshot is None or source.snapshot.index <= after:
+            source.do(lambda: source.strategy.snapshot_sent(to, is_taken=False))
             return
-        is_taken = there.strategy is not None
+        is_taken = recipient.strategy is not None
         if is_taken:
-            term = here.strategy.audit().term
-            there.do(there.strategy.snapshot_received, sender, here.snapshot, term, there.now_ns)
-        here.do(lambda: here.strategy.snapshot_sent(to, is_taken=is_taken))
+            term = source.strategy.audit().term
+            recipient.do(
+                recipient.strategy.snapshot_received, sender, source.snapshot, term, recipient.now_ns
+            )
+        source.do(lambda: source.strategy.snapshot_sent(to, is_taken=is_taken))
 
     def run(self, steps: int) -> None:
-        """In phases: for a while some things happen often, and others never."""
+        """Run `steps` events in phases, each with its own random mix of faults."""
         for _ in range(0, steps, PHASE_STEPS):
             often = [count * self.chance.choice(HOW_OFTEN) for count in FAULTS.values()]
             kinds = [*USUAL, *FAULTS]
@@ -375,7 +392,7 @@ class RandomSchedule:
         self.calm()
 
     def calm(self) -> None:
-        """Nothing fails any more: they must come to the same, whatever the schedule left."""
+        """Stop all faults and check that the members converge."""
         self.dies_after_a_word = 0
         self.come_back()
         for number in range(CALM_ROUNDS):
@@ -397,14 +414,18 @@ class RandomSchedule:
                 if not any(data == b"the last" for _, data in self.laws.applied.values()):
                     raise self.laws.broken("after all faults a command is not carried out")
                 return
-        told = [member.strategy.audit() for member in self.present.values()]
-        raise self.laws.broken(f"after all faults they do not agree: {told}")
+        audits = [member.strategy.audit() for member in self.present.values()]
+        raise self.laws.broken(f"after all faults they do not agree: {audits}")
 
     def is_agreed(self) -> bool:
-        """Whether somebody leads, and everybody has applied all there is."""
-        told = [member.strategy.audit() for member in self.present.values()]
-        are_equal = len({(one.committed, one.applied, one.last) for one in told}) == 1
-        return are_equal and told[0].applied == told[0].last and any(one.role == "leader" for one in told)
+        """Return whether there is a leader and all members have applied all entries."""
+        audits = [member.strategy.audit() for member in self.present.values()]
+        are_equal = len({(audit.committed, audit.applied, audit.last) for audit in audits}) == 1
+        return (
+            are_equal
+            and audits[0].applied == audits[0].last
+            and any(audit.role == "leader" for audit in audits)
+        )
 
 
 USUAL: Final[dict[Callable[[RandomSchedule], None], int]] = {

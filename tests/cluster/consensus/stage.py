@@ -1,8 +1,9 @@
-"""Members that do what a script says, one step at a time, and what they answer: stories a reviewer can read.
+"""Scripted, step-by-step consensus scenarios with human-readable transcripts.
 
-A line of a script is a command; what came of it stands below, indented. Messages stay on their way until the
-script delivers them, disks write at once unless it holds them back, and time passes only where it says so.
-`python -m tests.cluster.consensus.stage FILE…` writes what comes of the commands into the files.
+Each line of a script is a command, followed by its indented output. Messages stay in flight until the script
+delivers them, writes are instant unless it holds them, and time passes only on command.
+
+`python -m tests.cluster.consensus.stage FILE…` regenerates the output in the given files.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ ELECTION_NS = 300 * MS
 
 
 class Actor:
-    """One member: what is durable, and what waits for its disk."""
+    """A member with its durable state and its pending writes."""
 
     def __init__(self, stage: Stage, number: NodeId) -> None:
         self.stage, self.number = stage, number
@@ -53,7 +54,7 @@ class Actor:
         self.has_lost = False
 
     def start(self) -> None:
-        """From what is on its disk."""
+        """Start the member from its stored log and snapshot."""
         stage = self.stage
         fold = stage.algorithm.fold(stage.members)
         stage.laws.forget(self.number)
@@ -67,13 +68,13 @@ class Actor:
         self.strategy = Watched(strategy, self.number, stage.laws)
 
     def stop(self) -> None:
-        """The power goes, and with it whatever the disk had not done."""
+        """Cut the power, losing all pending writes."""
         self.strategy = None
         self.waiting.clear()
         self.is_held = False
 
     def pump(self) -> Iterator[str]:
-        """Everything it wants done."""
+        """Process the member's pending output and yield transcript lines."""
         while self.strategy is not None and (ready := self.strategy.ready(self.stage.now_ns)) is not None:
             yield from map(self._tell_record, ready.records)
             self.waiting.append(ready)
@@ -92,7 +93,7 @@ class Actor:
                 self.persist(1)
 
     def persist(self, count: int) -> None:
-        """The oldest so many writes are durable."""
+        """Make the oldest `count` pending writes durable."""
         for _ in range(min(count, len(self.waiting))):
             ready = self.waiting.popleft()
             self.snapshot = ready.snapshot or self.snapshot
@@ -102,7 +103,7 @@ class Actor:
                 self.stage.post(self.number, envelope.to, envelope.message)
 
     def book(self) -> Book:
-        """Its log as it would be read after a power cut."""
+        """Return the log as it would be read after a power cut."""
         book = self.stage.laws.new_book()
         for record in self.log:
             book.add(record)
@@ -110,8 +111,8 @@ class Actor:
 
     def _load(self, load: Load) -> None:
         entries = self.book().entries
-        found = [entries[index] for index in range(load.first, load.upto + 1) if index in entries]
-        self.strategy.entries_loaded(load, found, self.stage.now_ns)
+        loaded = [entries[index] for index in range(load.first, load.upto + 1) if index in entries]
+        self.strategy.entries_loaded(load, loaded, self.stage.now_ns)
 
     def _tell_record(self, record: Record) -> str:
         if record.kind == Kind.STATE:
@@ -136,7 +137,7 @@ class Actor:
 
 
 class Stage:
-    """The members of one group. Each command returns what came of it, a line for each thing."""
+    """A scripted consensus group. Each command returns its transcript lines, one per event."""
 
     def __init__(self, name: str) -> None:
         self.now_ns = 0
@@ -150,10 +151,10 @@ class Stage:
         self.members = Members(())
         self.algorithm: Algorithm = RaftAlgorithm(Settings())
 
-    # Who is there
+    # Members
 
     def begin_with(self, dialect: Dialect, *voters: NodeId, **settings: Any) -> Iterator[str]:
-        """These are the first members, and agree by another algorithm than Raft."""
+        """Start the initial members with an algorithm other than Raft."""
         self.dialect = dialect
         self.laws = dialect.laws(self.name, **settings)
         self.laws.on_decided = self._look_at_disks
@@ -163,7 +164,7 @@ class Stage:
             yield from self.start(number)
 
     def begin(self, *voters: NodeId, witnesses: tuple[NodeId, ...] = (), **settings: Any) -> Iterator[str]:
-        """These are the first members."""
+        """Start the initial members with Raft."""
         every = {"heartbeat_ns": 50 * MS, "election_ns": ELECTION_NS}
         self.algorithm = RaftAlgorithm(Settings(**(every | settings)))
         self.members = Members(voters, witnesses=witnesses)
@@ -181,53 +182,58 @@ class Stage:
         return iter(())
 
     def lose(self, number: NodeId) -> Iterator[str]:
-        """Its log is spoiled on disk; what it promised can still be read."""
+        """Corrupt a member's log, leaving only its promise readable, and restart it."""
         actor = self.actors[number]
         actor.stop()
-        promise = next((one for one in reversed(actor.log) if one.kind == Kind.STATE), None)
-        kept = self.algorithm.quarantine(promise)
-        if kept is None:
+        promise = next((record for record in reversed(actor.log) if record.kind == Kind.STATE), None)
+        quarantined = self.algorithm.quarantine(promise)
+        if quarantined is None:
             return iter([f"{number} cannot take part any more"])
-        actor.log, actor.snapshot, actor.has_lost = [kept], None, True
+        actor.log, actor.snapshot, actor.has_lost = [quarantined], None, True
         return self.start(number)
 
     # Time
 
     def campaign(self, number: NodeId) -> Iterator[str]:
-        """Nobody has heard a leader for long, and this one's patience ends first."""
+        """Advance the clock past the election timeout and let this member time out first."""
         self.now_ns += 2 * ELECTION_NS
         return self.tick(number)
 
     def lose_patience(self, number: NodeId) -> Iterator[str]:
-        """As early as it may: patience has a random length."""
+        """Tick a member at the earliest time at which its randomised election timeout can expire."""
         actor = self.actors[number]
         actor.strategy.tick(self.now_ns + ELECTION_NS)
         return actor.pump()
 
     def elect(self, number: NodeId, *voters: NodeId) -> Iterator[str]:
-        """Let it campaign, and only these answer; what it sends as leader waits. Tells how it ends."""
+        """Let a member campaign with only `voters` responding, and report the outcome.
+
+        The messages that it then sends as leader stay in flight.
+        """
         actor = self.actors[number]
-        for _ in range(3):  # its term may be old: then it learns the newer one first
-            told = [*self.campaign(number)]
+        for _ in range(3):  # with a stale term, it first has to learn the current one
+            lines = [*self.campaign(number)]
             while actor.strategy.audit().role != "leader":
-                ours = [one for one in self.under_way if self._is_of_election(one, number, voters)]
-                if not ours:
+                election_messages = [
+                    delivery for delivery in self.under_way if self._is_of_election(delivery, number, voters)
+                ]
+                if not election_messages:
                     break
-                self.under_way.remove(ours[0])
-                told += self._bring(*ours[0])
+                self.under_way.remove(election_messages[0])
+                lines += self._bring(*election_messages[0])
             if actor.strategy.audit().role == "leader":
-                return iter([line for line in told if " leads " in line])
+                return iter([line for line in lines if " leads " in line])
         return iter([f"{number} is not elected"])
 
     def _is_of_election(
-        self, way: tuple[NodeId, NodeId, Any], number: NodeId, voters: Iterable[NodeId]
+        self, delivery: tuple[NodeId, NodeId, Any], number: NodeId, voters: Iterable[NodeId]
     ) -> bool:
-        sender, to, message = way
+        sender, to, message = delivery
         is_between = (sender == number and to in voters) or (to == number and sender in voters)
         return is_between and isinstance(message, self.dialect.election)
 
     def reign(self, number: NodeId, milliseconds: int, *subjects: NodeId) -> Iterator[str]:
-        """Heartbeats for so long, heard and answered by these only."""
+        """Exchange heartbeats between a leader and `subjects` only, for the given time."""
         until_ns = self.now_ns + milliseconds * MS
         while self.now_ns < until_ns:
             for _ in (*self.beat(number), *self.settle(number, *subjects)):
@@ -235,13 +241,16 @@ class Stage:
         return iter(())
 
     def pass_time(self, milliseconds: int, *among: NodeId) -> Iterator[str]:
-        """Everything that comes due and is said among these happens.
+        """Advance the clock, firing timers and delivering messages among the given members.
 
-        Tells who leads, what is applied, and who wants a snapshot."""
-        everybody = among or tuple(self.actors)
+        Only elections, applied entries and snapshot requests are reported.
+        """
+        participants = among or tuple(self.actors)
         until_ns = self.now_ns + milliseconds * MS
         while True:
-            alive = [self.actors[one] for one in everybody if self.actors[one].strategy is not None]
+            alive = [
+                self.actors[number] for number in participants if self.actors[number].strategy is not None
+            ]
             due_ns = min(actor.strategy.deadline_ns() for actor in alive)
             if due_ns > until_ns:
                 self.now_ns = until_ns
@@ -250,9 +259,11 @@ class Stage:
             for actor in alive:
                 if actor.strategy.deadline_ns() <= self.now_ns:
                     actor.strategy.tick(self.now_ns)
-                told = [*actor.pump(), *self.settle(*everybody)]
+                lines = [*actor.pump(), *self.settle(*participants)]
                 yield from (
-                    line for line in told if any(word in line for word in (" leads ", " applies ", " wants "))
+                    line
+                    for line in lines
+                    if any(marker in line for marker in (" leads ", " applies ", " wants "))
                 )
 
     def wait(self, milliseconds: int) -> Iterator[str]:
@@ -265,20 +276,20 @@ class Stage:
         return actor.pump()
 
     def beat(self, number: NodeId) -> Iterator[str]:
-        """A heartbeat of a leader."""
+        """Let a leader send its next heartbeat."""
         self.now_ns = max(self.now_ns, self.actors[number].strategy.deadline_ns())
         return self.tick(number)
 
-    # What is asked
+    # Requests
 
     def propose(self, number: NodeId, text: str) -> Iterator[str]:
         actor = self.actors[number]
         actor.strategy.propose(text.encode(), 0, self.now_ns)
         return actor.pump()
 
-    def read(self, number: NodeId, asked: int) -> Iterator[str]:
+    def read(self, number: NodeId, read_id: int) -> Iterator[str]:
         actor = self.actors[number]
-        actor.strategy.read_index(asked, self.now_ns)
+        actor.strategy.read_index(read_id, self.now_ns)
         return actor.pump()
 
     def transfer(self, number: NodeId, to: NodeId) -> Iterator[str]:
@@ -287,7 +298,7 @@ class Stage:
         return actor.pump()
 
     def change(self, number: NodeId, *voters: NodeId, learners: tuple[NodeId, ...] = ()) -> Iterator[str]:
-        """New ones are there already."""
+        """Request a membership change, starting any new members first."""
         for new in (*voters, *learners):
             if new not in self.actors:
                 yield from self.start(new)
@@ -298,97 +309,107 @@ class Stage:
     # Disks
 
     def hold(self, *numbers: NodeId) -> Iterator[str]:
-        """Their disks take long."""
+        """Hold back the writes of these members until `persist` is called."""
         for number in numbers:
             self.actors[number].is_held = True
         return iter(())
 
     def persist(self, number: NodeId, count: int = 1 << 30) -> Iterator[str]:
-        """The oldest writes that wait are durable."""
+        """Make the member's oldest pending writes durable."""
         actor = self.actors[number]
         actor.persist(count)
         return actor.pump()
 
     def compact(self, number: NodeId) -> Iterator[str]:
-        """Keep a snapshot of what was applied, and only the log behind it."""
+        """Snapshot the applied state and keep only the log after it."""
         actor = self.actors[number]
         index = actor.strategy.audit().applied
         actor.snapshot = snapshot = actor.strategy.snapshot_at(index)
         actor.strategy.compact(index)
         entries = actor.book().entries
         base = Record(Kind.BASE, index, snapshot.term, encode_members(snapshot.members))
-        actor.log = [base, *actor.strategy.carry(), *(entries[one] for one in sorted(entries) if one > index)]
+        actor.log = [
+            base,
+            *actor.strategy.carry(),
+            *(entries[entry_index] for entry_index in sorted(entries) if entry_index > index),
+        ]
         return actor.pump()
 
-    # The network
+    # Network
 
     def post(self, sender: NodeId, to: NodeId, message: Any) -> None:
         self.laws.sent(sender, to, message)
         self.under_way.append((sender, to, message))
 
-    def deliver(self, *ways: str) -> Iterator[str]:
-        """What is under way now: `1-2` from 1 to 2, `1-` from 1, `-2` to 2; without any, everything."""
-        for one in self._take(ways):
-            yield from self._bring(*one)
+    def deliver(self, *routes: str) -> Iterator[str]:
+        """Deliver messages in flight: `1-2` from 1 to 2, `1-` from 1, `-2` to 2, or all if no
+        route is given.
+        """
+        for delivery in self._take(routes):
+            yield from self._bring(*delivery)
 
-    def repeat(self, *ways: str) -> Iterator[str]:
-        """Deliver it, and let it come once more with `late`."""
-        copies = self._take(ways)
+    def repeat(self, *routes: str) -> Iterator[str]:
+        """Deliver messages, and keep copies for `late`."""
+        copies = self._take(routes)
         self.delayed += copies
-        for one in copies:
-            yield from self._bring(*one)
+        for delivery in copies:
+            yield from self._bring(*delivery)
 
-    def delay(self, *ways: str) -> Iterator[str]:
-        """Let it come with `late` only."""
-        self.delayed += self._take(ways)
+    def delay(self, *routes: str) -> Iterator[str]:
+        """Hold messages back for `late`."""
+        self.delayed += self._take(routes)
         return iter(())
 
-    def late(self, *ways: str) -> Iterator[str]:
-        """What was delayed or comes a second time."""
+    def late(self, *routes: str) -> Iterator[str]:
+        """Deliver delayed and duplicated messages."""
         self.under_way, waiting = self.delayed, self.under_way
-        taken = self._take(ways)
+        selected = self._take(routes)
         self.under_way, self.delayed = waiting, self.under_way
-        for one in taken:
-            yield from self._bring(*one)
+        for delivery in selected:
+            yield from self._bring(*delivery)
 
-    def lose_messages(self, *ways: str) -> Iterator[str]:
-        """Tells of entries and of what confirms them."""
-        for sender, to, message in self._take(ways):
+    def lose_messages(self, *routes: str) -> Iterator[str]:
+        """Drop messages, reporting those that carry or acknowledge entries."""
+        for sender, to, message in self._take(routes):
             if isinstance(message, Appended) or (hasattr(message, "entries") and message.entries):
                 yield f"lost: {sender} to {to}: {self.dialect.say(message)}"
 
     def settle(self, *among: NodeId) -> Iterator[str]:
-        """Deliver between these, and whatever follows from it, until nothing is left; the rest waits."""
-        everybody = among or tuple(self.actors)
-        while ways := [one for one in self.under_way if one[0] in everybody and one[1] in everybody]:
-            self.under_way.remove(ways[0])
-            yield from self._bring(*ways[0])
+        """Deliver messages among the given members until none is left. Other messages stay in flight."""
+        participants = among or tuple(self.actors)
+        while deliveries := [
+            delivery
+            for delivery in self.under_way
+            if delivery[0] in participants and delivery[1] in participants
+        ]:
+            self.under_way.remove(deliveries[0])
+            yield from self._bring(*deliveries[0])
 
     def snapshot(self, sender: NodeId, to: NodeId) -> Iterator[str]:
-        """Bring the sender's snapshot, as it is on its disk now."""
-        there, here = self.actors[to], self.actors[sender]
-        snapshot = here.snapshot
+        """Deliver the snapshot that is currently on the sender's disk."""
+        recipient, source = self.actors[to], self.actors[sender]
+        snapshot = source.snapshot
         assert snapshot is not None, f"member {sender} has no snapshot"
         yield f"{sender} to {to}: snapshot of {snapshot.index}/{snapshot.term}"
-        term = here.strategy.audit().term
-        there.strategy.snapshot_received(sender, snapshot, term, self.now_ns)
-        yield from there.pump()
-        here.strategy.snapshot_sent(to, is_taken=True)
-        yield from here.pump()
+        term = source.strategy.audit().term
+        recipient.strategy.snapshot_received(sender, snapshot, term, self.now_ns)
+        yield from recipient.pump()
+        source.strategy.snapshot_sent(to, is_taken=True)
+        yield from source.pump()
 
     def snapshot_file(self, sender: NodeId, to: NodeId) -> Iterator[str]:
-        """The sender's snapshot is on the other's disk, who has not looked at it yet."""
+        """Copy the sender's snapshot to the recipient's disk without notifying the recipient."""
         self.actors[to].snapshot = self.actors[sender].snapshot
         return iter(())
 
-    def _take(self, ways: tuple[str, ...]) -> list[tuple[NodeId, NodeId, Any]]:
+    def _take(self, routes: tuple[str, ...]) -> list[tuple[NodeId, NodeId, Any]]:
         def is_meant(sender: NodeId, to: NodeId) -> bool:
-            pairs = [way.split("-") for way in ways]
+            pairs = [route.split("-") for route in routes]
             return not pairs or any(a in {"", str(sender)} and b in {"", str(to)} for a, b in pairs)
 
-        taken = [one for one in self.under_way if is_meant(one[0], one[1])]
-        self.under_way = [one for one in self.under_way if not is_meant(one[0], one[1])]
-        return taken
+        selected = [delivery for delivery in self.under_way if is_meant(delivery[0], delivery[1])]
+        self.under_way = [delivery for delivery in self.under_way if not is_meant(delivery[0], delivery[1])]
+        return selected
 
     def _bring(self, sender: NodeId, to: NodeId, message: Any) -> Iterator[str]:
         actor = self.actors[to]
@@ -398,7 +419,7 @@ class Stage:
         actor.strategy.step(sender, message, self.now_ns)
         yield from actor.pump()
 
-    # What must always be true
+    # Invariants
 
     def _look_at_disks(self, index: int, term: int | None, members: Members) -> None:
         holders = {
@@ -413,7 +434,7 @@ class Stage:
 
 
 def run(script: str, name: str) -> str:
-    """The script with what came of each command below it. Raises `Broken`."""
+    """Run a script and return it with each command's output below it. Raises `Broken` on a violation."""
     stage = Stage(name)
     commands: dict[str, Callable[..., Iterator[str]]] = {
         "members": stage.begin,
@@ -425,20 +446,21 @@ def run(script: str, name: str) -> str:
         "snapshot-file": stage.snapshot_file,
         "lose-patience": stage.lose_patience,
     }
-    told: list[str] = []
+    lines: list[str] = []
     for line in script.splitlines():
         if line.startswith(" "):
-            continue  # what came of it before
-        told.append(line)
+            continue  # output of an earlier run
+        lines.append(line)
         if line and not line.startswith("#"):
-            word, *rest = line.split()
-            plain = [int(one) if one.isdigit() else one for one in rest if "=" not in one]
-            named = dict(one.split("=") for one in rest if "=" in one)
-            command = commands.get(word) or getattr(stage, word)
-            told += [
-                f"    {one}" for one in command(*plain, **{key: _value(key, named[key]) for key in named})
+            command_name, *rest = line.split()
+            positional = [int(token) if token.isdigit() else token for token in rest if "=" not in token]
+            named = dict(token.split("=") for token in rest if "=" in token)
+            command = commands.get(command_name) or getattr(stage, command_name)
+            lines += [
+                f"    {output}"
+                for output in command(*positional, **{key: _value(key, named[key]) for key in named})
             ]
-    return "\n".join(told) + "\n"
+    return "\n".join(lines) + "\n"
 
 
 def _value(key: str, text: str) -> Any:

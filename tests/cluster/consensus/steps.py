@@ -1,4 +1,4 @@
-"""Drive single Raft and Zab members by hand, and sizes of random schedules."""
+"""Helpers that drive Raft and Zab members step by step, and the sizes of random schedules."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ def staged(*voters: int, **settings: Any) -> Stage:
 
 
 def led(*voters: int, **settings: Any) -> Stage:
-    """By member 1, in term 1, whose first entry is decided."""
+    """Return a stage on which member 1 leads term 1 and its first entry is committed."""
     stage = staged(*voters, **settings)
     do(stage.elect(1, *voters[1:]))
     do(stage.settle())
     return stage
 
 
-def do(told: Iterable[str]) -> list[str]:
-    return list(told)
+def do(lines: Iterable[str]) -> list[str]:
+    return list(lines)
 
 
 def told(stage: Stage, number: int) -> Audit:
@@ -40,7 +40,7 @@ def send(stage: Stage, sender: int, to: int, message: object) -> None:
 
 
 def begin_with(stage: Stage, number: int, terms: Sequence[int]) -> None:
-    """A member whose log has entries of these terms."""
+    """Start a member whose log has entries with the given terms."""
     actor = stage.actors.setdefault(number, Actor(stage, number))
     actor.log = [Record(Kind.COMMAND, index, term, b"%d" % term) for index, term in enumerate(terms, 1)]
     do(stage.start(number))
@@ -51,14 +51,14 @@ SETTINGS = Settings()
 
 
 def say(member: Zab, now_ns: int = 0) -> list[Any]:
-    """Everything it wants to send, its disk being quick."""
-    said = []
+    """Return all messages that the member sends, persisting its writes immediately."""
+    messages = []
     while (ready := member.ready(now_ns)) is not None:
         member.persisted(ready.id)
-        said += [(one.to, one.message) for one in (*ready.send, *ready.send_durable)]
-    return said
+        messages += [(envelope.to, envelope.message) for envelope in (*ready.send, *ready.send_durable)]
+    return messages
 
 
-SEEDS = 90  # of each algorithm
+SEEDS = 90  # per algorithm
 STEPS = 1200
-REMEMBERED = 6  # requests of a client: few, so that older ones are asked for again
+REMEMBERED = 6  # requests cached per client; few, so that evicted ones are retried

@@ -1,6 +1,6 @@
-"""What liars try with PBFT, step by step. Nothing comes of it, unless a decision of the honest is wrong.
+"""Step-by-step PBFT scenarios with Byzantine members. They are harmless unless honest members have a bug.
 
-`python -m tests.cluster.consensus.stories_of_pbft` writes what happens into `transcripts/pbft/`.
+`python -m tests.cluster.consensus.stories_of_pbft` writes their transcripts to `transcripts/pbft/`.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from tests.cluster.consensus.laws import Broken
 def propose(
     council: Council, primary: NodeId, batch: bytes, *to: NodeId, view: int = 0, slot: int = 1
 ) -> bytes:
-    """A puppet that leads wants this, and says whatever helps it."""
+    """Let a scripted primary send a pre-prepare, a prepare and a commit for `batch`; return its digest."""
     digest = digest_of(batch)
     for node in to:
         council.say(primary, node, PrePrepare(view, slot, digest, batch))
@@ -43,7 +43,7 @@ def propose(
 
 
 def done_by_all(council: Council, slot: int = 1) -> None:
-    """All honest members carry it out, in some seconds."""
+    """Run for five simulated seconds and check that all honest members have executed the slot."""
     for _ in range(50):
         council.settle()
         council.pass_time(100)
@@ -53,7 +53,7 @@ def done_by_all(council: Council, slot: int = 1) -> None:
 
 
 def a_new_primary_forgets_what_was_decided() -> Council:
-    """Member 1 has carried out x; the primary of the next view says that nothing ever was."""
+    """Member 1 has executed x, but the next primary claims that the slot was empty."""
     council = Council(puppets=(2,))
     council.ask(1, b"x")
 
@@ -78,7 +78,7 @@ def a_new_primary_forgets_what_was_decided() -> Council:
 
 
 def the_newer_of_two_prepared_requests_is_the_one() -> Council:
-    """Slot 1: `old` prepared in view 0 at member 3 alone; `new` was decided in view 1 without him."""
+    """In slot 1, `old` is prepared in view 0 only at member 3; `new` is committed in view 1 without it."""
     council = Council()
     council.ask(1, b"old")
     council.deliver()  # the pre-prepares
@@ -104,52 +104,52 @@ def the_newer_of_two_prepared_requests_is_the_one() -> Council:
 
 
 def a_primary_is_no_backup_of_itself() -> Council:
-    """It tells members 2 and 3 different things; the next view must find that neither was decided."""
+    """The primary equivocates to members 2 and 3; the next view must find that neither was committed."""
     council = Council(puppets=(1,))
     for node in (2, 3):
         propose(council, 1, council.batch(council.request(b"x", timestamp=node)), node)
     council.settle()
-    council.ask(4, b"something else")  # so that nobody is content with this primary
+    council.ask(4, b"something else")  # makes the members time out on this primary
     done_by_all(council)
     return council
 
 
 def two_halves_are_told_different_things(members: int = 5) -> Council:
-    """With a member to spare, 2f + 1 of one half and the liar would be a quorum in each."""
+    """With one spare member, a quorum of 2f + 1 could be formed by each half plus the faulty primary."""
     council = Council(members, puppets=(1,))
-    one, other = (council.batch(council.request(b"x", timestamp=number)) for number in (1, 2))
-    propose(council, 1, one, 2, 3)
+    first, other = (council.batch(council.request(b"x", timestamp=number)) for number in (1, 2))
+    propose(council, 1, first, 2, 3)
     propose(council, 1, other, *range(4, members + 1))
     council.settle()
     return council
 
 
 def two_halves_of_six_are_told_different_things() -> Council:
-    """The same, with two members to spare."""
+    """The primary equivocates to two halves of a group with two spare members."""
     return two_halves_are_told_different_things(6)
 
 
 def one_honest_member_and_a_liar_have_a_checkpoint() -> Council:
-    """The others must not forget what led there: nobody else has done it."""
+    """The other members must keep the slots before a checkpoint that only one honest member has reached."""
     council = Council(puppets=(4,))
     for number in range(1, 5):
         council.ask(1, b"%d" % number)
         council.settle(lambda _, to, message: to == 1 or not isinstance(message, Commit))
         council.lose()
     assert 4 in council.done[1]
-    own = signed(Checkpoint(4, b"state 4", 1), council.keys[1])
+    genuine = signed(Checkpoint(4, b"state 4", 1), council.keys[1])
     lie = signed(Checkpoint(4, b"state 4", 4), council.keys[4])
     for node in (2, 3):
-        council.say(1, node, own)
+        council.say(1, node, genuine)
         council.say(4, node, lie)
-    for _ in range(20):  # they look at what they miss
+    for _ in range(20):  # gives them time to notice what they are missing
         council.pass_time(100)
         council.lose()
     return council
 
 
 def a_primary_uses_up_all_numbers() -> Council:
-    """It skips a thousand."""
+    """The primary skips a thousand sequence numbers."""
     council = Council(puppets=(1,))
     propose(council, 1, council.batch(council.request(b"x")), 2, 3, 4, slot=1000)
     council.settle()
@@ -157,7 +157,7 @@ def a_primary_uses_up_all_numbers() -> Council:
 
 
 def a_liar_speaks_for_everybody() -> Council:
-    """To member 2 as if all wanted x, to member 3 as if all wanted y."""
+    """The primary forges everyone's votes: for x to member 2, and for y to member 3."""
     council = Council(puppets=(1,))
     for node, command in ((2, b"x"), (3, b"y")):
         digest = propose(council, 1, council.batch(council.request(command)), node)
@@ -168,7 +168,7 @@ def a_liar_speaks_for_everybody() -> Council:
 
 
 def a_request_is_proposed_twice() -> Council:
-    """It was signed once: to be done once."""
+    """A request that was signed once must be executed only once."""
     council = Council(puppets=(1,))
     batch = council.batch(council.request(b"x"))
     for slot in (1, 2):
@@ -179,7 +179,7 @@ def a_request_is_proposed_twice() -> Council:
 
 
 def a_liar_makes_up_what_was_prepared() -> Council:
-    """In the next view slot 1 shall hold what no client signed, as member 3 says that it was prepared."""
+    """Member 3 claims that an unsigned request was prepared in slot 1, to get it into the next view."""
     council = Council(puppets=(3,))
     forged = council.batch(msgspec.structs.replace(council.request(b"x"), commands=(b"forged",)))
     council.say(3, 2, council.view_change(3, 1, Claim(1, 0, digest_of(forged))))
@@ -194,7 +194,7 @@ def a_liar_makes_up_what_was_prepared() -> Council:
 
 
 def a_liar_has_another_state() -> Council:
-    """Member 4 was away, and asks for what it missed."""
+    """Member 4 was offline and must not accept a state that no honest member vouches for."""
     council = Council()
     for number in range(5):
         council.ask(1, b"%d" % number)
@@ -206,17 +206,17 @@ def a_liar_has_another_state() -> Council:
 
 
 def a_member_loses_power_before_it_has_written() -> Council:
-    """What it said to others, it says after the restart too."""
+    """After a restart, a member must not contradict the messages that it sent before."""
     council = Council(puppets=(1,))
-    one, other = (council.batch(council.request(command)) for command in (b"x", b"y"))
+    first, other = (council.batch(council.request(command)) for command in (b"x", b"y"))
     council.is_writing = False
-    council.say(1, 2, PrePrepare(0, 1, digest_of(one), one))
+    council.say(1, 2, PrePrepare(0, 1, digest_of(first), first))
     before = {message.digest for message in council.heard(2, Prepare)}
     council.is_writing = True
     council.start(2)
     council.say(1, 2, PrePrepare(0, 1, digest_of(other), other))
-    said = before | {message.digest for message in council.heard(2, Prepare)}
-    if len(said) > 1:
+    digests = before | {message.digest for message in council.heard(2, Prepare)}
+    if len(digests) > 1:
         raise Broken("member 2 prepares two things in slot 1 of view 0")
     return council
 
@@ -238,7 +238,7 @@ def a_primary_that_is_gone_is_followed_by_the_next() -> Council:
 
 
 def a_member_that_lost_patience_alone_votes_again() -> Council:
-    """Member 4 was cut off, and the others were content. Then they need its votes."""
+    """Member 4 times out alone while it is cut off; later the others need its votes."""
     council = Council()
     council.ask(4, b"y")
     for _ in range(20):
@@ -249,7 +249,7 @@ def a_member_that_lost_patience_alone_votes_again() -> Council:
 
 
 def a_member_that_missed_a_view_change_votes_again() -> Council:
-    """Even if all others were restarted since; then they need its votes."""
+    """Member 4 misses a view change and all others restart; later they need its votes."""
     council = Council()
     for node in (1, 2, 3):
         council.cores[node]._era.want_view(1)
@@ -263,7 +263,7 @@ def a_member_that_missed_a_view_change_votes_again() -> Council:
 
 
 def a_fifth_member_is_taken_in_and_the_first_leaves() -> Council:
-    """Each change ends an era: all switch behind the same slot, and what was proposed above it is void."""
+    """Each membership change ends an era: all switch after the same slot, and later proposals are void."""
     council = Council()
     council.ask(2, b"x")
     council.settle()
@@ -280,14 +280,14 @@ def a_fifth_member_is_taken_in_and_the_first_leaves() -> Council:
     council.ask(5, b"z")
     council.settle()
     for node in (2, 3, 4, 5):
-        told = council.cores[node].audit()
-        if told.members.voters != (2, 3, 4, 5) or (b"z",) not in council.done[node].values():
-            raise Broken(f"member {node} has not followed: {told}")
+        audit = council.cores[node].audit()
+        if audit.members.voters != (2, 3, 4, 5) or (b"z",) not in council.done[node].values():
+            raise Broken(f"member {node} has not followed: {audit}")
     return council
 
 
 def a_decision_above_the_last_slot_of_an_era_is_void() -> Council:
-    """Slot 5 was decided too before member 5 left. Member 4 would have member 3 believe that it counts."""
+    """Slot 5 was committed after the end of an era. Member 4 tries to make member 3 execute it."""
     council = Council(5, puppets=(4,))
     council.agree((1, 2, 3, 4), 1, 2, 3, 5)
     council.ask(2, b"x")
@@ -307,7 +307,7 @@ def a_decision_above_the_last_slot_of_an_era_is_void() -> Council:
 
 
 def whoever_ends_an_era_first_helps_the_others_to_do_so() -> Council:
-    """Member 5 is silent, and only member 1 hears that all others agree to go on without him."""
+    """Member 5 is unresponsive, and only member 1 learns that all others agree to remove it."""
     council = Council(5, puppets=(5,))
     council.agree((1, 2, 3, 4), 1, 2, 3, 4)
     council.settle(lambda _, to, message: to == 1 or not isinstance(message, Commit) or message.slot < 4)
@@ -319,7 +319,7 @@ def whoever_ends_an_era_first_helps_the_others_to_do_so() -> Council:
 
 
 def needs_fourth(council: Council, *, view: int) -> None:
-    """It is reached again, and soon member 3 is not: a quorum takes the other three, in the same view."""
+    """Reconnect member 4, cut off member 3, and check that the other three form a quorum in the same view."""
     for _ in range(5):
         council.settle()
         council.pass_time(100)
@@ -358,7 +358,7 @@ TRANSCRIPTS = Path(__file__).parent / "transcripts" / "pbft"
 
 
 def tell(story: Callable[[], Council]) -> str:
-    """All of it. Members carry out what a quorum wants; arrows are messages that arrive."""
+    """Run a scenario and return its transcript, in which arrows are delivered messages."""
     title = (story.__doc__ or "").strip().splitlines()[0]
     return "\n".join((f"# {title}", *story().story, ""))
 

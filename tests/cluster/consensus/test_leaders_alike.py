@@ -1,4 +1,4 @@
-"""What Raft and Zab have in common: how a leader feeds its followers, and what those confirm."""
+"""Behaviour common to Raft and Zab: replication by the leader and acknowledgement by followers."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ both = pytest.mark.parametrize("dialect", [RAFT, ZAB], ids=["raft", "zab"])
 
 
 def led(dialect: Dialect, **settings: Any) -> tuple[Stage, int, list[int]]:
-    """Three members with a leader, whose first entry is everywhere. Who leads, and who follows."""
+    """Return a stage of three members that all have the leader's first entry, the leader and
+    the followers.
+    """
     stage = Stage("alike")
     if dialect is RAFT:
         do(stage.begin(1, 2, 3, **settings))
@@ -34,7 +36,7 @@ def led(dialect: Dialect, **settings: Any) -> tuple[Stage, int, list[int]]:
 
 
 def entries_for(stage: Stage, node: int) -> list[tuple[Record, ...]]:
-    """Those of each message that is on its way to a member."""
+    """Return the entries of each message in flight to a member."""
     return [message.entries for _, to, message in stage.under_way if to == node and _has_entries(message)]
 
 
@@ -43,21 +45,23 @@ def _has_entries(message: Any) -> bool:
 
 
 @both
-def test_a_follower_gets_no_more_messages_at_once_than_allowed(dialect: Dialect) -> None:
-    """Else all that a slow one lacks stands in memory."""
+def test_messages_in_flight_to_a_follower_are_limited(dialect: Dialect) -> None:
+    """Otherwise everything that a slow follower lacks would be held in memory."""
     stage, leader, (slow, _) = led(dialect, in_flight_max=2, message_bytes=1)
     for text in "abcde":
         do(stage.propose(leader, text))
     sent = entries_for(stage, slow)
     assert [[entry.data for entry in entries] for entries in sent] == [[b"a"], [b"b"]]
-    stage.under_way = [one for one in stage.under_way if one[1] == slow and _has_entries(one[2])][:1]
+    stage.under_way = [
+        delivery for delivery in stage.under_way if delivery[1] == slow and _has_entries(delivery[2])
+    ][:1]
     do(stage.deliver(f"{leader}-{slow}"))
     do(stage.deliver(f"{slow}-{leader}"))
     assert [[entry.data for entry in entries] for entries in entries_for(stage, slow)] == [[b"c"]]
 
 
 @both
-def test_one_message_at_a_time_goes_out_until_the_logs_agree(dialect: Dialect) -> None:
+def test_one_message_is_in_flight_until_logs_match(dialect: Dialect) -> None:
     stage, leader, (lost, _) = led(dialect, message_bytes=1)
     do(stage.crash(lost))
     for text in "abcde":
@@ -69,7 +73,10 @@ def test_one_message_at_a_time_goes_out_until_the_logs_agree(dialect: Dialect) -
 
 
 def behind(dialect: Dialect) -> tuple[Stage, int, int, Load]:
-    """A follower lacks what its leader wants from the log. Who leads, who lacks it, what is wanted."""
+    """Make a follower lag so far that the leader must load entries from disk.
+
+    Return the stage, the leader, the follower and the load request.
+    """
     stage, leader, (lost, other) = led(dialect, memory_bytes=500, message_bytes=300)
     do(stage.crash(lost))
     for number in range(20):
@@ -77,7 +84,7 @@ def behind(dialect: Dialect) -> tuple[Stage, int, int, Load]:
         do(stage.settle(leader, other))
     do(stage.lose_messages())
     loads: list[Load] = []
-    stage.actors[leader]._load = loads.append  # type: ignore[method-assign]  # stood in for
+    stage.actors[leader]._load = loads.append  # type: ignore[method-assign]  # stub
     do(stage.start(lost))
     do(stage.pass_time(400))
     do(stage.lose_messages())
@@ -85,20 +92,20 @@ def behind(dialect: Dialect) -> tuple[Stage, int, int, Load]:
 
 
 @both
-def test_what_comes_from_the_log_too_late_is_not_sent(dialect: Dialect) -> None:
-    """It may be of an earlier term, in which the log was another one."""
+def test_stale_loaded_entries_are_not_sent(dialect: Dialect) -> None:
+    """They may be from an earlier term, in which the log was different."""
     stage, leader, lost, load = behind(dialect)
     actor = stage.actors[leader]
     loads: list[Load] = []
-    actor._load = loads.append  # type: ignore[method-assign]  # stood in for
+    actor._load = loads.append  # type: ignore[method-assign]  # stub
     entries = actor.book().entries
     right = [entries[index] for index in range(load.first, load.first + 3)]
-    wrong = [msgspec.structs.replace(one, term=9) for one in right]
-    for late, found in ((load, wrong), (msgspec.structs.replace(load, first=load.first + 1), right[1:])):
-        actor.strategy.entries_loaded(late, found, stage.now_ns)
+    stale = [msgspec.structs.replace(entry, term=9) for entry in right]
+    for late, loaded in ((load, stale), (msgspec.structs.replace(load, first=load.first + 1), right[1:])):
+        actor.strategy.entries_loaded(late, loaded, stage.now_ns)
         do(actor.pump())
         assert not entries_for(stage, lost)
-        (load,) = loads  # asked for once more
+        (load,) = loads  # the load is retried
         loads.clear()
     actor.strategy.entries_loaded(load, right, stage.now_ns)
     do(actor.pump())
@@ -106,13 +113,15 @@ def test_what_comes_from_the_log_too_late_is_not_sent(dialect: Dialect) -> None:
 
 
 @both
-def test_whoever_is_to_take_over_first_gets_everything(dialect: Dialect) -> None:
+def test_transfer_target_catches_up_before_it_leads(dialect: Dialect) -> None:
     stage, leader, (heir, _) = led(dialect)
     do(stage.propose(leader, "x"))
     before = len(stage.under_way)
     do(stage.transfer(leader, heir))
     assert len(stage.under_way) == before
-    assert do(stage.propose(leader, "y")) == [f"{leader} refuses #0: member {heir} is taking over"]
+    assert do(stage.propose(leader, "y")) == [
+        f"{leader} refuses #0: leadership is being transferred to member {heir}"
+    ]
     assert told(stage, leader).role == "leader"
     do(stage.pass_time(200))
     assert told(stage, heir).role == "leader"
@@ -120,8 +129,8 @@ def test_whoever_is_to_take_over_first_gets_everything(dialect: Dialect) -> None
 
 
 @both
-def test_a_heartbeat_confirms_nothing_that_waits_for_the_disk(dialect: Dialect) -> None:
-    """A power cut could take it back after it was decided."""
+def test_heartbeat_response_does_not_acknowledge_unsynced_entries(dialect: Dialect) -> None:
+    """Otherwise a power cut could lose a committed entry."""
     stage, leader, (slow, _) = led(dialect)
     do(stage.hold(slow))
     do(stage.propose(leader, "x"))
@@ -140,7 +149,7 @@ def test_a_heartbeat_confirms_nothing_that_waits_for_the_disk(dialect: Dialect) 
 
 
 @both
-def test_a_snapshot_is_made_of_what_is_applied_and_not_compacted(dialect: Dialect) -> None:
+def test_snapshot_index_must_be_applied_and_not_compacted(dialect: Dialect) -> None:
     stage, leader, _ = led(dialect)
     for text in "ab":
         do(stage.propose(leader, text))
@@ -150,47 +159,47 @@ def test_a_snapshot_is_made_of_what_is_applied_and_not_compacted(dialect: Dialec
     strategy.compact(2)
     assert [strategy.snapshot_at(index).index for index in (2, 3)] == [2, 3]
     for index in (1, 4):
-        with pytest.raises(LocalProtocolError, match=f"no snapshot can be made of entry {index}"):
+        with pytest.raises(LocalProtocolError, match=f"cannot snapshot entry {index}"):
             strategy.snapshot_at(index)
-    strategy.compact(4)  # not applied yet, and so needed
-    stage.actors[leader]._load = pytest.fail  # type: ignore[method-assign]  # stood in for
+    strategy.compact(4)  # not applied yet, so it must be kept
+    stage.actors[leader]._load = pytest.fail  # type: ignore[method-assign]  # stub
     assert f"{leader} applies 4/{told(stage, leader).term} c" in do(stage.settle())
 
 
 @both
-def test_what_is_compacted_while_it_is_read_is_sent_as_a_snapshot(dialect: Dialect) -> None:
+def test_snapshot_is_sent_if_entries_are_compacted_while_loading(dialect: Dialect) -> None:
     stage, leader, lost, load = behind(dialect)
     actor = stage.actors[leader]
-    found = [actor.book().entries[index] for index in range(load.first, load.first + 3)]
+    loaded = [actor.book().entries[index] for index in range(load.first, load.first + 3)]
     actor.strategy.compact(load.first)
-    actor.strategy.entries_loaded(load, found, stage.now_ns)
+    actor.strategy.entries_loaded(load, loaded, stage.now_ns)
     assert f"{leader} wants a snapshot for {lost}, which has 1" in do(actor.pump())
     assert not entries_for(stage, lost)
 
 
 @both
-def test_what_is_still_to_be_applied_stays_in_memory(dialect: Dialect) -> None:
-    """Else it is read back from the disk a moment later."""
+def test_unapplied_entries_stay_in_memory(dialect: Dialect) -> None:
+    """Otherwise they would be read back from disk a moment later."""
     stage, leader, (follower, other) = led(dialect, memory_bytes=100, message_bytes=1, in_flight_max=5)
     do(stage.crash(other))
-    stage.actors[follower]._load = pytest.fail  # type: ignore[method-assign]  # stood in for
+    stage.actors[follower]._load = pytest.fail  # type: ignore[method-assign]  # stub
     for text in "abcde":
         do(stage.propose(leader, text * 50))
     do(stage.deliver(f"{leader}-{follower}"))
-    confirmed = [one for one in stage.under_way if one[0] == follower]
+    confirmed = [delivery for delivery in stage.under_way if delivery[0] == follower]
     assert len(confirmed) == 5
-    for place, one in enumerate(confirmed, 2):
-        stage.under_way = [one]
+    for index, delivery in enumerate(confirmed, 2):
+        stage.under_way = [delivery]
         do(stage.deliver())
         do(stage.wait(50))
         do(stage.tick(leader))
         do(stage.deliver(f"{leader}-{follower}"))
-        assert told(stage, follower).applied == place
+        assert told(stage, follower).applied == index
 
 
 @both
-def test_a_follower_that_compacted_more_than_it_is_known_to_have_is_no_riddle(dialect: Dialect) -> None:
-    """What it confirmed was lost on the way: it is sent again, and begins in front of its log."""
+def test_follower_accepts_resent_entries_that_it_has_compacted(dialect: Dialect) -> None:
+    """The acknowledgement was lost, so the leader resends entries from before the start of its log."""
     stage, leader, (follower, other) = led(dialect)
     do(stage.propose(leader, "x"))
     do(stage.deliver(f"{leader}-"))
@@ -208,7 +217,7 @@ def test_a_follower_that_compacted_more_than_it_is_known_to_have_is_no_riddle(di
 
 
 @both
-def test_whoever_is_alone_reads_without_asking(dialect: Dialect) -> None:
+def test_single_member_serves_reads_without_messages(dialect: Dialect) -> None:
     stage = Stage("alone")
     do(stage.begin(1) if dialect is RAFT else stage.begin_with(dialect, 1))
     do(stage.pass_time(500))
@@ -216,36 +225,36 @@ def test_whoever_is_alone_reads_without_asking(dialect: Dialect) -> None:
 
 
 @both
-def test_answers_of_somebody_who_takes_no_part_change_nothing(dialect: Dialect) -> None:
-    """He may have been left out meanwhile."""
+def test_responses_from_non_members_are_ignored(dialect: Dialect) -> None:
+    """The sender may have been removed in the meantime."""
     stage, leader, (follower, _) = led(dialect)
     term = told(stage, leader).term
-    answers = {
+    responses = {
         "raft": (Appended(term, 1, 9), Appended(term, 1, 9, is_refused=True), Voted(term, is_granted=True)),
         "zab": (FollowerInfo(term), Ack(term, 1, 9), Ack(term, 1, 9, is_behind=True), AckEpoch(term, 1, 1)),
     }
     for node in (leader, follower):
         before = told(stage, node)
-        for answer in answers["raft" if dialect is RAFT else "zab"]:
-            send(stage, 9, node, answer)
+        for response in responses["raft" if dialect is RAFT else "zab"]:
+            send(stage, 9, node, response)
         assert told(stage, node) == before
     assert not any(to == 9 and isinstance(message, NewEpoch) for _, to, message in stage.under_way)
 
 
 @both
-def test_what_makes_no_sense_is_passed_over(dialect: Dialect) -> None:
+def test_nonsensical_messages_are_ignored(dialect: Dialect) -> None:
     stage, leader, (follower, _) = led(dialect)
     before = told(stage, leader)
-    ask = (raft_messages if dialect is RAFT else zab_messages).AskRead(before.term, 7)
-    for sender, message in ((follower, "what is this"), (leader, ask)):
+    read_request = (raft_messages if dialect is RAFT else zab_messages).AskRead(before.term, 7)
+    for sender, message in ((follower, "what is this"), (leader, read_request)):
         send(stage, sender, leader, message)
         assert not stage.under_way
         assert told(stage, leader) == before
 
 
 @both
-def test_what_is_decided_does_not_count_as_undecided(dialect: Dialect) -> None:
-    """It stays in memory for members that are a little behind."""
+def test_committed_entries_do_not_count_towards_undecided_limit(dialect: Dialect) -> None:
+    """They stay in memory for members that lag slightly."""
     stage, leader, _ = led(dialect, memory_bytes=1000, undecided_bytes=1100)
     for _ in range(8):
         do(stage.propose(leader, "x" * 36))
@@ -253,19 +262,21 @@ def test_what_is_decided_does_not_count_as_undecided(dialect: Dialect) -> None:
     do(stage.propose(leader, "y" * 500))
     assert do(stage.propose(leader, "z"))[0].startswith(f"{leader} writes")
     do(stage.propose(leader, "y" * 1000))
-    assert "bytes are undecided already" in do(stage.propose(leader, "z"))[0]
+    assert "bytes are already undecided" in do(stage.propose(leader, "z"))[0]
 
 
 @both
-def test_members_change_once_the_last_change_is_decided_whatever_it_was(dialect: Dialect) -> None:
+def test_membership_change_waits_for_any_previous_change(dialect: Dialect) -> None:
     stage, leader, _ = led(dialect)
     do(stage.change(leader, 1, 2, 3, learners=(4,)))
-    assert do(stage.change(leader, 1, 2)) == [f"{leader} refuses #0: another change is under way"]
+    assert do(stage.change(leader, 1, 2)) == [
+        f"{leader} refuses #0: another membership change is in progress"
+    ]
 
 
 @both
-def test_old_members_are_left_out_once_both_sets_have_decided_that(dialect: Dialect) -> None:
-    """An entry before it that is decided says nothing of the change."""
+def test_old_members_are_removed_once_joint_configuration_commits(dialect: Dialect) -> None:
+    """Committing an earlier entry does not commit the change."""
     stage, leader, (stays, _) = led(dialect)
     do(stage.propose(leader, "x"))
     do(stage.deliver(f"{leader}-{stays}"))
@@ -277,7 +288,7 @@ def test_old_members_are_left_out_once_both_sets_have_decided_that(dialect: Dial
 
 
 @both
-def test_what_is_decided_stays_so_while_new_members_have_less(dialect: Dialect) -> None:
+def test_commit_index_does_not_regress_while_new_members_lag(dialect: Dialect) -> None:
     stage, leader, _ = led(dialect, message_bytes=1)
     for text in "abc":
         do(stage.propose(leader, text))
@@ -290,7 +301,7 @@ def test_what_is_decided_stays_so_while_new_members_have_less(dialect: Dialect) 
 
 
 @both
-def test_members_can_change_again_as_soon_as_they_have(dialect: Dialect) -> None:
+def test_membership_can_change_again_right_after_a_change(dialect: Dialect) -> None:
     stage, leader, _ = led(dialect)
     for learners in ((4,), (), (4,)):
         do(stage.change(leader, 1, 2, 3, learners=learners))
@@ -299,7 +310,7 @@ def test_members_can_change_again_as_soon_as_they_have(dialect: Dialect) -> None
 
 
 @both
-def test_a_leader_that_is_left_out_ends(dialect: Dialect) -> None:
+def test_removed_leader_steps_down(dialect: Dialect) -> None:
     stage, leader, rest = led(dialect)
     do(stage.change(leader, *rest))
     do(stage.settle())
@@ -309,64 +320,66 @@ def test_a_leader_that_is_left_out_ends(dialect: Dialect) -> None:
 
 
 @both
-def test_whoever_does_not_lead_says_who_does(dialect: Dialect) -> None:
+def test_follower_rejects_proposal_and_names_the_leader(dialect: Dialect) -> None:
     stage, leader, (follower, _) = led(dialect)
     strategy = stage.actors[follower].strategy
     strategy.propose(b"x", 7, stage.now_ns)
-    assert strategy.ready(stage.now_ns).events == (Refused(7, "this member does not lead", leader),)
+    assert strategy.ready(stage.now_ns).events == (Refused(7, "this member is not the leader", leader),)
 
 
 @both
-def test_nobody_takes_over_who_is_no_voter(dialect: Dialect) -> None:
+def test_transfer_to_non_voter_is_rejected(dialect: Dialect) -> None:
     stage, leader, _ = led(dialect)
     (line,) = do(stage.transfer(leader, 9))
     assert line.startswith(f"{leader} refuses #0: member 9 cannot lead")
 
 
 @both
-def test_a_follower_reads_once_and_hears_why_where_it_cannot(dialect: Dialect) -> None:
+def test_follower_read_completes_or_times_out_exactly_once(dialect: Dialect) -> None:
     stage, leader, (follower, _) = led(dialect)
     do(stage.read(follower, 7))
     assert f"{follower} reads #7 at 1" in do(stage.settle())
     do(stage.read(follower, 8))
     do(stage.lose_messages())
     do(stage.wait(700))
-    assert f"{follower} refuses #8: the leader did not answer" in do(stage.tick(follower))
+    assert f"{follower} refuses #8: the leader did not respond" in do(stage.tick(follower))
     read_at = (raft_messages if dialect is RAFT else zab_messages).ReadAt
     strategy = stage.actors[follower].strategy
     strategy.step(leader, read_at(told(stage, leader).term, 8, 1), stage.now_ns)
-    assert not any(" reads " in line for line in do(stage.actors[follower].pump())), "it was given up"
+    assert not any(" reads " in line for line in do(stage.actors[follower].pump())), (
+        "the read has already timed out"
+    )
 
 
 @both
-def test_a_read_that_its_leader_refuses_is_refused(dialect: Dialect) -> None:
+def test_follower_rejects_read_that_leader_rejects(dialect: Dialect) -> None:
     stage, leader, (follower, _) = led(dialect)
     do(stage.read(follower, 7))
     actor = stage.actors[follower]
     read_at = (raft_messages if dialect is RAFT else zab_messages).ReadAt
     actor.strategy.step(leader, read_at(told(stage, leader).term, 7, 0), stage.now_ns)
-    assert do(actor.pump()) == [f"{follower} refuses #7: the leader cannot answer now"]
+    assert do(actor.pump()) == [f"{follower} refuses #7: the leader cannot serve the read now"]
 
 
 @both
-def test_reads_end_with_the_leader_that_was_asked(dialect: Dialect) -> None:
+def test_pending_reads_fail_when_leader_steps_down(dialect: Dialect) -> None:
     stage, leader, _ = led(dialect)
     do(stage.read(leader, 7))
     do(stage.lose_messages())
     lines = [line for _ in range(20) for line in (*do(stage.beat(leader)), *do(stage.lose_messages()))]
-    assert f"{leader} refuses #7: this member leads no more" in lines
+    assert f"{leader} refuses #7: this member is no longer the leader" in lines
 
 
 @both
-def test_where_the_log_cannot_give_entries_a_snapshot_goes(dialect: Dialect) -> None:
+def test_snapshot_is_sent_if_entries_cannot_be_loaded(dialect: Dialect) -> None:
     stage, leader, lost, load = behind(dialect)
     stage.actors[leader].strategy.entries_loaded(load, (), stage.now_ns)
     assert f"{leader} wants a snapshot for {lost}, which has 1" in do(stage.actors[leader].pump())
 
 
 @both
-def test_entries_behind_a_snapshot_of_what_is_there_stay(dialect: Dialect) -> None:
-    """They were confirmed, and may be decided."""
+def test_entries_after_a_matching_snapshot_are_kept(dialect: Dialect) -> None:
+    """They were acknowledged and may be committed."""
     stage, leader, (follower, other) = led(dialect)
     for text in "ab":
         do(stage.propose(leader, text))
@@ -382,8 +395,8 @@ def test_entries_behind_a_snapshot_of_what_is_there_stay(dialect: Dialect) -> No
 
 
 @both
-def test_what_is_sent_again_in_smaller_parts_leaves_no_gap_in_the_count(dialect: Dialect) -> None:
-    """The rest of a message that was lost would be waited for."""
+def test_resending_in_smaller_messages_does_not_stall_replication(dialect: Dialect) -> None:
+    """Otherwise the leader would wait for the rest of a lost message."""
     stage, leader, (slow, other) = led(dialect, in_flight_max=1, memory_bytes=100)
     actor = stage.actors[leader]
     for text in "abcd":
@@ -397,7 +410,7 @@ def test_what_is_sent_again_in_smaller_parts_leaves_no_gap_in_the_count(dialect:
     def load_one(load: Load) -> None:
         actor.strategy.entries_loaded(load, [actor.book().entries[load.first]], stage.now_ns)
 
-    actor._load = load_one  # type: ignore[method-assign]  # stood in for
+    actor._load = load_one  # type: ignore[method-assign]  # stub
     actor.strategy.unreachable(slow)
     do(actor.pump())
     do(stage.settle())

@@ -1,4 +1,4 @@
-"""Single Multi-Paxos members, told what others say: cases that a cluster reaches seldom."""
+"""Single Multi-Paxos members fed with scripted messages, for cases that a cluster rarely reaches."""
 
 from __future__ import annotations
 
@@ -26,22 +26,22 @@ def begin(saved: Saved | None = None) -> MultiPaxos:
     return algorithm.start(1, saved or algorithm.fold(MEMBERS), seed=1, now_ns=0)
 
 
-def test_a_decided_slot_never_changes() -> None:
+def test_decided_slot_never_changes() -> None:
     slots = Slots()
     slots.accept(Record(0, 1, 5, b"x"))
     slots.accept(Record(0, 1, 6, b"y"))
     slots.committed = 1
     slots.accept(Record(0, 1, 7, b"y"))
-    with pytest.raises(InvariantError, match="slot 1 is decided"):
+    with pytest.raises(InvariantError, match="attempt to change decided slot 1"):
         slots.accept(Record(0, 1, 8, b"x"))
 
 
-def test_a_record_of_another_algorithm_is_refused() -> None:
-    with pytest.raises(InvariantError, match="a record of kind 17 in slot 3"):
+def test_record_of_another_algorithm_is_rejected() -> None:
+    with pytest.raises(InvariantError, match="unexpected record of kind 17 in slot 3"):
         Saved(MEMBERS, window=4).add(Record(Kind.TRUNCATE, 3, 1))
 
 
-def test_what_a_snapshot_has_is_not_taken_from_the_log() -> None:
+def test_slots_covered_by_a_snapshot_are_not_replayed() -> None:
     saved = Saved(MEMBERS, window=4)
     saved.add(Record(Kind.BASE, 5, 1))
     saved.add(Record(0, 4, 1, b"old"))
@@ -50,7 +50,7 @@ def test_what_a_snapshot_has_is_not_taken_from_the_log() -> None:
     assert saved.promised == 2
 
 
-def test_members_are_known_a_window_ahead_after_a_snapshot_too() -> None:
+def test_pending_membership_change_survives_a_snapshot() -> None:
     rosters = SlotMemberships(MEMBERS, 4)
     saved = Saved(MEMBERS, window=4)
     new = Members((1, 2, 5))
@@ -63,7 +63,7 @@ def test_members_are_known_a_window_ahead_after_a_snapshot_too() -> None:
     assert saved.rosters.may_lead(3, 7), "it may have to tell 5"
 
 
-def test_a_member_that_compacted_what_is_asked_for_does_not_answer() -> None:
+def test_prepare_for_compacted_slots_gets_no_response() -> None:
     saved = Saved(MEMBERS, window=4)
     saved.settle(Snapshot(5, 1, MEMBERS))
     member = begin(saved)
@@ -72,10 +72,10 @@ def test_a_member_that_compacted_what_is_asked_for_does_not_answer() -> None:
     member.step(2, Prepare(OF_2, 6), 9 * SECOND)
     ready = member.ready(0)
     assert ready is not None
-    assert [one.message for one in ready.send_durable] == [Promise(OF_2, 5, 6, ENDLESS, ())]
+    assert [envelope.message for envelope in ready.send_durable] == [Promise(OF_2, 5, 6, ENDLESS, ())]
 
 
-def test_a_snapshot_of_a_lower_ballot_is_not_taken_and_one_of_somebody_who_led_is() -> None:
+def test_snapshot_is_accepted_only_with_current_ballot_and_newer_index() -> None:
     member = begin()
     member.step(2, Accept(OF_2, 0, 1), 0)
     member.snapshot_received(3, Snapshot(7, 1, MEMBERS), ballot_of(0, 3), 0)
@@ -89,8 +89,8 @@ def test_a_snapshot_of_a_lower_ballot_is_not_taken_and_one_of_somebody_who_led_i
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_a_leader_knows_what_each_member_holds_without_a_gap(seed: int) -> None:
-    """Answers come in any order, and a member that starts again knows less."""
+def test_leader_tracks_contiguous_slots_of_each_member(seed: int) -> None:
+    """Responses arrive in any order, and a restarted member reports fewer slots."""
     chance = random.Random(seed)
     peer, has, decided = _Peer(), set[int](), 0
     for _ in range(60):
@@ -101,27 +101,27 @@ def test_a_leader_knows_what_each_member_holds_without_a_gap(seed: int) -> None:
             decided += chance.randrange(3)
         has = {slot for slot in has.union(slots) if slot > decided}
         peer.take(slots, decided)
-        held = next(slot for slot in itertools.count(decided) if slot + 1 not in has)
-        assert peer.held == held
-        assert peer.ahead == {slot for slot in has if slot > held}
+        contiguous = next(slot for slot in itertools.count(decided) if slot + 1 not in has)
+        assert peer.held == contiguous
+        assert peer.ahead == {slot for slot in has if slot > contiguous}
 
 
-def test_whoever_tells_what_it_accepted_part_by_part_is_there() -> None:
-    """A new leader gives up where no majority says anything, not where there is much to say."""
-    for is_heard in (True, False):
+def test_partial_promises_keep_a_candidate_from_timing_out() -> None:
+    """A candidate times out if no majority responds, but not because the responses are long."""
+    for is_responding in (True, False):
         member = begin()
         member.tick(3 * SECOND)
         ballot = member.audit().term
-        if is_heard:
+        if is_responding:
             for slot in range(1, 4):
                 part = (Record(0, slot, OF_2, b"x"),)
                 member.step(2, Promise(ballot, 0, slot, slot, part), 3 * SECOND + slot * SECOND // 4)
         member.tick(4 * SECOND)
-        assert (member.audit().role == "candidate") == is_heard
+        assert (member.audit().role == "candidate") == is_responding
 
 
-def test_what_is_to_be_kept_behind_a_snapshot_is_kept() -> None:
-    """For members that are a little behind."""
+def test_compaction_keeps_requested_and_unapplied_slots() -> None:
+    """They are kept for members that lag slightly."""
     member = begin()
     records = tuple(Record(0, slot, OF_2, b"%d" % slot) for slot in range(1, 6))
     member.step(2, Accept(OF_2, 5, 1, records), 0)

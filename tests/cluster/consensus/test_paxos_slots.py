@@ -1,4 +1,4 @@
-"""What a Paxos member accepted and promised is there after any restart, however much of its log is gone."""
+"""A Paxos member's accepted values and promises survive any restart, however much of its log is deleted."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ WINDOW = 3
 
 
 class Acceptor:
-    """Slots, the log that tells of them, and plain dictionaries that they must be equal to."""
+    """An acceptor's slots and log, and the reference dictionaries that they must equal."""
 
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(seed)
@@ -27,17 +27,17 @@ class Acceptor:
         self.snapshot = Snapshot(0, 0, FIRST)
 
     def step(self) -> None:
-        chance, what = self.chance, self.chance.random()
-        if what < 0.15:
+        chance, draw = self.chance, self.chance.random()
+        if draw < 0.15:
             self.ballot += 1
             self.log.append(Record(Kind.STATE, 0, self.ballot))
-        elif what < 0.7:
+        elif draw < 0.7:
             slot = self.committed + chance.randrange(1, 6)
             record = Record(Kind.COMMAND, slot, self.ballot, b"%d" % self.ballot * chance.randrange(9))
             self.slots.accept(record)
             self.accepted[slot] = record
             self.log.append(record)
-        elif what < 0.85:
+        elif draw < 0.85:
             while self.committed + 1 in self.accepted and chance.random() < 0.8:
                 self.committed += 1
             self.slots.committed = self.committed
@@ -45,14 +45,14 @@ class Acceptor:
             self.compact(chance.randrange(self.base, self.committed + 1))
 
     def compact(self, upto: int) -> None:
-        """A snapshot has what was decided up to here; old segments go, their promise is repeated."""
+        """Snapshot the decided slots up to `upto`, delete old segments and rewrite the promise."""
         self.slots.compact(upto)
         self.base = upto
         self.accepted = {slot: record for slot, record in self.accepted.items() if slot > upto}
         self.snapshot = Snapshot(upto, 0, FIRST)
-        gone = self.chance.randrange(len(self.log) + 1)
-        if all(record.index <= upto for record in self.log[:gone]):
-            self.log = [*self.log[gone:], Record(Kind.STATE, 0, self.ballot)]
+        deleted = self.chance.randrange(len(self.log) + 1)
+        if all(record.index <= upto for record in self.log[:deleted]):
+            self.log = [*self.log[deleted:], Record(Kind.STATE, 0, self.ballot)]
 
     def check(self, slots: Slots) -> None:
         last = max(self.accepted, default=self.base)
@@ -62,16 +62,16 @@ class Acceptor:
         for first in (self.base + 1, self.committed + 1):
             expected = [self.accepted[slot] for slot in sorted(self.accepted) if slot >= first]
             assert list(slots.since(first)) == expected
-            found, upto = slots.part(first, 150)
-            assert list(found) == expected[: len(found)]
-            assert len(found) == 1 or sum(map(size_of, found)) <= 150
-            rest = expected[len(found) :]
+            batch, upto = slots.part(first, 150)
+            assert list(batch) == expected[: len(batch)]
+            assert len(batch) == 1 or sum(map(size_of, batch)) <= 150
+            rest = expected[len(batch) :]
             assert upto == (rest[0].index - 1 if rest else ENDLESS)
-            assert not rest or sum(map(size_of, [*found, rest[0]])) > 150
+            assert not rest or sum(map(size_of, [*batch, rest[0]])) > 150
 
 
 @pytest.mark.parametrize("seed", range(15))
-def test_an_acceptor_finds_what_it_accepted_and_promised(seed: int) -> None:
+def test_acceptor_recovers_accepted_values_and_promise(seed: int) -> None:
     acceptor = Acceptor(seed)
     for _ in range(80):
         acceptor.step()
@@ -84,7 +84,7 @@ def test_an_acceptor_finds_what_it_accepted_and_promised(seed: int) -> None:
         acceptor.check(saved.slots)
 
 
-def test_an_acceptance_alone_is_a_promise_too() -> None:
+def test_accepting_a_value_implies_a_promise() -> None:
     saved = Saved(FIRST, window=WINDOW)
     saved.add(Record(Kind.STATE, 0, 4))
     saved.add(Record(Kind.COMMAND, 1, 6))
@@ -94,7 +94,7 @@ def test_an_acceptance_alone_is_a_promise_too() -> None:
         saved.add(Record(Kind.TRUNCATE, 1, 0))
 
 
-def test_what_was_decided_is_accepted_again_and_never_changed() -> None:
+def test_decided_value_can_be_accepted_again_but_not_changed() -> None:
     slots = Slots()
     slots.accept(Record(Kind.COMMAND, 1, 1, b"a"))
     slots.committed = 1
@@ -105,25 +105,25 @@ def test_what_was_decided_is_accepted_again_and_never_changed() -> None:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_members_hold_a_window_later_and_after_a_snapshot_too(seed: int) -> None:
+def test_membership_takes_effect_one_window_later_across_snapshots(seed: int) -> None:
     chance = random.Random(seed)
-    rosters, known, slot = SlotMemberships(FIRST, WINDOW), {0: FIRST}, 0
+    rosters, expected, slot = SlotMemberships(FIRST, WINDOW), {0: FIRST}, 0
     for _ in range(8):
         slot += chance.randrange(1, 6)
         members = Members(tuple(range(1, chance.randrange(2, 6))))
-        known[slot + WINDOW] = members
+        expected[slot + WINDOW] = members
         rosters.decide(Record(Kind.MEMBERS, slot, 1, encode_members(members)))
-        starts = sorted(known)
+        starts = sorted(expected)
         index = chance.randrange(max(0, slot - 4), slot + 1)
         loaded = SlotMemberships(FIRST, WINDOW)
         loaded.load(Snapshot(index, 1, rosters.at(index + 1), rosters.save(index)))
         for at in range(index + 1, slot + WINDOW + 2):
-            held = [start for start in starts if start <= at]
-            assert rosters.at(at) == known[held[-1]]
-            assert rosters.start(at) == held[-1]
-            may = {node for start in held[-2:] for node in known[start].voters}
+            effective_starts = [start for start in starts if start <= at]
+            assert rosters.at(at) == expected[effective_starts[-1]]
+            assert rosters.start(at) == effective_starts[-1]
+            may = {node for start in effective_starts[-2:] for node in expected[start].voters}
             assert {node for node in range(1, 7) if rosters.may_lead(node, at)} == may
-            if at <= index + WINDOW:  # what was decided later is told by entries
+            if at <= index + WINDOW:  # later decisions come from log entries
                 assert loaded.at(at) == rosters.at(at)
                 assert all(loaded.may_lead(node, at) == rosters.may_lead(node, at) for node in range(1, 7))
         assert rosters.newest == members

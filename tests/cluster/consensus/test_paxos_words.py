@@ -1,4 +1,4 @@
-"""A Multi-Paxos member counts what was said to it in this ballot, not what was said in others."""
+"""A Multi-Paxos member counts only messages of its current ballot."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def begin(*voters: int, **settings: int) -> MultiPaxos:
 
 
 def wants(member: MultiPaxos, *, is_written: bool = True) -> Ready:
-    """What it wants done now; the disk does so at once."""
+    """Return the member's next `Ready`, persisting it immediately unless `is_written` is false."""
     ready = member.ready(0)
     assert ready is not None
     if is_written:
@@ -31,17 +31,17 @@ def wants(member: MultiPaxos, *, is_written: bool = True) -> Ready:
 
 
 def campaign(member: MultiPaxos, *, at: int = 3) -> int:
-    """Its new ballot, which is durable."""
+    """Start an election and return the new, durable ballot."""
     member.tick(at * SECOND)
     wants(member)
     ballot: int = member.audit().term
     return ballot
 
 
-def test_a_promise_of_an_older_ballot_elects_nobody() -> None:
+def test_promise_for_an_older_ballot_does_not_elect() -> None:
     member = begin()
     older = campaign(member)
-    member.tick(9 * SECOND)  # nobody answered
+    member.tick(9 * SECOND)  # no response arrived
     newer = campaign(member, at=20)
     assert newer > older
     for ballot, role in ((older, "candidate"), (newer, "leader")):
@@ -50,8 +50,8 @@ def test_a_promise_of_an_older_ballot_elects_nobody() -> None:
         assert member.audit().role == role
 
 
-def test_a_member_votes_for_itself_once_its_ballot_is_on_disk() -> None:
-    """What it wrote before is done first, and is no word on that."""
+def test_member_votes_for_itself_only_once_its_ballot_is_durable() -> None:
+    """An earlier write completes first, and must not count as the ballot."""
     member = begin()
     member.step(2, Accept(OF_2, 0, 1, (Record(0, 1, OF_2, b"x"),)), 0)
     before = wants(member, is_written=False)
@@ -64,13 +64,13 @@ def test_a_member_votes_for_itself_once_its_ballot_is_on_disk() -> None:
         assert member.audit().role == role
 
 
-def test_what_was_accepted_is_told_without_a_gap_and_counts_once() -> None:
+def test_promise_parts_count_only_in_order_and_only_once() -> None:
     member = begin(1, 2, 3, 4, 5)
     ballot = campaign(member)
-    found = Record(0, 1, OF_2, b"x")
+    accepted = Record(0, 1, OF_2, b"x")
     parts = {
         "last": Promise(ballot, 0, 2, ENDLESS, ()),
-        "first": Promise(ballot, 0, 1, 1, (found,)),
+        "first": Promise(ballot, 0, 1, 1, (accepted,)),
     }
     for name, proposed in (("last", []), ("first", [b"x"]), ("last", [b""])):
         for node in (2, 3):
@@ -83,17 +83,17 @@ def test_what_was_accepted_is_told_without_a_gap_and_counts_once() -> None:
 
 
 @pytest.mark.parametrize("order", [(2, 3), (3, 2)])
-def test_the_highest_proposal_goes_on_whoever_tells_first(order: tuple[int, ...]) -> None:
+def test_highest_proposal_is_adopted_in_any_response_order(order: tuple[int, ...]) -> None:
     member = begin(1, 2, 3, 4, 5)
     ballot = campaign(member)
     for node in order:
-        found = Record(0, 1, ballot_of(0, node), b"%d" % node)
-        member.step(node, Promise(ballot, 0, 1, ENDLESS, (found,)), 3 * SECOND)
+        accepted = Record(0, 1, ballot_of(0, node), b"%d" % node)
+        member.step(node, Promise(ballot, 0, 1, ENDLESS, (accepted,)), 3 * SECOND)
     assert wants(member).records[0].data == b"3"
 
 
-def test_a_leader_reads_once_everything_is_decided_that_may_have_been() -> None:
-    """Its own first slot stands behind all that anybody has accepted, and so behind what is not told yet."""
+def test_leader_reads_only_after_recovering_all_possibly_decided_slots() -> None:
+    """Its own first slot comes after all accepted slots, including those that are not reported yet."""
     member = begin(1, 2, 3, 4, 5)
     ballot = campaign(member)
     first, third = Record(0, 1, OF_2, b"1"), Record(0, 3, OF_2, b"3")
@@ -103,16 +103,16 @@ def test_a_leader_reads_once_everything_is_decided_that_may_have_been() -> None:
 
     member = begin(1, 2, 3, 4, 5)
     ballot = campaign(member)
-    for expected, told in (
+    for expected, promise in (
         ([b"1", b""], Promise(ballot, 0, 1, 2, (first,))),
         ([b"3", b""], Promise(ballot, 0, 3, ENDLESS, (third,))),
     ):
         for node in (2, 3):
-            member.step(node, told, 3 * SECOND)
+            member.step(node, promise, 3 * SECOND)
         assert [record.data for record in wants(member).records] == expected
 
 
-def test_a_member_that_is_alone_leads_and_answers_at_once() -> None:
+def test_single_member_leads_and_serves_reads_immediately() -> None:
     member = begin(1)
     assert member.deadline_ns() == 0
     member.tick(0)
@@ -123,14 +123,14 @@ def test_a_member_that_is_alone_leads_and_answers_at_once() -> None:
     assert wants(member).reads == (Read(7, 1),)
 
 
-def test_what_nobody_says_in_paxos_is_left() -> None:
+def test_nonsensical_messages_are_ignored() -> None:
     member = begin()
     member.step(2, "nonsense", 0)
     member.step(1, Prepare(OF_2, 1), 9 * SECOND)
     assert member.ready(0) is None
 
 
-def test_a_leader_that_hears_of_nobody_says_that_nobody_leads() -> None:
+def test_leader_without_responses_steps_down() -> None:
     member = begin()
     member.step(2, Promise(campaign(member), 0, 1, ENDLESS, ()), 3 * SECOND)
     wants(member)
@@ -139,31 +139,31 @@ def test_a_leader_that_hears_of_nobody_says_that_nobody_leads() -> None:
     assert (member.audit().role, member.audit().leader) == ("follower", 0)
 
 
-def test_whoever_takes_no_part_never_wants_to_lead() -> None:
+def test_non_member_never_campaigns() -> None:
     member = begin(2, 3, 4)
     member.step(2, Accept(OF_2, 0, 1), 0)
     wants(member)
     assert member.audit().leader == 2
     member.tick(9 * SECOND)
-    told = member.audit()
-    assert (told.role, told.leader, told.term) == ("follower", 0, OF_2)
+    audit = member.audit()
+    assert (audit.role, audit.leader, audit.term) == ("follower", 0, OF_2)
 
 
-def test_time_that_has_not_come_changes_nothing() -> None:
+def test_tick_before_the_deadline_does_nothing() -> None:
     member = begin()
     member.tick(SECOND // 2)
     assert member.ready(0) is None
 
 
-def test_a_witness_is_refused() -> None:
+def test_witness_is_rejected() -> None:
     member = begin()
     member.step(2, Promise(campaign(member), 0, 1, ENDLESS, ()), 3 * SECOND)
     wants(member)
     member.reconfigure(Members((1, 2, 3), witnesses=(3,)), 7, 3 * SECOND)
-    assert Refused(7, "found witnesses, which this algorithm has not", 1) in wants(member).events
+    assert Refused(7, "this algorithm does not support witnesses", 1) in wants(member).events
 
 
-def test_much_that_is_decided_is_handed_out_in_parts() -> None:
+def test_many_decided_slots_are_applied_in_batches() -> None:
     member = begin(apply_entries=2)
     records = tuple(Record(0, slot, OF_2, b"x") for slot in range(1, 6))
     member.step(2, Accept(OF_2, 5, 1, records), 0)
@@ -171,7 +171,7 @@ def test_much_that_is_decided_is_handed_out_in_parts() -> None:
     assert [len(wants(member).committed) for _ in range(3)] == [2, 2, 1]
 
 
-def test_a_snapshot_is_made_of_what_was_applied_and_is_still_there_and_never_taken_back() -> None:
+def test_snapshot_index_is_applied_retained_and_never_regresses() -> None:
     member = begin()
     member.snapshot_received(2, Snapshot(7, 1, Members((1, 2, 3))), OF_2, 0)
     assert wants(member).snapshot is not None

@@ -1,4 +1,4 @@
-"""PBFT, by the sentences of "Practical Byzantine Fault Tolerance" (OSDI 1999) that its code follows."""
+"""PBFT, tested against the statements in "Practical Byzantine Fault Tolerance" (OSDI 1999)."""
 
 from __future__ import annotations
 
@@ -32,26 +32,26 @@ from tests.cluster.consensus.council import CLIENT, Council
 
 
 def prepares(council: Council, node: int) -> list[bytes]:
-    """Digests that a member prepares, to whomever."""
+    """Return the digests of a member's queued prepare messages, to any recipient."""
     return [message.digest for message in council.heard(node, Prepare)]
 
 
 def test_3f_plus_1_is_the_minimum_number_of_replicas() -> None:
-    """Section 3. Fewer are refused."""
+    """Section 3. Smaller groups are rejected."""
     assert [sizes.faults_of(members) for members in (4, 5, 6, 7, 10)] == [1, 1, 1, 2, 3]
     with pytest.raises(LocalProtocolError, match=r"found 3 members, expected 4 or more"):
         Council(3)
 
 
-def test_two_quorums_have_an_honest_member_in_common_and_the_honest_are_one() -> None:
+def test_quorums_share_an_honest_member_and_honest_members_form_a_quorum() -> None:
     for members in range(4, 40):
         faults, quorum = sizes.faults_of(members), sizes.quorum_of(members)
         assert 2 * quorum - members >= faults + 1
-        assert 2 * (quorum - 1) - members < faults + 1, "more than needed"
+        assert 2 * (quorum - 1) - members < faults + 1, "the quorum is larger than necessary"
         assert members - faults >= quorum
 
 
-def test_the_client_waits_for_f_plus_1_replies_from_different_replicas_with_the_same_result() -> None:
+def test_client_waits_for_f_plus_1_matching_replies() -> None:
     """Section 4.1."""
     replies = {1: Reply(0, CLIENT, 1, 1, b"lie"), 2: Reply(0, CLIENT, 1, 2, b"true")}
     assert agreed(replies, 1) is None
@@ -59,54 +59,54 @@ def test_the_client_waits_for_f_plus_1_replies_from_different_replicas_with_the_
     assert agreed(replies, 1) == b"true"
 
 
-def test_a_backup_accepts_a_pre_prepare_provided() -> None:
-    """Section 4.2: the four conditions, each of them alone not met."""
+def test_backup_accepts_pre_prepare_only_if_all_conditions_hold() -> None:
+    """Section 4.2: each of the four conditions is violated in turn."""
     council = Council(puppets=(1,))
     batch = council.batch(council.request(b"x"))
     digest = digest_of(batch)
     unsigned = council.batch(msgspec.structs.replace(council.request(b"y"), signature=b"12345678"))
-    for wrong in (
-        PrePrepare(0, 1, digest_of(unsigned), unsigned),  # signatures correct
-        PrePrepare(0, 1, NULL, batch),  # d is the digest for m
-        PrePrepare(1, 1, digest, batch),  # it is in view v
+    for invalid in (
+        PrePrepare(0, 1, digest_of(unsigned), unsigned),  # the signatures are correct
+        PrePrepare(0, 1, NULL, batch),  # d is the digest of m
+        PrePrepare(1, 1, digest, batch),  # the backup is in view v
         PrePrepare(0, 0, digest, batch),  # between h …
         PrePrepare(0, 9, digest, batch),  # … and H
     ):
-        council.say(1, 2, wrong)
-        assert not prepares(council, 2), wrong
-    council.say(3, 2, PrePrepare(0, 1, digest, batch))  # by the primary
+        council.say(1, 2, invalid)
+        assert not prepares(council, 2), invalid
+    council.say(3, 2, PrePrepare(0, 1, digest, batch))  # it comes from the primary
     assert not prepares(council, 2)
     council.say(1, 2, PrePrepare(0, 1, digest, batch))
     assert set(prepares(council, 2)) == {digest}
 
 
-def test_it_has_not_accepted_a_pre_prepare_for_view_v_and_number_n_with_a_different_digest() -> None:
-    """Section 4.2; and it remembers that over a restart."""
+def test_conflicting_pre_prepare_for_same_view_and_slot_is_rejected() -> None:
+    """Section 4.2. This also holds after a restart."""
     council = Council(puppets=(1,))
-    one, other = (council.batch(council.request(command)) for command in (b"x", b"y"))
-    council.say(1, 2, PrePrepare(0, 1, digest_of(one), one))
+    first, other = (council.batch(council.request(command)) for command in (b"x", b"y"))
+    council.say(1, 2, PrePrepare(0, 1, digest_of(first), first))
     council.say(1, 2, PrePrepare(0, 1, digest_of(other), other))
     council.start(2)
     council.say(1, 2, PrePrepare(0, 1, digest_of(other), other))
-    assert set(prepares(council, 2)) == {digest_of(one)}
+    assert set(prepares(council, 2)) == {digest_of(first)}
 
 
-def test_prepared_takes_2f_prepares_from_different_backups() -> None:
-    """Section 4.2. Nobody counts twice, and the primary is none of them."""
+def test_prepared_requires_2f_prepares_from_different_backups() -> None:
+    """Section 4.2. No member counts twice, and the primary does not count."""
     council = Council(puppets=(1, 3, 4))
     batch = council.batch(council.request(b"x"))
     digest = digest_of(batch)
     council.say(1, 2, PrePrepare(0, 1, digest, batch))
     council.say(1, 2, Prepare(0, 1, digest))
     council.say(3, 2, Prepare(0, 1, NULL))
-    council.say(3, 2, Prepare(0, 1, digest))  # he said something else before
+    council.say(3, 2, Prepare(0, 1, digest))  # conflicts with its earlier prepare
     assert not council.heard(2, Commit)
     council.say(4, 2, Prepare(0, 1, digest))
     assert council.heard(2, Commit)
 
 
-def test_requests_with_an_old_timestamp_are_discarded_to_guarantee_exactly_once_semantics() -> None:
-    """Section 4.2. A primary may propose what it likes: twice in a batch, and in the next."""
+def test_request_with_old_timestamp_is_discarded() -> None:
+    """Section 4.2. A primary may propose a request twice in one batch, and again in the next."""
     council = Council()
     request = council.request(b"x")
     for slot in (1, 2):
@@ -116,8 +116,8 @@ def test_requests_with_an_old_timestamp_are_discarded_to_guarantee_exactly_once_
     assert council.done[3] == {1: (b"x",), 2: ()}
 
 
-def test_a_request_is_carried_out_once_however_many_of_that_client_came_since() -> None:
-    """Section 4.2. Members remember some timestamps of a client; what is older was done as well."""
+def test_request_is_executed_once_however_many_follow_it() -> None:
+    """Section 4.2. Members keep a client's recent timestamps and treat older ones as executed."""
     council = Council()
     valve = council.request(b"open the valve")
     since = [council.request(b"read", timestamp=2 + number) for number in range(REMEMBERED + 74)]
@@ -128,27 +128,27 @@ def test_a_request_is_carried_out_once_however_many_of_that_client_came_since() 
     assert [len(council.done[3][slot]) for slot in (1, 2, 3, 4)] == [1, 500, REMEMBERED - 426, 0]
 
 
-def test_a_checkpoint_with_a_proof_of_2f_plus_1_becomes_stable_and_moves_the_watermarks() -> None:
+def test_checkpoint_with_2f_plus_1_proof_is_stable_and_moves_watermarks() -> None:
     """Section 4.3."""
     council = Council(puppets=(3, 4))
-    lies = [signed(Checkpoint(4, b"state 4", 3), council.keys[3]) for _ in range(3)]
-    for lie in lies:
+    duplicates = [signed(Checkpoint(4, b"state 4", 3), council.keys[3]) for _ in range(3)]
+    for lie in duplicates:
         council.say(3, 1, lie)
     for node in (1, 2):
         assert council.cores[node].audit().durable == 0
-    whole = Council()
+    honest_group = Council()
     for number in range(5):
-        whole.ask(1, b"%d" % number)
-        whole.settle()
-    for core in whole.cores.values():
+        honest_group.ask(1, b"%d" % number)
+        honest_group.settle()
+    for core in honest_group.cores.values():
         assert core.audit().durable == 4
         assert not core._era.slots.is_within(4)
         assert core._era.slots.is_within(12)
         assert not core._era.slots.is_within(13)
 
 
-def test_a_backup_that_waits_for_a_request_for_too_long_starts_a_view_change() -> None:
-    """Section 4.4, as soon as a quorum would; "it stops the timer when it is no longer waiting"."""
+def test_backup_starts_view_change_when_a_request_times_out() -> None:
+    """Section 4.4, but only once a quorum agrees. "It stops the timer when it is no longer waiting"."""
     council = Council()
     council.ask(2, b"x")
     council.settle()
@@ -169,8 +169,8 @@ def test_a_backup_that_waits_for_a_request_for_too_long_starts_a_view_change() -
     assert {change.view for change in council.heard(2, ViewChange)} == {1}
 
 
-def test_a_gap_is_filled_with_the_null_request_whose_execution_is_a_no_op() -> None:
-    """Section 4.4: slot 1 got lost, slot 2 prepared."""
+def test_gap_is_filled_with_the_null_request() -> None:
+    """Section 4.4: slot 1 was lost and slot 2 was prepared."""
     council = Council(puppets=(1,))
     batch = council.batch(council.request(b"x"))
     for node in (2, 3, 4):
@@ -182,77 +182,79 @@ def test_a_gap_is_filled_with_the_null_request_whose_execution_is_a_no_op() -> N
     assert [council.done[node] for node in (2, 3, 4)] == [{1: (), 2: (b"x",)}] * 3
 
 
-def test_a_new_view_needs_view_changes_of_2f_plus_1_and_the_right_o() -> None:
+def test_new_view_requires_2f_plus_1_view_changes_and_correct_o() -> None:
     """Section 4.4: a backup "verifies the correctness of O by performing a computation similar"."""
     council = Council(puppets=(2, 3, 4))
     batch = digest_of(b"x")
     claim = Claim(1, 0, batch)
-    heard = tuple(council.view_change(node, 1, claim) for node in (2, 3, 4))
+    view_changes = tuple(council.view_change(node, 1, claim) for node in (2, 3, 4))
 
-    def tell(*changes: ViewChange, chosen: tuple[bytes, ...] = (batch,), by: int = 2) -> int:
+    def send_new_view(*changes: ViewChange, chosen: tuple[bytes, ...] = (batch,), by: int = 2) -> int:
         council.say(by, 1, signed(NewView(1, changes, chosen), council.keys[by]))
         view: int = council.cores[1].audit().term
         return view
 
-    assert tell(*heard[:2]) == 0
-    assert tell(heard[0], heard[0], heard[1]) == 0, "one of them twice"
-    assert tell(*heard, chosen=()) == 0
-    assert tell(*heard, chosen=(NULL,)) == 0
-    assert tell(*heard, by=3) == 0, "not his view"
-    later = signed(NewView(5, heard, (batch,)), council.keys[2])
+    assert send_new_view(*view_changes[:2]) == 0
+    assert send_new_view(view_changes[0], view_changes[0], view_changes[1]) == 0, "duplicate view-change"
+    assert send_new_view(*view_changes, chosen=()) == 0
+    assert send_new_view(*view_changes, chosen=(NULL,)) == 0
+    assert send_new_view(*view_changes, by=3) == 0, "not his view"
+    later = signed(NewView(5, view_changes, (batch,)), council.keys[2])
     council.say(2, 1, later)
     assert council.cores[1].audit().term == 0, "they said that of another view"
-    forged = msgspec.structs.replace(heard[2], stable=4)
-    assert tell(*heard[:2], forged) == 0
-    assert tell(*heard) == 1
+    forged = msgspec.structs.replace(view_changes[2], stable=4)
+    assert send_new_view(*view_changes[:2], forged) == 0
+    assert send_new_view(*view_changes) == 1
 
 
-def test_a_new_view_holds_no_word_that_its_member_did_not_say_or_could_not() -> None:
-    """Though it was computed rightly from them."""
+def test_new_view_with_forged_or_unsound_view_change_is_rejected() -> None:
+    """It is rejected even though O was computed correctly from its view-changes."""
     council = Council(puppets=(2, 3, 4))
     batch = digest_of(b"x")
     claim, late = Claim(1, 0, batch), Claim(1, 1, batch)
-    heard = tuple(council.view_change(node, 1, claim) for node in (2, 3))
+    view_changes = tuple(council.view_change(node, 1, claim) for node in (2, 3))
     forged = signed(ViewChange(1, 4, 0, (), (claim,), (claim,)), council.keys[2])
     unsound = council.view_change(4, 1, late)
     unproven = signed(ViewChange(1, 4, 0, (Checkpoint(0, b"", 4),), (claim,), (claim,)), council.keys[4])
-    stranger = signed(ViewChange(1, 99, 0, (), (claim,), (claim,)), council.keys[99])
-    for wrong in (forged, unsound, unproven, stranger):
-        council.say(4, 1, wrong)
-        council.say(2, 1, signed(NewView(1, (*heard, wrong), (batch,)), council.keys[2]))
-        assert council.cores[1].audit().term == 0, wrong
+    non_member = signed(ViewChange(1, 99, 0, (), (claim,), (claim,)), council.keys[99])
+    for invalid in (forged, unsound, unproven, non_member):
+        council.say(4, 1, invalid)
+        council.say(2, 1, signed(NewView(1, (*view_changes, invalid), (batch,)), council.keys[2]))
+        assert council.cores[1].audit().term == 0, invalid
     council.say(
-        2, 1, signed(NewView(1, (*heard, council.view_change(4, 1, claim)), (batch,)), council.keys[2])
+        2, 1, signed(NewView(1, (*view_changes, council.view_change(4, 1, claim)), (batch,)), council.keys[2])
     )
     assert council.cores[1].audit().term == 1
 
 
-def test_who_missed_a_checkpoint_is_told_its_proof() -> None:
+def test_member_that_missed_a_checkpoint_is_sent_its_proof() -> None:
     council = Council()
     for number in range(5):
         council.ask(1, b"%d" % number)
         council.settle()
-    for stable, is_told in ((4, False), (0, True)):
+    for stable, is_sent in ((4, False), (0, True)):
         council.lose()
         council.say(4, 1, Status(0, True, stable, 5))
         proofs = [proof for proof in council.heard(1, Proof) if len(proof.checkpoints) >= 3]
-        assert [{one.slot for one in proof.checkpoints} for proof in proofs] == [{4}] * is_told
+        assert [{checkpoint.slot for checkpoint in proof.checkpoints} for proof in proofs] == [{4}] * is_sent
 
 
-def test_who_missed_the_checkpoint_of_a_member_is_told_it_again() -> None:
+def test_missed_checkpoint_message_is_resent() -> None:
     council = Council()
     for number in range(4):
         council.ask(1, b"%d" % number)
         council.settle(lambda *said: not isinstance(said[2], Checkpoint))
     council.lose()
     council.say(4, 1, Status(0, True, 0, 4))
-    assert {(one.slot, one.member) for proof in council.heard(1, Proof) for one in proof.checkpoints} == {
-        (4, 1)
-    }
+    assert {
+        (checkpoint.slot, checkpoint.member)
+        for proof in council.heard(1, Proof)
+        for checkpoint in proof.checkpoints
+    } == {(4, 1)}
 
 
-def test_a_member_keeps_its_votes_until_a_quorum_has_the_state_behind_them() -> None:
-    """That it has it itself is not enough: in a view-change the others count on what it said."""
+def test_votes_are_kept_until_a_quorum_has_the_checkpoint() -> None:
+    """A local snapshot is not enough: in a view change, the others rely on this member's votes."""
     council = Council()
     for number in range(4):
         council.ask(1, b"%d" % number)
@@ -262,7 +264,7 @@ def test_a_member_keeps_its_votes_until_a_quorum_has_the_state_behind_them() -> 
     assert council.disposable == dict.fromkeys(council.members.voters, 4)
 
 
-def test_a_primary_forgets_what_was_carried_out() -> None:
+def test_primary_discards_assignments_of_executed_requests() -> None:
     council = Council()
     for number in range(6):
         council.ask(2, b"%d" % number)
@@ -271,19 +273,19 @@ def test_a_primary_forgets_what_was_carried_out() -> None:
     assert not council.cores[1]._era._primary.assigned
 
 
-def test_only_batches_that_are_missed_are_taken() -> None:
-    """Else a liar could fill the memory."""
+def test_only_missing_batches_are_accepted() -> None:
+    """Otherwise a Byzantine member could exhaust the memory."""
     council = Council(puppets=(2, 3, 4))
-    wanted = council.batch(council.request(b"x"))
+    missing = council.batch(council.request(b"x"))
     for node in (2, 3, 4):
-        council.say(node, 1, Commit(0, 1, digest_of(wanted)))
+        council.say(node, 1, Commit(0, 1, digest_of(missing)))
     batches = council.cores[1]._era.slots.at(1).batches
-    for batch, is_taken in ((b"anything", False), (wanted, True)):
+    for batch, is_taken in ((b"anything", False), (missing, True)):
         council.say(2, 1, GotBatch(1, batch))
         assert (digest_of(batch) in batches) == is_taken
 
 
-def test_a_new_view_takes_no_checkpoint_back() -> None:
+def test_new_view_does_not_roll_back_a_checkpoint() -> None:
     council = Council(puppets=(2, 3, 4))
     for node in (2, 3, 4):
         council.say(node, 1, signed(Checkpoint(4, b"state", node), council.keys[node]))
@@ -291,22 +293,22 @@ def test_a_new_view_takes_no_checkpoint_back() -> None:
     council.laws._reached = dict.fromkeys((2, 3, 4), 4)
     council.pump()
     assert council.cores[1].audit().durable == 4
-    heard = tuple(council.view_change(node, 1) for node in (2, 3, 4))  # who have none
-    council.say(2, 1, signed(NewView(1, heard, ()), council.keys[2]))
-    told = council.cores[1].audit()
-    assert (told.term, told.durable, told.last) == (1, 4, 4)
+    view_changes = tuple(council.view_change(node, 1) for node in (2, 3, 4))  # without a checkpoint
+    council.say(2, 1, signed(NewView(1, view_changes, ()), council.keys[2]))
+    audit = council.cores[1].audit()
+    assert (audit.term, audit.durable, audit.last) == (1, 4, 4)
 
 
-def test_nobody_goes_back_to_an_earlier_view() -> None:
-    """Who repeats how one began, with all signatures, would have votes given twice."""
+def test_member_never_returns_to_an_earlier_view() -> None:
+    """Otherwise replaying a validly signed new-view would make members vote twice."""
     council = Council(puppets=(2, 3, 4))
     for view, by in ((2, 3), (1, 2), (2, 3)):
-        heard = tuple(council.view_change(node, view) for node in (2, 3, 4))
-        council.say(by, 1, signed(NewView(view, heard, ()), council.keys[by]))
+        view_changes = tuple(council.view_change(node, view) for node in (2, 3, 4))
+        council.say(by, 1, signed(NewView(view, view_changes, ()), council.keys[by]))
         assert council.cores[1].audit().term == 2
 
 
-def test_f_plus_1_view_changes_for_later_views_are_joined_and_fewer_change_nothing() -> None:
+def test_member_joins_view_change_only_after_f_plus_1_requests() -> None:
     """Section 4.5.2: "it sends a view-change message for the smallest view in the set"."""
     council = Council(puppets=(3, 4))
     council.say(3, 1, council.view_change(3, 7))
@@ -316,12 +318,12 @@ def test_f_plus_1_view_changes_for_later_views_are_joined_and_fewer_change_nothi
     assert {change.view for change in council.heard(1, ViewChange)} == {5}
 
 
-def test_each_view_that_fails_gets_twice_the_time() -> None:
+def test_timeout_doubles_with_each_failed_view() -> None:
     """Section 4.5.2."""
     council = Council(puppets=(2, 3))
     council.ask(4, b"x")
     lasted = []
-    for view in range(1, 4):  # the next one is his own
+    for view in range(1, 4):  # member 4 is the primary of the next view
         began_ns = council.now_ns
         for _ in range(200):
             council.pass_time(100)
@@ -335,7 +337,7 @@ def test_each_view_that_fails_gets_twice_the_time() -> None:
     assert [round(later / before) for before, later in itertools.pairwise(lasted)] == [2, 2]
 
 
-def test_the_value_that_the_primary_selects_is_close_enough_to_the_local_clock() -> None:
+def test_batch_time_must_be_close_to_the_local_clock() -> None:
     """Section 4.6."""
     council = Council(puppets=(1,))
     batch = council.batch(council.request(b"x"))
@@ -348,7 +350,7 @@ def test_the_value_that_the_primary_selects_is_close_enough_to_the_local_clock()
 
 
 @pytest.mark.long
-def test_a_client_or_primary_cannot_fill_the_memory_of_others() -> None:
+def test_client_or_primary_cannot_exhaust_memory_of_others() -> None:
     council = Council(puppets=(1,))
     requests = council.cores[2]._requests
     for number in range(30):
@@ -362,7 +364,7 @@ def test_a_client_or_primary_cannot_fill_the_memory_of_others() -> None:
 
 
 @pytest.mark.long
-def test_an_honest_primary_proposes_no_more_than_others_take() -> None:
+def test_honest_primary_keeps_batches_within_the_size_limit() -> None:
     council = Council()
     for size in (1 << 20, 4 << 20):
         for client in (2, 3):
@@ -372,8 +374,8 @@ def test_an_honest_primary_proposes_no_more_than_others_take() -> None:
     assert council.cores[4].audit().term == 0
 
 
-def test_a_group_that_begins_with_a_snapshot_needs_no_proof_of_it() -> None:
-    """All have the same one; a view change, a restart and the next checkpoint go on from there."""
+def test_initial_snapshot_needs_no_proof() -> None:
+    """All members have the same snapshot. A view change, a restart and the next checkpoint build on it."""
     council = Council()
     for node in council.members.voters:
         council.logs[node].clear()
@@ -398,16 +400,20 @@ def test_a_group_that_begins_with_a_snapshot_needs_no_proof_of_it() -> None:
     assert {core.audit().durable for core in council.cores.values()} == {48}
 
 
-def test_the_state_of_f_plus_1_members_is_taken_and_then_counts() -> None:
-    """Section 4.4: who is behind may be needed for the next stable checkpoint, so it cannot wait for that."""
+def test_state_vouched_for_by_f_plus_1_members_is_accepted_and_counts() -> None:
+    """Section 4.4: a lagging member may be needed for the next stable checkpoint, so it cannot
+    wait for one.
+    """
     council = Council(puppets=(1, 2, 3))
     state = Snapshot(4, 0, council.members)
-    for node, known in ((2, False), (3, True)):
+    for node, is_vouched in ((2, False), (3, True)):
         council.say(node, 4, signed(Checkpoint(4, b"state", node), council.keys[node]))
-        assert council.cores[4].is_vouched(4, b"state") == known
+        assert council.cores[4].is_vouched(4, b"state") == is_vouched
     assert not council.cores[4].is_vouched(4, b"lie")
     council.cores[4].snapshot_received(2, state, 0, 0)
     council.laws._reached = dict.fromkeys((1, 2, 3), 4)
     council.pump()
-    assert {(one.slot, one.digest) for one in council.heard(4, Checkpoint)} == {(4, b"state")}
+    assert {(checkpoint.slot, checkpoint.digest) for checkpoint in council.heard(4, Checkpoint)} == {
+        (4, b"state")
+    }
     assert council.cores[4].audit().durable == 4

@@ -1,4 +1,4 @@
-"""What a new PBFT view begins with, whatever liars say: nothing that may have been decided changes."""
+"""A new PBFT view preserves everything that may have been committed, whatever Byzantine members claim."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ VIEWS = 6
 
 
 class Member:
-    """An honest one: P and Q of both slots."""
+    """An honest member's sets P and Q for both slots."""
 
     def __init__(self) -> None:
         self.prepared: dict[int, Claim] = {}
@@ -27,7 +27,7 @@ class Member:
 
 
 class Views:
-    """One view after the other, in which messages get lost and liars vote for whatever they like."""
+    """A sequence of views in which messages are lost and Byzantine members vote arbitrarily."""
 
     def __init__(self, seed: int) -> None:
         self.chance = random.Random(seed)
@@ -38,14 +38,18 @@ class Views:
         self.digests = {slot: [b"%d" % slot] for slot in SLOTS}
 
     def lie(self, number: int, view: int) -> ViewChange:
-        """Sound, as others are not listened to; and near to what somebody saw."""
+        """Return a false view-change that is sound (or it would be ignored) and close to what members have
+        seen.
+        """
         chance = self.chance
-        known = [
-            Claim(slot, at, digest) for one in self.honest.values() for (slot, digest), at in one.seen.items()
+        seen_claims = [
+            Claim(slot, at, digest)
+            for member in self.honest.values()
+            for (slot, digest), at in member.seen.items()
         ]
 
         def claims(slot: int) -> list[Claim]:
-            seen = [claim for claim in known if claim.slot == slot] or [Claim(slot, 0, NULL)]
+            seen = [claim for claim in seen_claims if claim.slot == slot] or [Claim(slot, 0, NULL)]
             claim = chance.choice(seen)
             return [claim, Claim(slot, chance.randrange(view), claim.digest)]
 
@@ -53,23 +57,23 @@ class Views:
         return ViewChange(view, number, 0, (), prepared, (*prepared, *claims(1), *claims(2)))
 
     def begin(self, view: int) -> Beginning:
-        """From the first members that are heard: more where those are not enough."""
+        """Begin a view from the first view-changes to arrive, adding more until they suffice."""
         numbers = list(range(1, self.members + 1))
         self.chance.shuffle(numbers)
-        heard: list[ViewChange] = []
+        received: list[ViewChange] = []
         for number in numbers:
             is_honest = number in self.honest
-            heard.append(self.honest[number].change(number, view) if is_honest else self.lie(number, view))
-            if len(heard) >= self.quorum and self.chance.random() < 0.9:
-                found = changes.begin(heard, quorum=self.quorum, faults=self.faults)
-                if found is not None:
-                    return found
-        found = changes.begin(heard, quorum=self.quorum, faults=self.faults)
-        assert found is not None, "all honest ones are always enough"
-        return found
+            received.append(self.honest[number].change(number, view) if is_honest else self.lie(number, view))
+            if len(received) >= self.quorum and self.chance.random() < 0.9:
+                beginning = changes.begin(received, quorum=self.quorum, faults=self.faults)
+                if beginning is not None:
+                    return beginning
+        beginning = changes.begin(received, quorum=self.quorum, faults=self.faults)
+        assert beginning is not None, "all honest ones are always enough"
+        return beginning
 
     def hold(self, view: int, chosen: tuple[bytes, ...]) -> None:
-        """Who hears what is chance; a slot that is free gets anything, and each something else."""
+        """Run a view with random message loss. A free slot gets conflicting proposals."""
         chance = self.chance
         for slot in SLOTS:
             if slot <= len(chosen):
@@ -77,13 +81,13 @@ class Views:
             else:
                 self.digests[slot].append(b"%d in view %d" % (slot, view))
                 proposed = self.digests[slot][-2:]
-            hear: dict[bytes, list[Member]] = {digest: [] for digest in proposed}
+            receivers: dict[bytes, list[Member]] = {digest: [] for digest in proposed}
             for member in self.honest.values():
                 if chance.random() < 0.8:
                     digest = chance.choice(proposed)
                     member.seen[slot, digest] = view
-                    hear[digest].append(member)
-            for digest, members in hear.items():
+                    receivers[digest].append(member)
+            for digest, members in receivers.items():
                 if len(members) + self.faults < self.quorum:
                     continue
                 prepared = [member for member in members if chance.random() < 0.7]
@@ -94,7 +98,7 @@ class Views:
 
 
 @pytest.mark.parametrize("first", range(0, 200, 20))
-def test_what_may_have_been_decided_is_chosen_again(first: int) -> None:
+def test_possibly_committed_batch_is_chosen_again(first: int) -> None:
     for seed in range(first, first + 20):
         views = Views(seed)
         views.hold(0, ())
@@ -102,8 +106,8 @@ def test_what_may_have_been_decided_is_chosen_again(first: int) -> None:
             views.hold(view, views.begin(view).chosen)
 
 
-def test_a_request_is_vouched_for_by_those_who_saw_that_one() -> None:
-    """Not by those who saw another one in its slot, or it in another slot, or earlier."""
+def test_only_members_that_saw_a_request_vouch_for_it() -> None:
+    """Claims of another request in the slot, of another slot or of an earlier view do not count."""
     lie, true = Claim(1, 2, b"lie"), Claim(1, 1, b"true")
 
     def chosen(*seen: Claim) -> bytes | None:
@@ -112,18 +116,18 @@ def test_a_request_is_vouched_for_by_those_who_saw_that_one() -> None:
         return changes.choose(1, (liar, *honest), quorum=3, faults=1)
 
     assert chosen(lie) == b"lie"
-    for wrong in (Claim(1, 2, b"true"), Claim(2, 2, b"lie"), Claim(1, 1, b"lie")):
-        assert chosen(wrong) is None, "more must be heard"
+    for invalid in (Claim(1, 2, b"true"), Claim(2, 2, b"lie"), Claim(1, 1, b"lie")):
+        assert chosen(invalid) is None, "more must be heard"
 
 
-def test_only_what_a_correct_member_could_say_is_sound() -> None:
+def test_view_change_is_sound_only_if_a_correct_member_could_send_it() -> None:
     good = Claim(6, 2, b"d")
 
     def change(prepared: tuple[Claim, ...], seen: tuple[Claim, ...] = ()) -> ViewChange:
         return ViewChange(3, 1, 5, (), prepared, seen)
 
     assert changes.is_sound(change((good, Claim(9, 0, b"d")), (good, Claim(6, 1, b"e"))), 4)
-    for wrong in (Claim(5, 2, b"d"), Claim(10, 2, b"d"), Claim(6, 3, b"d"), Claim(6, -1, b"d")):
-        assert not changes.is_sound(change((wrong,)), 4), wrong
-        assert not changes.is_sound(change((), (good, wrong)), 4), wrong
+    for invalid in (Claim(5, 2, b"d"), Claim(10, 2, b"d"), Claim(6, 3, b"d"), Claim(6, -1, b"d")):
+        assert not changes.is_sound(change((invalid,)), 4), invalid
+        assert not changes.is_sound(change((), (good, invalid)), 4), invalid
     assert not changes.is_sound(change((good, Claim(6, 1, b"e"))), 4), "two in one slot"

@@ -1,4 +1,4 @@
-"""Whatever a member with true keys says, an honest one neither fails nor grows without bounds."""
+"""No authenticated message makes an honest member crash or use unbounded memory."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ BYTES = st.one_of(BATCHES, BATCHES.map(digest_of), st.just(NULL), st.binary(max_
 
 
 def some(kind: Any) -> st.SearchStrategy[Any]:
-    """Of any of our types: fields of the right kinds, with values that mean something or nothing."""
+    """Return a strategy for a message or field type, with well-typed but not always meaningful values."""
     if kind is int:
         return NUMBERS
     if kind is bool:
@@ -46,12 +46,12 @@ def some(kind: Any) -> st.SearchStrategy[Any]:
 
 
 def sign(message: Any, keys: ToyKeys) -> Any:
-    """By the liar, who can do that for himself."""
+    """Sign a message as the Byzantine member, which can sign only for itself."""
     if isinstance(message, Request | Checkpoint | ViewChange | NewView):
-        own = {"client": 1} if isinstance(message, Request) else {"member": 1}
+        identity = {"client": 1} if isinstance(message, Request) else {"member": 1}
         if isinstance(message, NewView):
-            own = {}
-        own_message: Any = msgspec.structs.replace(message, **own)
+            identity = {}
+        own_message: Any = msgspec.structs.replace(message, **identity)
         return signed(own_message, keys)
     return message
 
@@ -60,7 +60,7 @@ MESSAGES = st.one_of([some(kind) for kind in typing.get_args(Message)])
 
 
 @given(st.lists(MESSAGES, max_size=12), st.booleans())
-def test_any_message_of_a_member_is_taken_or_left(messages: list[Any], waits: bool) -> None:
+def test_any_message_from_a_member_is_handled_or_ignored(messages: list[Any], waits: bool) -> None:
     council = Council(puppets=(1,))
     if waits:
         council.ask(3, b"x")
@@ -71,11 +71,11 @@ def test_any_message_of_a_member_is_taken_or_left(messages: list[Any], waits: bo
         council.settle()
     for node, core in council.cores.items():
         assert len(core._era.slots._slots) <= council.settings.window
-        council.start(node)  # what they wrote can be read
+        council.start(node)  # the log that it wrote can be replayed
 
 
 @given(st.binary(max_size=60), st.booleans())
-def test_any_bytes_are_left(data: bytes, is_sealed: bool) -> None:
+def test_arbitrary_bytes_are_ignored(data: bytes, is_sealed: bool) -> None:
     council = Council(puppets=(1,))
     code = council.keys[1].code(2, data) if is_sealed else data[:8]
     council.cores[2].step(1, Sealed(data, code), 0)
@@ -84,6 +84,6 @@ def test_any_bytes_are_left(data: bytes, is_sealed: bool) -> None:
     assert not council.cores[2]._era.slots._slots
 
 
-def test_a_message_survives_its_way() -> None:
+def test_message_survives_encoding_round_trip() -> None:
     change = Council(puppets=(1,)).view_change(1, 3)
     assert msgspec.msgpack.decode(ENCODER.encode(change), type=Message) == change

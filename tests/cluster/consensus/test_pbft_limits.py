@@ -1,4 +1,6 @@
-"""What PBFT members keep and send is bounded, whatever others say; the honest meet no bound."""
+"""PBFT members store and send bounded amounts whatever they receive; honest members stay
+within the limits.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +32,7 @@ from tests.cluster.consensus.council import CLIENT, Council
 from tests.simulation.liars import ToyKeys
 
 
-def test_words_about_slots_that_are_not_open_take_no_memory() -> None:
+def test_messages_for_slots_outside_the_window_use_no_memory() -> None:
     council = Council(puppets=(1,))
     batch = council.batch(council.request(b"x"))
     digest = digest_of(batch)
@@ -47,8 +49,8 @@ def test_words_about_slots_that_are_not_open_take_no_memory() -> None:
 
 
 @pytest.mark.parametrize("settings", [Settings(requests_max=2), Settings(client_bytes=600)])
-def test_a_client_is_served_however_much_it_asked_for_before(settings: Settings) -> None:
-    """Only what waits counts."""
+def test_client_limit_ignores_executed_requests(settings: Settings) -> None:
+    """Only pending requests count."""
     council = Council()
     requests, clients = Requests(1, 0, settings, ToyKeys(1, council.made)), Clients()
     for number in range(1, 20, 2):
@@ -60,16 +62,16 @@ def test_a_client_is_served_however_much_it_asked_for_before(settings: Settings)
             requests.executed(*name)
 
 
-def test_a_request_that_is_too_large_is_not_taken() -> None:
+def test_oversized_request_is_rejected() -> None:
     council = Council()
     requests = Requests(1, 0, Settings(request_bytes=300), ToyKeys(1, council.made))
-    taken = [
+    accepted = [
         requests.take(council.request(b"x" * size, timestamp=size), Clients()) for size in (100, 200, 101)
     ]
-    assert taken == [True, False, True]
+    assert accepted == [True, False, True]
 
 
-def test_a_member_that_misses_much_gets_a_part_at_a_time() -> None:
+def test_lagging_member_is_sent_missed_slots_in_parts() -> None:
     council = Council()
     for number in range(6):
         council.cores[1]._era.agreement.propose(
@@ -83,13 +85,13 @@ def test_a_member_that_misses_much_gets_a_part_at_a_time() -> None:
     assert RESENT_BYTES < sum(sent) < 2 * RESENT_BYTES
 
 
-def test_a_batch_that_liars_say_was_carried_out_does_not_stand_for_the_one_proposed() -> None:
-    """More of them than may be; and still nothing breaks."""
+def test_batch_falsely_reported_as_executed_does_not_replace_proposal() -> None:
+    """This holds even with more Byzantine members than the group tolerates."""
     council = Council(puppets=(2, 3, 4))
     missing, other = (council.batch(council.request(command)) for command in (b"x", b"y"))
     claim = Claim(1, 0, digest_of(missing))
-    heard = tuple(council.view_change(node, 1, claim) for node in (2, 3, 4))
-    council.say(2, 1, signed(NewView(1, heard, (digest_of(missing),)), council.keys[2]))
+    view_changes = tuple(council.view_change(node, 1, claim) for node in (2, 3, 4))
+    council.say(2, 1, signed(NewView(1, view_changes, (digest_of(missing),)), council.keys[2]))
     for node in (3, 4):
         council.say(node, 1, Done(1, digest_of(other)))
     council.say(3, 1, GotBatch(1, other))
@@ -98,31 +100,31 @@ def test_a_batch_that_liars_say_was_carried_out_does_not_stand_for_the_one_propo
     assert {message.digest for message in council.heard(1, Prepare)} == {digest_of(missing)}
 
 
-def test_commands_that_wait_go_together_up_to_what_others_take() -> None:
+def test_pending_commands_are_batched_up_to_the_size_limit() -> None:
     settings = Settings(batch_bytes=250)
     requests = Requests(1, 0, settings, ToyKeys(1, {}))
     for size in (100, 100, 100, 300, 10):
         requests.propose(b"x" * size)
-    made = [requests.make(0) for _ in range(5)]
-    sizes = [[len(command) for command in request.commands] for request in made if request is not None]
+    created = [requests.make(0) for _ in range(5)]
+    sizes = [[len(command) for command in request.commands] for request in created if request is not None]
     assert sizes == [[100, 100], [100], [300], [10]]
 
 
-def test_only_so_many_requests_are_on_their_way() -> None:
-    """The next ones gather meanwhile."""
+def test_requests_in_flight_are_limited() -> None:
+    """Further commands accumulate in the meantime."""
     requests = Requests(1, 0, Settings(flight=2), ToyKeys(1, {}))
-    made = []
+    created = []
     for _ in range(3):
         requests.propose(b"x")
-        made.append(requests.make(0))
-    assert [request is not None for request in made] == [True, True, False]
+        created.append(requests.make(0))
+    assert [request is not None for request in created] == [True, True, False]
     requests.propose(b"x")
-    requests.executed(1, made[0].timestamp)
+    requests.executed(1, created[0].timestamp)
     assert requests.make(0).commands == (b"x", b"x")
 
 
-def test_a_request_that_comes_again_after_it_was_done_waits_for_nothing() -> None:
-    """Else members would blame the primary for it, for ever."""
+def test_retry_of_an_executed_request_does_not_stay_pending() -> None:
+    """Otherwise members would keep suspecting the primary because of it."""
     council = Council()
     request = council.request(b"x")
     for _ in range(2):
@@ -132,8 +134,8 @@ def test_a_request_that_comes_again_after_it_was_done_waits_for_nothing() -> Non
         assert not council.cores[3]._requests.pending
 
 
-def test_a_primary_proposes_what_the_others_take() -> None:
-    """Not too much in one batch, and not too many of them while nothing is decided."""
+def test_primary_respects_batch_and_memory_limits() -> None:
+    """It limits both the size of a batch and the total size of uncommitted batches."""
     council = Council()
     council.settings = msgspec.structs.replace(council.settings, batch_bytes=500, memory_bytes=1500)
     for node in council.members.voters:
@@ -148,7 +150,7 @@ def test_a_primary_proposes_what_the_others_take() -> None:
     assert max(batches) < 500 + 500
 
 
-def test_what_views_that_failed_have_left_hinders_no_primary() -> None:
+def test_batches_left_by_failed_views_do_not_block_the_primary() -> None:
     council = Council()
     council.settings = msgspec.structs.replace(council.settings, memory_bytes=1000)
     council.start(1)
@@ -158,8 +160,8 @@ def test_what_views_that_failed_have_left_hinders_no_primary() -> None:
     assert council.done[3] == {1: (b"x",)}
 
 
-def test_a_primary_waits_for_a_checkpoint_before_it_goes_on() -> None:
-    """Nobody takes slots that are further from the last one than the window."""
+def test_primary_waits_for_a_checkpoint_when_the_window_is_full() -> None:
+    """No member accepts slots more than one window beyond the last checkpoint."""
     council = Council()
     for number in range(9):
         council.ask(1, b"%d" % number)
@@ -170,8 +172,8 @@ def test_a_primary_waits_for_a_checkpoint_before_it_goes_on() -> None:
     assert not council.cores[1]._era.agreement.fresh
 
 
-def test_large_values_stop_nobody() -> None:
-    """Memory is full before the next checkpoint is due by its slot, so there is one before that."""
+def test_large_values_do_not_stall_the_group() -> None:
+    """Memory fills up before the next regular checkpoint, so an early one is taken."""
     council = Council(interval=16)
     council.settings = msgspec.structs.replace(council.settings, memory_bytes=2000, batch_bytes=500)
     for node in council.members.voters:
@@ -184,7 +186,7 @@ def test_large_values_stop_nobody() -> None:
         assert states == ({(number + 1) // 3 * 3} if number > 1 else set()), (
             "when they are due, and only then"
         )
-        if number == 7:  # whoever starts again counts as the others do
+        if number == 7:  # a restarted member counts bytes like the others
             council.start(3)
             council.pass_time(100)
             council.pass_time(100)
@@ -193,7 +195,7 @@ def test_large_values_stop_nobody() -> None:
     assert {core.audit().durable for core in council.cores.values()} == {12}
 
 
-def test_a_backup_takes_no_more_than_it_has_room_for() -> None:
+def test_backup_rejects_batches_beyond_its_memory_limit() -> None:
     council = Council(puppets=(1,))
     council.settings = msgspec.structs.replace(council.settings, memory_bytes=1000)
     council.start(2)
@@ -204,8 +206,8 @@ def test_a_backup_takes_no_more_than_it_has_room_for() -> None:
     assert {message.slot for message in council.heard(2, Prepare)} == {1, 2, 3, 4}
 
 
-def test_a_slot_remembers_the_newest_proposals_only() -> None:
-    """Each took a view whose primary failed; that nothing is done needs no remembering."""
+def test_slot_keeps_only_the_newest_proposals() -> None:
+    """Each proposal stems from a view whose primary failed. The null request need not be tracked."""
     slot = Slot(1)
     for view in range(3 * SEEN_MAX):
         batch = b"%d" % view if view else b""
@@ -216,20 +218,22 @@ def test_a_slot_remembers_the_newest_proposals_only() -> None:
     assert slot.batches.keys() == {NULL, *slot.seen}
 
 
-def test_what_is_no_request_is_refused_and_so_is_a_state_that_is_gone() -> None:
+def test_invalid_request_and_unavailable_snapshot_are_rejected() -> None:
     council = Council()
-    for wrong in (b"nonsense", ENCODER.encode(signed(Request(2, 1, (b"x",)), council.keys[2]))):
-        assert council.cores[1].submit(wrong) == "that is no request of a client"
-    with pytest.raises(LocalProtocolError, match="no snapshot can be made of slot 7"):
+    for invalid in (b"nonsense", ENCODER.encode(signed(Request(2, 1, (b"x",)), council.keys[2]))):
+        assert council.cores[1].submit(invalid) == "not a valid client request"
+    with pytest.raises(LocalProtocolError, match="cannot snapshot slot 7"):
         council.cores[1].snapshot_at(7)
 
 
-def test_requests_of_a_removed_member_wait_for_nothing() -> None:
+def test_requests_of_a_removed_member_are_rejected() -> None:
     council, clients = Council(), Clients()
     clients.roll.gone.append(3)
     requests = Requests(1, 0, Settings(), council.keys[1])
-    taken = [requests.take(signed(Request(node, 1, (b"x",)), council.keys[node]), clients) for node in (2, 3)]
-    assert taken == [True, False]
+    accepted = [
+        requests.take(signed(Request(node, 1, (b"x",)), council.keys[node]), clients) for node in (2, 3)
+    ]
+    assert accepted == [True, False]
 
 
 def decided(quorum: int, faults: int, commits: tuple[Claim, ...], done: tuple[bytes, ...]) -> bytes | None:
@@ -237,11 +241,11 @@ def decided(quorum: int, faults: int, commits: tuple[Claim, ...], done: tuple[by
     return slot.decided(quorum, faults)
 
 
-def test_a_slot_is_decided_by_a_quorum_of_one_view_or_by_one_more_than_may_lie() -> None:
-    one, late, other = Claim(1, 0, b"a"), Claim(1, 1, b"a"), Claim(1, 0, b"b")
-    assert decided(3, 1, (one, one, one), ()) == b"a"
-    assert decided(3, 1, (other, one, one, one), ()) == b"a"
-    for split in ((one, one), (one, one, late), (one, one, other), (one, one, other, other)):
+def test_slot_is_decided_by_quorum_in_one_view_or_f_plus_1_reports() -> None:
+    claim, late, other = Claim(1, 0, b"a"), Claim(1, 1, b"a"), Claim(1, 0, b"b")
+    assert decided(3, 1, (claim, claim, claim), ()) == b"a"
+    assert decided(3, 1, (other, claim, claim, claim), ()) == b"a"
+    for split in ((claim, claim), (claim, claim, late), (claim, claim, other), (claim, claim, other, other)):
         assert decided(3, 1, split, ()) is None, split
     assert decided(3, 1, (), (b"a", b"a")) == b"a"
     for split in ((b"a",), (b"a", b"b")):

@@ -1,4 +1,4 @@
-"""Who takes part in PBFT changes by a quorum, at one slot; whoever leads may say who is next."""
+"""PBFT membership changes by quorum at a single slot, and the primary can name its successor."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def live(council: Council, steps: int = 25) -> None:
         council.pass_time(100)
 
 
-def test_a_quorum_takes_a_member_in_or_out_and_fewer_do_not() -> None:
+def test_adding_or_removing_a_member_requires_a_quorum() -> None:
     roll = MembershipState()
     assert roll.agree([says(1, (5, True)), says(2, (5, True))], FOUR, 1) == FOUR
     assert roll.agree([says(2, (5, True)), says(9, (5, True))], FOUR, 2) == FOUR, "twice, and a stranger"
@@ -58,55 +58,55 @@ def test_a_quorum_takes_a_member_in_or_out_and_fewer_do_not() -> None:
     assert roll.agree([says(member, (1, False)) for member in (1, 2, 3)], FIVE, 4) == FIVE
     assert roll.agree([says(5, (1, False))], FIVE, 5) == (2, 3, 4, 5)
     assert (roll.era, roll.origin, roll.gone) == (2, 5, [1])
-    again = [says(member, (1, True)) for member in (2, 3, 4, 5)]
-    assert roll.agree(again, (2, 3, 4, 5), 6) == (2, 3, 4, 5), "a number is never used again"
+    readd_votes = [says(member, (1, True)) for member in (2, 3, 4, 5)]
+    assert roll.agree(readd_votes, (2, 3, 4, 5), 6) == (2, 3, 4, 5), "member IDs cannot be reused"
 
 
-def test_a_member_can_think_better_of_it() -> None:
+def test_member_can_withdraw_its_membership_vote() -> None:
     roll = MembershipState()
     roll.agree([says(1, (5, True)), says(2, (5, True)), says(2, (5, False))], FOUR, 1)
     assert roll.agree([says(3, (5, True))], FOUR, 2) == FOUR
     assert roll.agree([says(2, (5, True))], FOUR, 3) == FIVE
 
 
-def test_a_liar_cannot_fill_the_state_with_opinions() -> None:
+def test_membership_votes_per_member_are_limited() -> None:
     roll = MembershipState()
     roll.agree([says(1, *((node, True) for node in range(10, 1000)))], FOUR, 1)
     assert len(roll.opinions[1]) == OPINIONS_MAX
 
 
-def test_a_removed_member_never_comes_back_and_has_nothing_done_any_more() -> None:
+def test_removed_member_cannot_rejoin_or_submit_requests() -> None:
     council = Council(5)
     council.ask(1, b"first")  # so that the era ends between two checkpoints
     council.settle()
     council.agree((1, 2, 3, 4), 1, 2, 3, 4)
     live(council)
     assert {core.audit().members.voters for core in council.cores.values()} == {FOUR}
-    assert "a number is never used again" in refusal(council, 1, Members(FIVE))
+    assert "member IDs cannot be reused" in refusal(council, 1, Members(FIVE))
     core = council.cores[5]
     core.propose(b"x", 8, 0)
     (event,) = core.ready(council.now_ns).events
-    assert event.reason == "member 5 takes no part in this cluster now"
+    assert event.reason == "member 5 is not currently a voter in this cluster"
     for change in (Members(FOUR), Transfer(1)):
         assert refusal(council, 5, change) == event.reason
     core.read_index(9, 0)
-    (refused,) = core.ready(council.now_ns).events
-    assert refused == Refused(9, event.reason, 0)
+    (rejection,) = core.ready(council.now_ns).events
+    assert rejection == Refused(9, event.reason, 0)
     request = signed(Request(5, 1 << 40, (b"x",)), council.keys[5])
     council.say(2, 1, request)
     live(council)
     assert all((b"x",) not in done.values() for done in council.done.values())
 
 
-def test_no_group_gets_smaller_than_one_that_survives_a_liar() -> None:
+def test_group_cannot_shrink_below_four_members() -> None:
     council = Council()
     assert "found 3 members, expected 4 or more" in refusal(council, 1, Members((1, 2, 3)))
     roll = MembershipState()
     assert roll.agree([says(member, (4, False)) for member in FOUR], FOUR, 1) == FOUR
 
 
-def test_an_era_that_ends_is_ended_after_a_restart_too() -> None:
-    """All of them: before a quorum knows that it has the last state, and behind that."""
+def test_era_change_completes_after_a_restart() -> None:
+    """All members restart, either before or after a quorum is known to have the era's final state."""
     for waits in (0, 1, 2, 3, 4):
         council = Council(5)
         council.agree((1, 2, 3, 4), 1, 2, 3, 4)
@@ -124,24 +124,24 @@ def test_an_era_that_ends_is_ended_after_a_restart_too() -> None:
             assert (b"x",) in council.done[node].values(), (waits, node)
 
 
-def test_whoever_leads_hands_that_over_to_whom_it_names() -> None:
+def test_primary_transfers_leadership_to_the_named_member() -> None:
     council = Council()
-    assert refusal(council, 2, Transfer(3)) == "another one leads"
-    assert refusal(council, 1, Transfer(9)) == "member 9 takes no part"
+    assert refusal(council, 2, Transfer(3)) == "this member is not the leader"
+    assert refusal(council, 1, Transfer(9)) == "member 9 is not a voter"
     waits = Council()
     waits.cores[2]._era.want_view(1)
-    assert refusal(waits, 2, Transfer(3)) == "another one leads", "it does not lead that view yet"
+    assert refusal(waits, 2, Transfer(3)) == "this member is not the leader", "it does not lead that view yet"
     live(council, 11)
     assert not refusal(council, 1, Transfer(1))
-    assert council.cores[1]._era.view_change_votes.of(1) == 0, "it leads already"
+    assert council.cores[1]._era.view_change_votes.of(1) == 0, "it is already the leader"
     assert not refusal(council, 1, Transfer(3))
     live(council, 2)
     assert {core.audit().leader for core in council.cores.values()} == {3}
     assert {core.audit().term for core in council.cores.values()} == {2}
 
 
-def test_liars_cannot_pass_the_lead_to_each_other_for_ever() -> None:
-    """Members 1 and 4 begin views, do nothing in them, and name each other."""
+def test_byzantine_members_cannot_pass_leadership_back_and_forth_forever() -> None:
+    """Members 1 and 4 start views, do nothing in them, and name each other as successor."""
     council = Council(7, puppets=(1, 4))
     council.ask(2, b"x")
     for _ in range(80):
@@ -154,23 +154,26 @@ def test_liars_cannot_pass_the_lead_to_each_other_for_ever() -> None:
         for node in council.cores:
             if views.is_active:
                 council.say(liar, node, Status(views.view, True, 0, 0, views.next_of(other)))
-            elif len(changes := [one for one in views._changes.values() if one.view == views.view]) >= 5:
+            elif (
+                len(changes := [change for change in views._changes.values() if change.view == views.view])
+                >= 5
+            ):
                 council.say(liar, node, signed(NewView(views.view, tuple(changes), ()), council.keys[liar]))
     assert all((b"x",) in council.done[node].values() for node in council.cores)
 
 
-def test_a_member_without_the_key_of_a_new_one_goes_on_with_the_others() -> None:
-    """Its operator has not written it down yet; a quorum of the others has."""
+def test_member_without_a_new_members_key_keeps_working() -> None:
+    """Its operator has not configured the key yet, but a quorum of the others has it."""
     council = Council()
     keys = council.keys[4]
-    known = keys.code
+    original_code = keys.code
 
     def code(to: NodeId, body: bytes) -> bytes:
         if to == 5:
             raise KeyError(to)
-        return known(to, body)
+        return original_code(to, body)
 
-    keys.code = code  # type: ignore[method-assign]  # it lacks one
+    keys.code = code  # type: ignore[method-assign]  # simulate a missing key
     council.join(5)
     council.agree(FIVE, 1, 2, 3)
     live(council)
@@ -180,8 +183,8 @@ def test_a_member_without_the_key_of_a_new_one_goes_on_with_the_others() -> None
 
 
 @pytest.mark.parametrize(("members", "fails"), [(7, 0), (5, 3)])
-def test_a_member_that_missed_some_changes_takes_part_again(members: int, fails: NodeId) -> None:
-    """Of those that it knows, too few are left to prove anything to it."""
+def test_member_that_missed_membership_changes_rejoins(members: int, fails: NodeId) -> None:
+    """Too few of the members that it knows are left to give it a proof."""
     council = Council(members)
 
     def without_fourth(sender: NodeId, to: NodeId, _: Message) -> bool:
@@ -198,14 +201,14 @@ def test_a_member_that_missed_some_changes_takes_part_again(members: int, fails:
     for number in range(5):
         council.ask(1, b"%d" % number)
         council.settle(without_fourth)
-    council.cores.pop(fails, None)  # now the others need the fourth
+    council.cores.pop(fails, None)  # now the others need member 4
     live(council, 40)
     council.ask(4, b"x")
     live(council, 5)
     assert all((b"x",) in council.done[node].values() for node in FOUR if node != fails)
 
 
-def test_who_speaks_of_a_later_era_changes_no_view_of_this_one() -> None:
+def test_status_from_a_later_era_does_not_change_the_view() -> None:
     council = Council(puppets=(2, 3, 4))
     for node in (2, 3, 4):
         council.say(node, 1, Status(first_view(1), True, 0, 0, first_view(1)))
@@ -213,8 +216,8 @@ def test_who_speaks_of_a_later_era_changes_no_view_of_this_one() -> None:
     assert (council.cores[1].audit().term, council.cores[1]._era.view_change_votes.of(1)) == (0, 0)
 
 
-def test_votes_of_another_era_count_nowhere() -> None:
-    """Its members have decided something else there, or are others."""
+def test_votes_from_another_era_are_ignored() -> None:
+    """That era may have different members, or a different decision in the slot."""
     council = Council(puppets=(2, 3, 4))
     batch = council.batch(council.request(b"x"))
     digest = digest_of(batch)
@@ -226,8 +229,8 @@ def test_votes_of_another_era_count_nowhere() -> None:
         assert bool(council.done[1]) == is_decided
 
 
-def test_a_member_that_is_behind_blames_nobody() -> None:
-    """What it waits for was decided without it."""
+def test_lagging_member_does_not_suspect_the_primary() -> None:
+    """The request that it waits for was committed without it."""
     for is_behind in (True, False):
         council = Council(puppets=(1, 3, 4))
         council.laws._reached = dict.fromkeys((1, 3, 4), 4)
@@ -240,7 +243,7 @@ def test_a_member_that_is_behind_blames_nobody() -> None:
         assert (council.cores[2]._era.view_change_votes.of(2) == 0) == is_behind
 
 
-def test_a_snapshot_is_sent_to_a_member_once_at_a_time() -> None:
+def test_only_one_snapshot_per_member_is_in_flight() -> None:
     council = Council()
     for number in range(5):
         council.ask(1, b"%d" % number)
@@ -257,19 +260,19 @@ def test_a_snapshot_is_sent_to_a_member_once_at_a_time() -> None:
     assert council.parcels == [(1, 4)] * 2, "we have nothing newer"
 
 
-def test_every_member_saves_its_state_when_one_wants_that() -> None:
+def test_all_members_checkpoint_when_one_requests_it() -> None:
     council = Council()
     council.cores[2].want_checkpoint()
     council.pump()
     council.settle()
-    assert {node: one.index for node, one in council.snapshots.items()} == dict.fromkeys(FOUR, 1)
+    assert {node: snapshot.index for node, snapshot in council.snapshots.items()} == dict.fromkeys(FOUR, 1)
 
 
-def test_whoever_takes_no_part_cannot_have_a_view_left() -> None:
-    """Not even together with a liar who does."""
-    for stranger, is_left in ((9, False), (4, True)):
+def test_non_member_cannot_trigger_a_view_change() -> None:
+    """It cannot do so even together with a Byzantine member."""
+    for sender, is_left in ((9, False), (4, True)):
         council = Council(puppets=(3, 4))
         council.keys[9] = ToyKeys(9, council.made)
-        for node in (stranger, 3):
+        for node in (sender, 3):
             council.say(node, 1, Status(0, True, 0, 0, 5))
         assert (council.cores[1]._era.view_change_votes.of(1) == 5) == is_left

@@ -1,4 +1,4 @@
-"""A PBFT member that starts again knows what it said: its log is read after every step of random runs."""
+"""A restarted PBFT member remembers what it sent. Its log is replayed after every step of random runs."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def found(council: Council, node: NodeId) -> Saved:
 
 
 def check(council: Council, node: NodeId) -> None:
-    """Votes, views and batches are on disk as they are in memory."""
+    """Check that the votes, views and batches on disk match those in memory."""
     saved, era = found(council, node), council.cores[node]._era
     promise = saved.promise
     assert promise is not None
@@ -47,55 +47,57 @@ def check(council: Council, node: NodeId) -> None:
 
 
 def forget(council: Council, node: NodeId) -> None:
-    """All segments but a new one go, once a snapshot has every slot in them."""
+    """Delete all old segments if a snapshot covers every slot in them."""
     core: Any = council.cores[node]
     needed = [
-        one for one in council.logs[node] if one.kind <= ENTRY_KIND_MAX and one.index > core.audit().durable
+        record
+        for record in council.logs[node]
+        if record.kind <= ENTRY_KIND_MAX and record.index > core.audit().durable
     ]
     if not needed:
         council.logs[node] = list(core.carry())
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_what_was_said_is_there_after_a_restart(seed: int) -> None:
+def test_votes_and_views_survive_a_restart(seed: int) -> None:
     chance = random.Random(seed)
     council = Council()
     forgotten = views = 0
     for step in range(70):
-        what, node = chance.random(), chance.choice(council.members.voters)
+        draw, node = chance.random(), chance.choice(council.members.voters)
         if step in {20, 40}:
-            for era in (council.cores[one]._era for one in (1, 2, 3)):
+            for era in (council.cores[member]._era for member in (1, 2, 3)):
                 if era.views.view < step // 20:
                     era.want_view(step // 20)
             council.pump()
         if step == 50:  # the next era
             council.join(5)
             council.agree((1, 2, 3, 4, 5), 1, 2, 3)
-        if what < 0.25:
+        if draw < 0.25:
             council.ask(node, b"%d" % step)
-        elif what < 0.6:
+        elif draw < 0.6:
             council.settle()
-        elif what < 0.8:
+        elif draw < 0.8:
             council.deliver(lambda *_: chance.random() < 0.6)
-        elif what < 0.85:
+        elif draw < 0.85:
             council.lose()
-        elif what < 0.95:
+        elif draw < 0.95:
             council.pass_time(chance.choice((100, 1000)))
         else:
             council.start(node)
-        for one in council.members.voters:
-            check(council, one)
-            length = len(council.logs[one])
-            forget(council, one)
-            forgotten += len(council.logs[one]) < length
-            check(council, one)
-            views = max(views, council.cores[one].audit().term)
+        for member in council.members.voters:
+            check(council, member)
+            length = len(council.logs[member])
+            forget(council, member)
+            forgotten += len(council.logs[member]) < length
+            check(council, member)
+            views = max(views, council.cores[member].audit().term)
     assert forgotten
     assert views
 
 
-def test_what_an_era_had_behind_its_last_slot_is_void_after_a_restart_too() -> None:
-    """It was never decided: others have decided something else there since."""
+def test_slots_after_the_end_of_an_era_stay_void_after_a_restart() -> None:
+    """They were never committed, and the next era has decided something else in them."""
     council = Council()
     saved = Saved(council.members, window=8)
     saved.add(Record(Kind.BATCH, 5, 0, b"batch"))
@@ -110,20 +112,20 @@ def test_what_an_era_had_behind_its_last_slot_is_void_after_a_restart_too() -> N
     assert (saved.slots.seen(), saved.slots.prepared()) == ((), ())
 
 
-def test_how_a_view_of_the_era_before_began_binds_nobody_after_a_restart() -> None:
+def test_new_view_of_the_previous_era_is_ignored_after_a_restart() -> None:
     council, clients = Council(), Clients()
     clients.roll.era, clients.roll.origin = 1, 4
     saved = Saved(council.members, window=8)
     saved.begin(4, clients, reserved=0, ended=())
-    heard = tuple(council.view_change(node, 1) for node in (2, 3, 4))
-    saved.new_view = NewView(1, heard, (b"digest",) * 5)
+    view_changes = tuple(council.view_change(node, 1) for node in (2, 3, 4))
+    saved.new_view = NewView(1, view_changes, (b"digest",) * 5)
     core = Pbft(1, saved, council.settings, council.keys[1], wall_ms=lambda: 0, now_ns=0)
     assert core._era.slots.get(5) is None
     assert [record.kind for record in core.carry()] == [Kind.STATE]
 
 
-def test_the_log_of_another_algorithm_is_refused() -> None:
+def test_log_of_another_algorithm_is_rejected() -> None:
     council = Council()
     for kind in (Kind.COMMAND, Kind.TRUNCATE, Kind.BASE):
-        with pytest.raises(InvariantError, match=f"a record of kind {kind:d} in slot 1"):
+        with pytest.raises(InvariantError, match=f"unexpected record of kind {kind:d} in slot 1"):
             found(council, 1).add(Record(kind, 1, 0))

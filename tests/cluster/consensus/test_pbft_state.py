@@ -1,4 +1,4 @@
-"""What PBFT members know of each other's states, of clients and of who wants another view."""
+"""PBFT bookkeeping: checkpoints, clients and view-change votes."""
 
 from __future__ import annotations
 
@@ -31,18 +31,18 @@ def said(member: int, slot: int = 8, digest: bytes = b"d") -> Checkpoint:
 
 
 def known(*checkpoints: Checkpoint) -> Checkpoints:
-    found = Checkpoints(MEMBERS, 3, ToyKeys(1, {}), origin=0)
+    tracker = Checkpoints(MEMBERS, 3, ToyKeys(1, {}), origin=0)
     for checkpoint in checkpoints:
-        assert found.add(checkpoint)
-    return found
+        assert tracker.add(checkpoint)
+    return tracker
 
 
-def test_a_proof_is_of_one_state_by_a_quorum_of_members_who_signed_it() -> None:
+def test_proof_requires_a_quorum_of_signatures_on_the_same_state() -> None:
     good = (said(2), said(3), said(4))
     assert known().is_proof(8, good)
     assert known(said(2)).is_proof(8, good)
     assert known().is_proof(8, (said(1), *good))
-    for wrong in (
+    for invalid in (
         (),
         good[:2],
         (said(2), said(3), said(3)),
@@ -52,45 +52,45 @@ def test_a_proof_is_of_one_state_by_a_quorum_of_members_who_signed_it() -> None:
         (said(2), said(3), Checkpoint(8, b"d", 4, said(2).signature)),
         (said(2), said(3), Checkpoint(8, b"d", 4)),
     ):
-        assert not known().is_proof(8, wrong), wrong
-        assert not known().learn(wrong)
+        assert not known().is_proof(8, invalid), invalid
+        assert not known().learn(invalid)
     assert not known().is_proof(12, good)
     assert known().is_proof(0, ())
     assert not known().is_proof(0, (said(2, 0), said(3, 0), said(4, 0)))
 
 
-def test_a_state_is_vouched_for_by_one_more_than_may_lie_and_proven_by_a_quorum() -> None:
-    found = known(said(2), said(3, digest=b"lie"))
-    assert (found.vouched(8), found.proof(8), found.reachable()) == (None, (), 0)
-    assert not found.add(said(3)), "he said something else of that slot"
-    assert not found.add(Checkpoint(8, b"d", 4, b"forged"))
-    assert not found.add(said(5))
-    found.add(said(4))
-    assert (found.vouched(8), found.proof(8), found.reachable(), found.newest()) == (b"d", (), 8, 0)
-    found.add(said(1))
-    assert {one.member for one in found.proof(8)} == {1, 2, 4}
-    assert found.newest() == 8
-    whole = tuple(said(member, 12) for member in (1, 2, 4))
-    assert found.learn(whole)
-    assert not found.learn(whole), "it is known"
-    assert (found.newest(), found.reachable(), found.vouched(12)) == (12, 12, b"d")
+def test_state_is_vouched_for_by_f_plus_1_and_proven_by_a_quorum() -> None:
+    tracker = known(said(2), said(3, digest=b"lie"))
+    assert (tracker.vouched(8), tracker.proof(8), tracker.reachable()) == (None, (), 0)
+    assert not tracker.add(said(3)), "he said something else of that slot"
+    assert not tracker.add(Checkpoint(8, b"d", 4, b"forged"))
+    assert not tracker.add(said(5))
+    tracker.add(said(4))
+    assert (tracker.vouched(8), tracker.proof(8), tracker.reachable(), tracker.newest()) == (b"d", (), 8, 0)
+    tracker.add(said(1))
+    assert {checkpoint.member for checkpoint in tracker.proof(8)} == {1, 2, 4}
+    assert tracker.newest() == 8
+    full_proof = tuple(said(member, 12) for member in (1, 2, 4))
+    assert tracker.learn(full_proof)
+    assert not tracker.learn(full_proof), "the proof is already known"
+    assert (tracker.newest(), tracker.reachable(), tracker.vouched(12)) == (12, 12, b"d")
 
 
-def test_the_newest_few_checkpoints_of_each_member_are_kept() -> None:
+def test_only_the_newest_checkpoints_of_each_member_are_kept() -> None:
     slots = range(10, 10 + 2 * KEPT)
-    found = known(*(said(2, slot) for slot in slots))
-    assert [one.slot for one in found.of(2, 0)] == list(slots[KEPT:])
-    assert [one.slot for one in found.of(2, slots[-2])] == [slots[-1]]
-    assert not found.add(said(2, 1))
-    assert found.of(9, 0) == ()
+    tracker = known(*(said(2, slot) for slot in slots))
+    assert [checkpoint.slot for checkpoint in tracker.of(2, 0)] == list(slots[KEPT:])
+    assert [checkpoint.slot for checkpoint in tracker.of(2, slots[-2])] == [slots[-1]]
+    assert not tracker.add(said(2, 1))
+    assert tracker.of(9, 0) == ()
     for slot in slots:
-        assert found.learn(tuple(said(member, slot) for member in (1, 3, 4)))
-    assert found.proof(slots[0]) == ()
-    assert len(found.proof(slots[KEPT])) == 3
+        assert tracker.learn(tuple(said(member, slot) for member in (1, 3, 4)))
+    assert tracker.proof(slots[0]) == ()
+    assert len(tracker.proof(slots[KEPT])) == 3
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_a_request_is_carried_out_once_in_whatever_order(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_request_is_executed_once_in_any_order(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(clients_module, "REMEMBERED", 8)
     chance = random.Random(seed)
     clients, done, time_ms = Clients(), set(), 0
@@ -102,13 +102,13 @@ def test_a_request_is_carried_out_once_in_whatever_order(seed: int, monkeypatch:
         counts = clients.execute(batch)
         time_ms = max(time_ms, batch.time_ms)
         assert counts.time_ms == time_ms
-        first = [(one.client, one.timestamp) for one in counts.requests]
+        first = [(request.client, request.timestamp) for request in counts.requests]
         assert first == [name for name in dict.fromkeys(names) if not before[name]]
         assert not done.intersection(first)
         done.update(first)
         assert all(clients.is_done(*name) for name in done)
         assert all(len(client.above) <= 8 for client in clients._book.clients.values())
-        newest = {client: sorted(at for who, at in done if who == client)[-8:] for client in range(2)}
+        newest = {client: sorted(at for owner, at in done if owner == client)[-8:] for client in range(2)}
         assert not any(clients.is_done(client, at[-1] + 1) for client, at in newest.items() if at)
         if step % 50 == 0:
             data = clients.encode()
@@ -116,7 +116,7 @@ def test_a_request_is_carried_out_once_in_whatever_order(seed: int, monkeypatch:
             assert clients.encode() == data
 
 
-def test_the_newest_answer_of_a_client_is_given_again() -> None:
+def test_newest_reply_to_a_client_is_cached() -> None:
     clients = Clients()
     assert clients.answer_to(7, 3) is None
     clients.answer(7, 3, b"three")
@@ -124,7 +124,7 @@ def test_the_newest_answer_of_a_client_is_given_again() -> None:
     assert [clients.answer_to(7, at) for at in (2, 3, 4)] == [None, b"three", None]
 
 
-def test_a_view_is_left_once_enough_want_it() -> None:
+def test_view_change_requires_enough_votes() -> None:
     view_change_votes = ViewChangeVotes(3, 1)
     for member, view in ((1, 5), (2, 3), (2, 1)):
         view_change_votes.hear(member, view)
@@ -138,26 +138,26 @@ def test_a_view_is_left_once_enough_want_it() -> None:
     assert (view_change_votes.vouched(), view_change_votes.agreed()) == (4, 3)
 
 
-def test_patience_doubles_with_each_failure_and_halves_with_each_success() -> None:
-    patience = ViewChangeTimer(100)
+def test_timeout_doubles_on_failure_and_halves_on_success() -> None:
+    timer = ViewChangeTimer(100)
     waits = []
     for _ in range(8):
-        patience.watch("a request", 0)
-        patience.watch("a request", 50)  # it waits on
-        waits.append(patience.due_ns)
-        patience.fail()
-        assert patience.due_ns is None
+        timer.watch("a request", 0)
+        timer.watch("a request", 50)  # the timer is not restarted
+        waits.append(timer.due_ns)
+        timer.fail()
+        assert timer.due_ns is None
     assert waits == [100, 200, 400, 800, 1600, 3200, 6400, 6400]
-    patience.watch("one", 0)
-    patience.watch("the next", 0)
-    assert patience.due_ns == 3200
-    patience.watch(None, 0)
-    assert patience.due_ns is None
-    patience.watch("another", 10)
-    assert patience.due_ns == 1610
+    timer.watch("one", 0)
+    timer.watch("the next", 0)
+    assert timer.due_ns == 3200
+    timer.watch(None, 0)
+    assert timer.due_ns is None
+    timer.watch("another", 10)
+    assert timer.due_ns == 1610
 
 
-def test_how_long_something_lasts_is_counted_from_its_beginning() -> None:
+def test_duration_is_measured_from_the_first_observation() -> None:
     since = Since(0)
     assert not since.has_lasted(0, 100), "nothing never does"
     since.note("view 1", 10)
@@ -167,90 +167,90 @@ def test_how_long_something_lasts_is_counted_from_its_beginning() -> None:
     assert not since.has_lasted(100, 200)
 
 
-def test_a_client_hears_each_answer_that_it_asks_for_and_hears_it_again(
+def test_client_gets_each_expected_reply_and_again_on_retry(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     agenda, clients = Agenda[Any](), Clients()
     replies = Replies(2, agenda, ToyKeys(2, {}))
 
-    def told() -> list[tuple[int, int, int, bytes]]:
-        found = [event.reply for event in agenda.events if isinstance(event, Replied)]
+    def take_replies() -> list[tuple[int, int, int, bytes]]:
+        sent = [event.reply for event in agenda.events if isinstance(event, Replied)]
         agenda.events.clear()
-        return [(one.view, one.client, one.timestamp, one.result) for one in found]
+        return [(reply.view, reply.client, reply.timestamp, reply.result) for reply in sent]
 
     replies.answer(7, 1, b"one", 0)
-    assert not told(), "he asked elsewhere"
+    assert not take_replies(), "he asked elsewhere"
     replies.expect(Request(7, 2, (b"x",)), clients, 0)
-    assert not told()
+    assert not take_replies()
     for _ in range(2):
         replies.answer(7, 2, b"two", 3)
-    assert told() == [(3, 7, 2, b"two")]
+    assert take_replies() == [(3, 7, 2, b"two")]
     clients.answer(7, 2, b"two")
     replies.expect(Request(7, 2, (b"x",)), clients, 4)
-    assert told() == [(4, 7, 2, b"two")]
+    assert take_replies() == [(4, 7, 2, b"two")]
     monkeypatch.setattr(replies_module, "EXPECTED_MAX", 2)
     for timestamp in (3, 4, 5):
         replies.expect(Request(7, timestamp, (b"x",)), clients, 4)
     for timestamp in (3, 4, 5):
         replies.answer(7, timestamp, b"x", 4)
-    assert [answer[2] for answer in told()] == [4, 5], "whoever asked longest ago hears nothing"
+    assert [reply[2] for reply in take_replies()] == [4, 5], "whoever asked longest ago hears nothing"
 
 
-def test_a_snapshot_ends_only_the_requests_that_it_has() -> None:
-    """Reads that wait for another one would show what was before it."""
+def test_snapshot_completes_only_the_requests_that_it_covers() -> None:
+    """Otherwise reads that wait for a later request would return stale data."""
     requests = Requests(1, 0, Settings(), ToyKeys(1, {}))
-    made = []
+    created = []
     for read in (5, 6):
         assert requests.read(read) == ""
-        made.append(requests.make(0))
+        created.append(requests.make(0))
     clients = Clients()
-    clients.execute(Batch(0, (made[0],)))
+    clients.execute(Batch(0, (created[0],)))
     assert requests.skip(clients) == (5,)
-    assert list(requests.pending.values()) == made[1:]
-    assert requests.executed(1, made[1].timestamp) == (6,)
+    assert list(requests.pending.values()) == created[1:]
+    assert requests.executed(1, created[1].timestamp) == (6,)
 
 
-def test_a_request_that_comes_late_is_carried_out() -> None:
-    """Some later ones were there before: only what is very old counts as done."""
+def test_late_request_is_executed() -> None:
+    """Later requests arrived first; only very old timestamps count as executed."""
     clients = Clients()
     for timestamp in (5, 3, 4, 3):
         counts = clients.execute(Batch(0, (Request(7, timestamp, (b"x",)),))).requests
         assert len(counts) == (timestamp != 3 or not clients.is_done(7, 4)), timestamp
 
 
-def test_a_request_of_somebody_else_answers_no_read_of_ours() -> None:
-    """Though its timestamp is the same."""
+def test_request_of_another_member_does_not_complete_a_local_read() -> None:
+    """This holds even if the timestamps are equal."""
     requests = Requests(1, 0, Settings(), ToyKeys(1, {}))
     requests.read(5)
-    made = requests.make(0)
-    assert made is not None
-    assert made.commands == (b"",), "none at all would ask for a checkpoint"
-    assert requests.executed(2, made.timestamp) == ()
-    assert requests.executed(1, made.timestamp) == (5,)
+    created = requests.make(0)
+    assert created is not None
+    assert created.commands == (b"",), "none at all would ask for a checkpoint"
+    assert requests.executed(2, created.timestamp) == ()
+    assert requests.executed(1, created.timestamp) == (5,)
 
 
-def test_a_checkpoint_is_asked_for_though_commands_wait() -> None:
+def test_checkpoint_is_requested_even_with_pending_commands() -> None:
     requests = Requests(1, 0, Settings(), ToyKeys(1, {}))
     requests.want_checkpoint()
     requests.propose(b"x")
-    made = [requests.make(0) for _ in range(3)]
-    assert [request and request.commands for request in made] == [(b"x",), (), None]
+    created = [requests.make(0) for _ in range(3)]
+    assert [request and request.commands for request in created] == [(b"x",), (), None]
 
 
-def test_only_so_much_waits() -> None:
+def test_pending_reads_and_commands_are_limited() -> None:
     requests = Requests(1, 0, Settings(waiting_max=2), ToyKeys(1, {}))
-    assert [requests.read(number) for number in range(3)] == ["", "", "2 reads wait already"]
-    assert [requests.propose(b"x") for _ in range(3)] == ["", "", "2 commands wait already"]
+    assert [requests.read(number) for number in range(3)] == ["", "", "2 reads are already pending"]
+    assert [requests.propose(b"x") for _ in range(3)] == ["", "", "2 commands are already pending"]
 
 
-def test_a_member_that_was_removed_has_nothing_carried_out_whoever_proposes_it() -> None:
+def test_requests_of_a_removed_member_are_never_executed() -> None:
     clients = Clients()
     clients.roll.gone.append(3)
     requests = tuple(Request(client, 1, (b"x",)) for client in (2, 3))
     assert clients.execute(Batch(0, requests)).requests == requests[:1]
 
 
-def test_a_proof_counts_though_one_of_its_members_told_us_something_else_before() -> None:
+def test_proof_is_accepted_despite_earlier_conflicting_checkpoint() -> None:
     council = Council(puppets=(2, 3, 4))
     for is_liar_known in (True, False):
         slot = 4 if is_liar_known else 8

@@ -1,4 +1,4 @@
-"""What liars try, as transcripts; and that a wrong decision of the honest would let them have their way."""
+"""Byzantine scenarios match their transcripts, and each mutant fails its scenario."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.cluster.consensus.stories_of_pbft import STORIES, TRANSCRIPTS, tell
 
 
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.__name__)
-def test_members_do_what_the_transcript_says(story: Callable[[], Council]) -> None:
+def test_scenario_matches_its_transcript(story: Callable[[], Council]) -> None:
     path = TRANSCRIPTS / f"{story.__name__.replace('_', '-')}.txt"
     assert tell(story) == path.read_text(), (
         "python -m tests.cluster.consensus.stories_of_pbft writes what is new"
@@ -21,7 +21,7 @@ def test_members_do_what_the_transcript_says(story: Callable[[], Council]) -> No
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.patch.__name__)
-def test_a_wrong_decision_is_noticed(mutant: Mutant, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_mutant_is_detected(mutant: Mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mutant.patch(monkeypatch)
     with pytest.raises(Broken):
         mutant.story()

@@ -1,4 +1,4 @@
-"""How PBFT members leave a view together though messages get lost, and what they say of it."""
+"""PBFT view changes under message loss and restarts."""
 
 from __future__ import annotations
 
@@ -39,24 +39,24 @@ def live(council: Council, steps: int) -> None:
 
 
 @pytest.mark.parametrize("is_started_again", [False, True])
-def test_a_view_begins_though_all_that_was_said_of_it_got_lost_at_first(*, is_started_again: bool) -> None:
+def test_view_starts_although_first_view_changes_were_lost(*, is_started_again: bool) -> None:
     council = Council()
     leave(council, 1)
     if is_started_again:
         for node in council.members.voters:
             council.start(node)
-    told = [(core.audit().role, core.audit().leader) for core in council.cores.values()]
-    assert told == [("candidate", 0)] * 4, "nobody leads meanwhile"
+    roles = [(core.audit().role, core.audit().leader) for core in council.cores.values()]
+    assert roles == [("candidate", 0)] * 4, "there is no leader during a view change"
     council.lose()
     live(council, 7)
-    told = [(core.audit().role, core.audit().leader) for core in council.cores.values()]
-    assert told == [("follower", 2), ("leader", 2), ("follower", 2), ("follower", 2)]
+    roles = [(core.audit().role, core.audit().leader) for core in council.cores.values()]
+    assert roles == [("follower", 2), ("leader", 2), ("follower", 2), ("follower", 2)]
 
 
 @pytest.mark.parametrize("view", [0, 1])
 @pytest.mark.parametrize("lost", [Commit, Prepare])
-def test_a_restart_in_the_middle_of_a_view_costs_no_other_view(view: int, lost: type) -> None:
-    """What a view began with was proposed, and what was taken and prepared of it is in the log."""
+def test_restart_during_a_view_causes_no_view_change(view: int, lost: type) -> None:
+    """The view's initial slots count as proposed, and the accepted and prepared ones are in the log."""
     council = Council()
     council.ask(1, b"x")
     council.settle(lambda *said: not isinstance(said[2], Commit | lost))
@@ -72,8 +72,8 @@ def test_a_restart_in_the_middle_of_a_view_costs_no_other_view(view: int, lost: 
     assert {council.done[node][1] for node in council.members.voters} == {(b"x",)}
 
 
-def test_what_one_member_had_prepared_is_done_in_the_next_view_after_a_restart_too() -> None:
-    """All say again what they said of it, though nobody proposes it again."""
+def test_batch_prepared_by_one_member_survives_view_change_and_restart() -> None:
+    """All members resend their votes, although the batch is not proposed again."""
     council = Council()
     council.ask(1, b"x")
     council.settle(
@@ -90,8 +90,8 @@ def test_what_one_member_had_prepared_is_done_in_the_next_view_after_a_restart_t
     assert {council.done[node][1] for node in council.members.voters} == {(b"x",)}
 
 
-def test_a_member_that_starts_again_counts_its_own_vote() -> None:
-    """It is needed where another one is off."""
+def test_restarted_member_counts_its_own_vote() -> None:
+    """That vote is needed when another member is down."""
     council = Council()
     council.ask(1, b"x")
     council.settle(lambda *said: isinstance(said[2], PrePrepare))
@@ -104,28 +104,28 @@ def test_a_member_that_starts_again_counts_its_own_vote() -> None:
     assert [council.done[node] for node in (1, 2, 3)] == [{1: (b"x",)}] * 3
 
 
-def test_a_batch_that_a_view_begins_with_is_asked_for_where_it_is_missing() -> None:
-    """Not only once others have decided it: they may need this member for that."""
+def test_missing_batch_of_a_new_view_is_requested() -> None:
+    """It is requested before the others commit it, because they may need this member's vote."""
     council = Council(puppets=(2, 3, 4))
     digest = digest_of(b"x")
     claims = (Claim(1, 0, NULL), Claim(2, 0, digest))
-    heard = tuple(council.view_change(node, 1, *claims) for node in (2, 3, 4))
-    council.say(2, 1, signed(NewView(1, heard, (NULL, digest)), council.keys[2]))
-    council.say(3, 1, Commit(0, 3, digest))  # of a slot that nobody proposed anything for
+    view_changes = tuple(council.view_change(node, 1, *claims) for node in (2, 3, 4))
+    council.say(2, 1, signed(NewView(1, view_changes, (NULL, digest)), council.keys[2]))
+    council.say(3, 1, Commit(0, 3, digest))  # for a slot without a proposal
     council.pass_time(100)
     assert set(council.heard(1, WantBatch)) == {WantBatch(2, digest)}
 
 
-def test_a_primary_cannot_change_what_its_view_begins_with() -> None:
-    """Not as long as the batch is missing either, nor after a restart."""
+def test_primary_cannot_change_the_initial_slots_of_its_view() -> None:
+    """This also holds while the batch is missing, and after a restart."""
     council = Council(puppets=(2, 3, 4))
     missing, other = (council.batch(council.request(command)) for command in (b"x", b"y"))
     chosen = (digest_of(missing),)
-    heard = tuple(council.view_change(node, 1, Claim(1, 0, *chosen)) for node in (2, 3, 4))
+    view_changes = tuple(council.view_change(node, 1, Claim(1, 0, *chosen)) for node in (2, 3, 4))
     leave(council, 1, 1)
     council.say(2, 1, PrePrepare(1, 1, digest_of(other), other))
     assert not council.heard(1, Prepare), "that view has not begun"
-    council.say(2, 1, signed(NewView(1, heard, chosen), council.keys[2]))
+    council.say(2, 1, signed(NewView(1, view_changes, chosen), council.keys[2]))
     for _ in range(2):
         council.say(2, 1, PrePrepare(1, 1, digest_of(other), other))
         assert not council.heard(1, Prepare)
@@ -144,8 +144,8 @@ def test_votes_of_one_view_do_not_count_in_another() -> None:
     for node in (2, 3, 4):
         council.say(node, 1, Prepare(1, 1, slot.digest))
     assert not council.heard(1, Commit), "of a view that has not begun"
-    heard = tuple(council.view_change(node, 1) for node in (2, 3, 4))
-    council.say(2, 1, signed(NewView(1, heard, ()), council.keys[2]))
+    view_changes = tuple(council.view_change(node, 1) for node in (2, 3, 4))
+    council.say(2, 1, signed(NewView(1, view_changes, ()), council.keys[2]))
     for node in (3, 4):
         council.say(node, 1, Prepare(1, 1, slot.digest))
     assert not council.heard(1, Commit), "it was proposed in the view before, and not again"
@@ -154,21 +154,21 @@ def test_votes_of_one_view_do_not_count_in_another() -> None:
     assert {message.view for message in council.heard(1, Prepare)} == {1}
 
 
-def test_a_batch_that_comes_after_its_view_is_no_reason_to_vote_in_it() -> None:
+def test_batch_arriving_after_its_view_triggers_no_vote() -> None:
     council = Council(puppets=(2, 3, 4))
     batch = council.batch(council.request(b"x"))
     claim = Claim(1, 0, digest_of(batch))
     for view, by, claims in ((1, 2, (claim,)), (2, 3, ())):
-        heard = tuple(council.view_change(node, view, *claims) for node in (2, 3, 4))
-        chosen = tuple(one.digest for one in claims)
-        council.say(by, 1, signed(NewView(view, heard, chosen), council.keys[by]))
+        view_changes = tuple(council.view_change(node, view, *claims) for node in (2, 3, 4))
+        chosen = tuple(prepared.digest for prepared in claims)
+        council.say(by, 1, signed(NewView(view, view_changes, chosen), council.keys[by]))
         assert council.cores[1].audit().term == view
     council.say(3, 1, GotBatch(1, batch))
     assert not council.heard(1, Prepare)
 
 
-def test_words_of_strangers_count_for_nothing() -> None:
-    """They may have been members, or become some."""
+def test_votes_from_non_members_are_ignored() -> None:
+    """The senders may be former or future members."""
     council = Council(puppets=(1, 3, 4))
     council.keys[9] = ToyKeys(9, council.made)
     batch = council.batch(council.request(b"x"))
@@ -179,8 +179,8 @@ def test_words_of_strangers_count_for_nothing() -> None:
         assert bool(council.heard(2, Commit)) == is_counted
 
 
-def test_a_slot_that_comes_late_is_not_given_again() -> None:
-    """Else the next thing that this member proposes would stand where something else does."""
+def test_late_slot_does_not_lower_the_last_slot_number() -> None:
+    """Otherwise this member's next proposal would reuse an occupied slot."""
     council = Council(puppets=(1,))
     for number in (2, 1):
         batch = council.batch(council.request(b"x", timestamp=number))
@@ -188,7 +188,7 @@ def test_a_slot_that_comes_late_is_not_given_again() -> None:
         assert council.cores[2].audit().last == 2
 
 
-def test_a_request_that_got_lost_with_a_view_is_proposed_again_by_the_same_primary() -> None:
+def test_request_lost_in_a_view_change_is_reproposed_by_same_primary() -> None:
     council = Council()
     council.ask(1, b"x")
     council.lose()
@@ -198,20 +198,20 @@ def test_a_request_that_got_lost_with_a_view_is_proposed_again_by_the_same_prima
     assert all((b"x",) in council.done[node].values() for node in council.cores)
 
 
-def test_a_new_primary_has_its_whole_time_for_a_request_that_waits() -> None:
+def test_new_primary_gets_the_full_timeout_for_a_pending_request() -> None:
     council = Council(puppets=(2, 3, 4))
     council.ask(1, b"x")
-    heard = tuple(council.view_change(node, 1) for node in (2, 3, 4))
-    council.say(2, 1, signed(NewView(1, heard, ()), council.keys[2]))
+    view_changes = tuple(council.view_change(node, 1) for node in (2, 3, 4))
+    council.say(2, 1, signed(NewView(1, view_changes, ()), council.keys[2]))
     council.pass_time(900)
     later = tuple(council.view_change(node, 2) for node in (2, 3, 4))
     council.say(3, 1, signed(NewView(2, later, ()), council.keys[3]))
-    for after_ms, wanted in ((900, 2), (200, 3)):
+    for after_ms, requested_view in ((900, 2), (200, 3)):
         council.pass_time(after_ms)
-        assert council.cores[1]._era.view_change_votes.of(1) == wanted
+        assert council.cores[1]._era.view_change_votes.of(1) == requested_view
 
 
-def test_a_primary_does_not_blame_itself() -> None:
+def test_primary_does_not_suspect_itself() -> None:
     council = Council()
     council.ask(1, b"x")
     for _ in range(30):
@@ -220,7 +220,7 @@ def test_a_primary_does_not_blame_itself() -> None:
     assert council.cores[1]._era.view_change_votes.of(1) == 0
 
 
-def test_a_view_begins_though_a_member_wants_a_later_one() -> None:
+def test_view_starts_although_one_member_requests_a_later_one() -> None:
     council = Council()
     leave(council, 5, 1)
     council.settle()
@@ -229,14 +229,14 @@ def test_a_view_begins_though_a_member_wants_a_later_one() -> None:
     assert [core.audit().leader for core in council.cores.values()] == [0, 2, 2, 2]
 
 
-def test_a_liar_cannot_have_a_view_begin_with_endless_slots() -> None:
+def test_view_change_with_a_slot_beyond_the_window_is_rejected() -> None:
     council = Council(puppets=(3, 4))
     for slot, is_taken in ((9, False), (8, True)):
         council.say(3, 1, council.view_change(3, 1, Claim(slot, 0, b"d")))
         assert (council.cores[1]._era.views.own(3) is not None) == is_taken
 
 
-def test_whoever_missed_how_a_view_began_is_told_so_once() -> None:
+def test_missed_new_view_is_resent_once() -> None:
     council = Council()
     leave(council, 1, 1, 2, 3)
     council.settle(lambda sender, to, _: 4 not in {sender, to})
@@ -249,15 +249,15 @@ def test_whoever_missed_how_a_view_began_is_told_so_once() -> None:
     assert not any(council.heard(node, NewView) for node in council.cores)
 
 
-def test_an_earlier_wish_that_comes_late_takes_the_later_one_not_back() -> None:
+def test_late_view_change_does_not_replace_a_newer_one() -> None:
     council = Council(puppets=(2, 3, 4))
     for view in (7, 5):
         council.say(3, 1, council.view_change(3, view))
     assert council.cores[1]._era.views.own(3).view == 7
 
 
-def test_a_primary_names_no_view_that_is_further_than_there_are_members() -> None:
-    """Else liars could use up the numbers."""
+def test_primary_cannot_skip_more_views_than_there_are_members() -> None:
+    """Otherwise Byzantine members could exhaust the view numbers."""
     council = Council(puppets=(1,))
     live(council, 11)
     for node in (2, 3, 4):
@@ -265,7 +265,7 @@ def test_a_primary_names_no_view_that_is_further_than_there_are_members() -> Non
     assert {core._era.view_change_votes.of(node) for node, core in council.cores.items()} == {4}
 
 
-def test_an_older_checkpoint_that_comes_late_takes_nothing_back() -> None:
+def test_late_older_checkpoint_is_ignored() -> None:
     council = Council()
     for number in range(8):
         council.ask(1, b"%d" % number)
@@ -275,7 +275,7 @@ def test_an_older_checkpoint_that_comes_late_takes_nothing_back() -> None:
     assert {core.audit().durable for core in council.cores.values()} == {8}
 
 
-def test_a_member_that_knows_a_newer_state_than_it_has_proposes_behind_it() -> None:
+def test_member_without_its_snapshot_proposes_after_stable_checkpoint() -> None:
     council = Council()
     for number in range(4):
         council.ask(1, b"%d" % number)
@@ -285,7 +285,7 @@ def test_a_member_that_knows_a_newer_state_than_it_has_proposes_behind_it() -> N
     assert (council.cores[1].audit().applied, council.cores[1].audit().last) == (0, 4)
 
 
-def test_a_member_whose_state_is_newer_than_its_log_proposes_behind_it() -> None:
+def test_member_with_snapshot_ahead_of_its_log_proposes_after_it() -> None:
     council = Council()
     for number in range(3):
         council.ask(1, b"%d" % number)
@@ -296,8 +296,8 @@ def test_a_member_whose_state_is_newer_than_its_log_proposes_behind_it() -> None
     assert (council.cores[1].audit().applied, council.cores[1].audit().last) == (5, 5)
 
 
-def test_a_member_that_looks_for_a_state_keeps_the_checkpoint_that_it_has() -> None:
-    """f + 1 members have a newer state, and no quorum yet."""
+def test_member_keeps_its_checkpoint_while_fetching_a_newer_state() -> None:
+    """A newer state is held by f + 1 members, but not yet by a quorum."""
     council = Council(puppets=(2, 3, 4))
     for node in (2, 3, 4):
         council.say(node, 1, signed(Checkpoint(4, b"state", node), council.keys[node]))
@@ -315,19 +315,19 @@ def test_a_member_that_looks_for_a_state_keeps_the_checkpoint_that_it_has() -> N
     assert council.cores[1].audit().applied == 4, "an older state comes late"
 
 
-def test_a_member_that_is_behind_begins_behind_the_newest_checkpoint_of_the_others() -> None:
+def test_lagging_member_resumes_after_the_newest_stable_checkpoint() -> None:
     council = Council(puppets=(2, 3, 4))
     for node in (2, 3, 4):
         council.say(node, 1, signed(Checkpoint(4, b"state", node), council.keys[node]))
     council.laws._reached = dict.fromkeys((2, 3, 4), 4)
     for _ in range(12):
         council.pass_time(100)
-    told = council.cores[1].audit()
-    assert (told.applied, told.durable, told.last) == (0, 4, 4)
+    audit = council.cores[1].audit()
+    assert (audit.applied, audit.durable, audit.last) == (0, 4, 4)
 
 
-def test_a_read_is_answered_though_its_slot_was_missed() -> None:
-    """The state that comes instead shows all that it should."""
+def test_read_completes_although_its_slot_was_missed() -> None:
+    """The snapshot that arrives instead contains everything that the read must see."""
     council = Council()
     council.cores[4].read_index(7, 0)
     council.pump()
@@ -342,7 +342,7 @@ def test_a_read_is_answered_though_its_slot_was_missed() -> None:
 
 
 @pytest.mark.parametrize("missed_by", [(1,), (1, 2, 3, 4)])
-def test_who_missed_all_checkpoints_is_told_them_with_the_next_status(missed_by: tuple[int, ...]) -> None:
+def test_missed_checkpoints_are_resent_on_the_next_status(missed_by: tuple[int, ...]) -> None:
     council = Council()
     for number in range(4):
         council.ask(1, b"%d" % number)
@@ -354,8 +354,8 @@ def test_who_missed_all_checkpoints_is_told_them_with_the_next_status(missed_by:
     assert {core.audit().durable for core in council.cores.values()} == {4}
 
 
-def test_the_log_is_kept_until_this_member_has_the_state_behind_it() -> None:
-    """That the others have it does not help after a restart."""
+def test_log_is_kept_until_the_member_has_its_own_snapshot() -> None:
+    """The snapshots of other members do not help after a restart."""
     council = Council()
     council.is_saving = False
     for number in range(4):
@@ -369,8 +369,8 @@ def test_the_log_is_kept_until_this_member_has_the_state_behind_it() -> None:
     assert council.disposable == dict.fromkeys((2, 3, 4), 4)
 
 
-def test_a_primary_is_not_blamed_while_an_era_ends() -> None:
-    """It takes nothing new then: members wait for a quorum that has the last state."""
+def test_primary_is_not_suspected_while_an_era_ends() -> None:
+    """It accepts no new requests then, because members wait for a quorum to have the final state."""
     council = Council(5)
     council.agree((1, 2, 3, 4), 1, 2, 3, 4)
     council.settle(lambda *said: not isinstance(said[2], Checkpoint))

@@ -1,4 +1,4 @@
-"""Who is enough, against every set of members there can be."""
+"""Quorum rules, checked against every subset of the members."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ def subsets() -> Iterator[frozenset[int]]:
 
 
 @pytest.mark.parametrize("members", SETS, ids=str)
-def test_two_quorums_have_a_member_in_common(members: Members) -> None:
+def test_any_two_quorums_intersect(members: Members) -> None:
     enough = [agreed for agreed in subsets() if quorum.is_quorum(members, agreed)]
-    assert all(one & other for one in enough for other in enough)
+    assert all(first & other for first in enough for other in enough)
     assert quorum.all_voters(members) in enough
-    for agreed in subsets():  # and fewer would not do: those who are left out could be one as well
+    for agreed in subsets():  # quorums are minimal: with fewer members, the rest could form one too
         rest = quorum.all_voters(members) - agreed
         assert quorum.is_lost(members, agreed) == (rest not in enough)
         if agreed not in enough and not members.outgoing:
@@ -42,7 +42,7 @@ def test_two_quorums_have_a_member_in_common(members: Members) -> None:
 
 
 @pytest.mark.parametrize("members", SETS, ids=str)
-def test_a_value_is_reached_once_a_quorum_has_it(members: Members) -> None:
+def test_reached_returns_the_highest_value_held_by_a_quorum(members: Members) -> None:
     chance = random.Random(1)
     for _ in range(50):
         has = {node: chance.randrange(6) for node in ALL}
@@ -54,7 +54,7 @@ def test_a_value_is_reached_once_a_quorum_has_it(members: Members) -> None:
         assert quorum.reached(members, has.__getitem__) == max(reached)
 
 
-def test_a_change_of_voters_goes_by_way_of_both_sets() -> None:
+def test_voter_change_goes_through_a_joint_configuration() -> None:
     now = Members((1, 2, 3))
     assert quorum.transition(Members((3, 2, 1), learners=(4,)), now) == Members((3, 2, 1), learners=(4,))
     joint = quorum.transition(Members((1, 2, 3, 4)), now)
@@ -64,41 +64,41 @@ def test_a_change_of_voters_goes_by_way_of_both_sets() -> None:
     assert quorum.everybody(Members((1, 2), outgoing=(2, 3), learners=(4,))) == {1, 2, 3, 4}
 
 
-def test_a_read_waits_for_a_heartbeat_sent_after_it() -> None:
+def test_read_waits_for_a_heartbeat_sent_after_it() -> None:
     reads = Reads(3)
     assert not reads.begin(1, 10)
     assert [reads.take(1, 7), reads.begin(1, 10), reads.begin(2, 10)] == [True, True, False]
     assert [reads.take(2, 8), reads.take(3, 7), reads.take(4, 7)] == [True, True, False]
-    assert [one.id for one in reads.confirmed(1)] == [1]
-    assert not list(reads.confirmed(9))  # no heartbeat went out since the others came
+    assert [read.id for read in reads.confirmed(1)] == [1]
+    assert not list(reads.confirmed(9))  # no heartbeat was sent since the other reads arrived
     assert reads.begin(2, 12)
     assert reads.of(7) == [3]
     assert not list(reads.confirmed(1))
-    assert [(one.id, one.by, one.index) for one in reads.confirmed(2)] == [(2, 8, 12), (3, 7, 12)]
+    assert [(read.id, read.by, read.index) for read in reads.confirmed(2)] == [(2, 8, 12), (3, 7, 12)]
     assert not reads
 
 
-def test_a_read_is_not_put_off_by_those_that_come_after_it() -> None:
+def test_read_is_not_delayed_by_later_reads() -> None:
     reads = Reads(3)
     for round_ in (1, 2, 3):
         assert reads.take(round_, 7)
         assert reads.begin(round_, 10 * round_)
-    assert [(one.id, one.index) for one in reads.confirmed(1)] == [(1, 10)]
-    assert [(one.id, one.index) for one in reads.confirmed(3)] == [(2, 20), (3, 30)]
+    assert [(read.id, read.index) for read in reads.confirmed(1)] == [(1, 10)]
+    assert [(read.id, read.index) for read in reads.confirmed(3)] == [(2, 20), (3, 30)]
 
 
-def test_what_a_leader_does_not_answer_is_given_up_once() -> None:
-    errands = PendingReads(2, 100)
-    assert [errands.take(1, 0), errands.take(2, 50), errands.take(3, 50)] == [True, True, False]
-    assert list(errands.late(99)) == []
-    assert list(errands.late(100)) == [1]
-    assert [errands.end(1), errands.end(2), errands.end(2)] == [False, True, False]
+def test_forwarded_read_times_out_exactly_once() -> None:
+    pending = PendingReads(2, 100)
+    assert [pending.take(1, 0), pending.take(2, 50), pending.take(3, 50)] == [True, True, False]
+    assert list(pending.late(99)) == []
+    assert list(pending.late(100)) == [1]
+    assert [pending.end(1), pending.end(2), pending.end(2)] == [False, True, False]
 
 
-def test_chance_is_another_number_each_time_and_the_same_for_a_seed() -> None:
-    """Else two candidates could stand against each other for ever."""
-    one, same = SplitMix64(1), SplitMix64(1)
-    numbers = [one.below(1000) for _ in range(50)]
+def test_random_numbers_vary_and_are_reproducible_by_seed() -> None:
+    """Otherwise two candidates could split the vote forever."""
+    generator, same = SplitMix64(1), SplitMix64(1)
+    numbers = [generator.below(1000) for _ in range(50)]
     assert len(set(numbers)) > 40
     assert all(0 <= number < 1000 for number in numbers)
     assert [same.below(1000) for _ in range(50)] == numbers

@@ -1,4 +1,4 @@
-"""Raft cores on a bad network and disks that forget: never two truths, and one truth once the faults end."""
+"""Raft on an unreliable network and disks: members never diverge, and converge once the faults stop."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ def shake(arena: Arena, rounds: int) -> None:
         elif chance.random() < 0.3:
             node.compact()
         for _ in range(chance.randrange(8)):
-            asked = arena.nodes[chance.choice(ids)]
-            if asked.raft is not None:
-                asked.raft.propose(b"%d" % number * chance.randrange(1, 40), number, arena.now_ns)
-                asked.raft.read_index(number, arena.now_ns)
+            target = arena.nodes[chance.choice(ids)]
+            if target.raft is not None:
+                target.raft.propose(b"%d" % number * chance.randrange(1, 40), number, arena.now_ns)
+                target.raft.read_index(number, arena.now_ns)
         arena.run(chance.randrange(400 * MS))
 
 
@@ -46,7 +46,7 @@ def heal(arena: Arena) -> None:
 
 
 @seeds(12, of=60)
-def test_one_truth_whatever_fails(seed: int) -> None:
+def test_members_converge_after_random_faults(seed: int) -> None:
     arena = Arena(seed, nodes=3 + 2 * (seed % 2))
     shake(arena, 60)
     heal(arena)
@@ -54,6 +54,6 @@ def test_one_truth_whatever_fails(seed: int) -> None:
     assert leader is not None
     leader.raft.propose(b"the last", 1, arena.now_ns)
     arena.run(2000 * MS)
-    told = [node.raft.audit() for node in arena.nodes.values()]
-    assert len({(one.committed, one.applied, one.last) for one in told}) == 1, told
+    audits = [node.raft.audit() for node in arena.nodes.values()]
+    assert len({(audit.committed, audit.applied, audit.last) for audit in audits}) == 1, audits
     assert b"the last" in {data for _, _, data in arena.history.values()}

@@ -1,4 +1,4 @@
-"""What a Raft leader counts, and for how long: leases, what members confirm, snapshots that did not help."""
+"""A Raft leader's bookkeeping: leases, acknowledgements and failed snapshots."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from tests.cluster.consensus.stage import ELECTION_NS
 from tests.cluster.consensus.steps import do, led, send, staged, told
 
 
-def test_a_lease_ends_when_others_may_be_elected() -> None:
+def test_lease_expires_when_another_leader_could_be_elected() -> None:
     stage = led(1, 2, 3, lease_reads=True, drift_ppm=0)
     do(stage.beat(1))
     sent_ns = stage.now_ns
     do(stage.settle())
     do(stage.wait(100))
-    do(stage.tick(1))  # this heartbeat nobody hears
+    do(stage.tick(1))  # this heartbeat is lost
     do(stage.lose_messages())
     stage.now_ns = sent_ns + ELECTION_NS - 1
     assert do(stage.read(1, 7)) == ["1 reads #7 at 1"]
@@ -23,8 +23,8 @@ def test_a_lease_ends_when_others_may_be_elected() -> None:
     assert do(stage.read(1, 8)) == []
 
 
-def test_no_lease_begins_after_somebody_was_told_to_take_over() -> None:
-    """He may lead already when late answers to a heartbeat arrive."""
+def test_no_lease_starts_after_a_leadership_transfer() -> None:
+    """The target may already be the leader when late heartbeat responses arrive."""
     stage = led(1, 2, 3, lease_reads=True)
     do(stage.beat(1))
     do(stage.deliver("1-"))
@@ -33,8 +33,8 @@ def test_no_lease_begins_after_somebody_was_told_to_take_over() -> None:
     assert do(stage.read(1, 7)) == []
 
 
-def test_no_lease_begins_before_the_leader_has_decided_something() -> None:
-    """More may be decided than it knows."""
+def test_no_lease_starts_before_the_leader_commits_an_entry() -> None:
+    """More entries may be committed than the new leader knows."""
     stage = led(1, 2, 3, lease_reads=True)
     do(stage.propose(1, "x"))
     do(stage.settle())
@@ -47,8 +47,8 @@ def test_no_lease_begins_before_the_leader_has_decided_something() -> None:
     assert do(stage.read(2, 7)) == []
 
 
-def test_what_was_on_its_way_to_a_lost_member_leaves_room_for_more() -> None:
-    """It is sent again, perhaps in smaller parts."""
+def test_probing_frees_the_in_flight_window() -> None:
+    """The lost entries are resent, possibly in smaller messages."""
     progress = Progress(1, in_flight_max=1)
     progress.answered(Appended(1, 1, 1), 0)
     progress.sent(9)
@@ -57,8 +57,8 @@ def test_what_was_on_its_way_to_a_lost_member_leaves_room_for_more() -> None:
     assert progress.may_send()
 
 
-def test_a_snapshot_that_was_taken_and_lost_again_is_no_dead_end() -> None:
-    """Refusals from before it came say nothing."""
+def test_replication_recovers_if_follower_loses_a_snapshot() -> None:
+    """Rejections from before the snapshot arrived are ignored."""
     progress = Progress(5, in_flight_max=1)
     progress.wait_for_snapshot()
     progress.answered(Appended(1, 3, 6, is_refused=True), 3)
@@ -69,7 +69,7 @@ def test_a_snapshot_that_was_taken_and_lost_again_is_no_dead_end() -> None:
     assert progress.next == 4
 
 
-def test_entries_behind_a_snapshot_follow_though_the_word_that_it_came_is_lost() -> None:
+def test_replication_resumes_although_snapshot_acknowledgement_is_lost() -> None:
     stage = led(1, 2, 3)
     do(stage.crash(3))
     for text in "ab":
@@ -87,21 +87,21 @@ def test_entries_behind_a_snapshot_follow_though_the_word_that_it_came_is_lost()
     assert told(stage, 3).applied == 4
 
 
-def test_what_was_confirmed_in_an_earlier_term_counts_no_more() -> None:
-    """It may have been written over since."""
+def test_acknowledgement_from_an_earlier_term_is_ignored() -> None:
+    """The entries may have been overwritten since."""
     stage = led(1, 2, 3)
     send(stage, 2, 1, Appended(7, 0, 0, is_refused=True))
     do(stage.elect(1, 2, 3))
     do(stage.lose_messages())
     term = told(stage, 1).term
     assert term > 7
-    stage.laws.on_decided = None  # 2 only says what it has
+    stage.laws.on_decided = None  # member 2 only claims to have the entries
     for confirmed, committed in ((1, 1), (term, 2)):
         send(stage, 2, 1, Appended(confirmed, 2, 9))
         assert told(stage, 1).committed == committed
 
 
-def test_a_witness_that_leaves_is_none_any_more_and_got_no_data() -> None:
+def test_removed_witness_gets_no_data_and_is_no_longer_a_witness() -> None:
     stage = staged(1, 2, 3, witnesses=(3,))
     do(stage.elect(1, 2, 3))
     do(stage.settle())

@@ -1,4 +1,4 @@
-"""What a Raft member keeps in memory is bounded, and a log that makes no sense is refused."""
+"""A Raft member's memory is bounded, and an inconsistent log is rejected."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def entry(index: int, term: int = 1, data: bytes = b"x") -> Record:
 
 
 def behind(stage: Stage) -> None:
-    """Member 3 lacks twenty entries, which are no longer in the leader's memory."""
+    """Make member 3 miss twenty entries, which the leader then evicts from memory."""
     do(stage.crash(3))
     do(stage.lose_messages())
     for number in range(20):
@@ -33,7 +33,7 @@ def behind(stage: Stage) -> None:
     do(stage.start(3))
 
 
-def test_what_is_no_longer_in_memory_is_sent_from_the_log() -> None:
+def test_evicted_entries_are_sent_from_the_log() -> None:
     stage = led(1, 2, 3, memory_bytes=500, message_bytes=300)
     behind(stage)
     assert stage.actors[1].strategy._core.log.view.first > 2
@@ -41,8 +41,8 @@ def test_what_is_no_longer_in_memory_is_sent_from_the_log() -> None:
     assert told(stage, 3).applied == 21
 
 
-def test_what_comes_from_the_log_too_late_is_not_sent() -> None:
-    """It may be for an earlier term, in which the log was another one."""
+def test_stale_loaded_entries_are_not_sent() -> None:
+    """They may be from an earlier term, in which the log was different."""
     stage = led(1, 2, 3, memory_bytes=500, message_bytes=300)
     behind(stage)
     leader, loads = stage.actors[1], []
@@ -51,22 +51,24 @@ def test_what_comes_from_the_log_too_late_is_not_sent() -> None:
     (load,) = loads
     entries = leader.book().entries
     right = [entries[index] for index in range(load.first, load.first + 3)]
-    wrong = [msgspec.structs.replace(one, term=9) for one in right]
-    for late, found in ((load, wrong), (msgspec.structs.replace(load, first=load.first + 1), right[1:])):
-        leader.strategy.entries_loaded(late, found, stage.now_ns)
+    stale = [msgspec.structs.replace(record, term=9) for record in right]
+    for late, loaded in ((load, stale), (msgspec.structs.replace(load, first=load.first + 1), right[1:])):
+        leader.strategy.entries_loaded(late, loaded, stage.now_ns)
         do(leader.pump())
         assert not [
-            one for _, to, one in stage.under_way if to == 3 and isinstance(one, Append) and one.entries
+            message
+            for _, to, message in stage.under_way
+            if to == 3 and isinstance(message, Append) and message.entries
         ]
         (load,) = loads[-1:]
     leader.strategy.entries_loaded(load, right, stage.now_ns)
     do(leader.pump())
-    assert [one.entries for _, to, one in stage.under_way if to == 3 and isinstance(one, Append)] == [
-        tuple(right)
-    ]
+    assert [
+        message.entries for _, to, message in stage.under_way if to == 3 and isinstance(message, Append)
+    ] == [tuple(right)]
 
 
-def test_where_the_log_cannot_give_it_a_snapshot_goes() -> None:
+def test_snapshot_is_sent_if_entries_cannot_be_loaded() -> None:
     stage = led(1, 2, 3, memory_bytes=500)
     behind(stage)
     leader = stage.actors[1]
@@ -75,21 +77,21 @@ def test_where_the_log_cannot_give_it_a_snapshot_goes() -> None:
     assert "1 wants a snapshot for 3, which has 1" in lines
     leader.strategy.snapshot_sent(3, is_taken=False)
     lines = [*do(leader.pump()), *do(stage.settle())]
-    assert "1 wants a snapshot for 3, which has 1" in lines  # it failed, and is tried again
+    assert "1 wants a snapshot for 3, which has 1" in lines  # the failed transfer is retried
     leader.log = log
     do(stage.compact(1))
-    # The snapshot comes, but the word that it did is lost: the next heartbeat finds out.
+    # The snapshot arrives but its acknowledgement is lost; the next heartbeat detects that.
     do(stage.snapshot(1, 3))
     do(stage.lose_messages())
     do(stage.reign(1, 200, 2, 3))
     assert told(stage, 3).applied == 21
-    leader.strategy.snapshot_sent(3, is_taken=True)  # late, and of no interest any more
+    leader.strategy.snapshot_sent(3, is_taken=True)  # a late result is ignored
     do(stage.propose(1, "more"))
     do(stage.settle())
     assert told(stage, 3).last == 22
 
 
-def test_after_a_start_entries_are_applied_from_the_log() -> None:
+def test_entries_are_applied_from_the_log_after_a_restart() -> None:
     stage = led(1, 2, 3, memory_bytes=500)
     behind(stage)
     do(stage.crash(1, 2))
@@ -100,25 +102,25 @@ def test_after_a_start_entries_are_applied_from_the_log() -> None:
     assert told(stage, 1).applied == 22
 
 
-def test_more_than_so_much_undecided_is_refused_until_some_is_decided() -> None:
+def test_proposals_beyond_undecided_limit_are_rejected_until_commit() -> None:
     stage = led(1, 2, 3, undecided_bytes=300, memory_bytes=100)
     while not (lines := do(stage.propose(1, "x" * 50)))[0].startswith("1 refuses"):
         pass
-    assert "bytes are undecided already, at most 300" in lines[0]
+    assert "bytes are already undecided, the limit is 300" in lines[0]
     do(stage.settle())
     assert do(stage.propose(1, "y"))[0].endswith("y")
 
 
-def test_more_than_so_many_reads_are_refused() -> None:
+def test_reads_beyond_the_limit_are_rejected() -> None:
     stage = led(1, 2, 3, reads_max=1)
     do(stage.read(1, 7))
-    assert do(stage.read(1, 8)) == ["1 refuses #8: 1 reads wait already"]
+    assert do(stage.read(1, 8)) == ["1 refuses #8: 1 reads are already pending"]
     do(stage.lose_messages())
     send(stage, 2, 1, AskRead(1, 9))
     assert stage.under_way[-1][2].index == 0
 
 
-def test_what_was_sent_to_an_unreachable_member_is_sent_again() -> None:
+def test_entries_sent_to_an_unreachable_member_are_resent() -> None:
     stage = led(1, 2, 3)
     do(stage.propose(1, "x"))
     do(stage.lose_messages())
@@ -128,7 +130,7 @@ def test_what_was_sent_to_an_unreachable_member_is_sent_again() -> None:
     assert told(stage, 1).committed == 2
 
 
-def test_answers_from_before_a_loss_count_for_nothing() -> None:
+def test_acknowledgements_from_before_a_log_loss_are_ignored() -> None:
     progress = Progress(10, in_flight_max=4)
     progress.answered(Appended(1, 9, 1), 0)
     progress.answered(Appended(1, 3, 2, losses=1), 0)
@@ -136,13 +138,13 @@ def test_answers_from_before_a_loss_count_for_nothing() -> None:
     assert progress.match == 3
 
 
-def test_a_decided_entry_is_never_written_over() -> None:
-    """A leader that wants it is none of ours."""
+def test_committed_entry_is_never_overwritten() -> None:
+    """No correct leader would request that."""
     stage = led(1, 2, 3)
     do(stage.beat(1))
     do(stage.settle())
     core = stage.actors[2].strategy._core
-    with pytest.raises(InvariantError, match="entry 1 is decided"):
+    with pytest.raises(InvariantError, match="cannot truncate entry 1: entries up to"):
         core.log.truncate(1)
     with pytest.raises(InvariantError, match="term 0 after 1"):
         core.set_state(0, 0)
@@ -150,56 +152,60 @@ def test_a_decided_entry_is_never_written_over() -> None:
     assert stage.actors[2].book().entries[1].data == b""
 
 
-def test_no_snapshot_is_made_of_what_is_not_applied() -> None:
-    with pytest.raises(LocalProtocolError, match="no snapshot can be made of entry 9"):
+def test_snapshot_of_unapplied_entry_is_rejected() -> None:
+    with pytest.raises(LocalProtocolError, match="cannot snapshot entry 9"):
         led(1, 2, 3).actors[1].strategy.snapshot_at(9)
 
 
-# The log as it is read
+# Log replay
 
 
 def saved(*records: Record) -> Saved:
-    found = Saved(MEMBERS, memory_bytes_max=1000)
+    recovered = Saved(MEMBERS, memory_bytes_max=1000)
     for record in records:
-        found.add(record)
-    return found
+        recovered.add(record)
+    return recovered
 
 
-def test_a_log_with_a_hole_or_a_strange_record_is_refused() -> None:
+def test_log_with_a_gap_or_unknown_record_is_rejected() -> None:
     with pytest.raises(InvariantError, match="3 of term 1 behind 1 of 1"):
         saved(entry(1), entry(3))
     with pytest.raises(InvariantError, match="2 of term 1 behind 1 of 2"):
         saved(entry(1, 2), entry(2, 1))
-    with pytest.raises(InvariantError, match="a record of kind 30"):
+    with pytest.raises(InvariantError, match="unexpected record of kind 30"):
         saved(Record(30, 1, 1))
 
 
-def test_entries_between_a_snapshot_and_the_log_must_not_be_missing() -> None:
-    with pytest.raises(InvariantError, match="begins behind entry 6, the snapshot ends at 4"):
+def test_gap_between_snapshot_and_log_is_rejected() -> None:
+    with pytest.raises(InvariantError, match="begins after entry 6, but the snapshot ends at 4"):
         saved(entry(7)).settle(Snapshot(4, 1, MEMBERS))
 
 
-def test_a_log_that_was_cut_off_in_front_goes_on_behind_its_snapshot() -> None:
-    found = saved(entry(7), entry(8), entry(9))
-    found.settle(Snapshot(8, 1, Members((4, 5))))
-    assert (found.log.view.base, found.log.view.last, found.log.membership.now) == (8, 9, Members((4, 5)))
+def test_compacted_log_continues_after_its_snapshot() -> None:
+    recovered = saved(entry(7), entry(8), entry(9))
+    recovered.settle(Snapshot(8, 1, Members((4, 5))))
+    assert (recovered.log.view.base, recovered.log.view.last, recovered.log.membership.now) == (
+        8,
+        9,
+        Members((4, 5)),
+    )
 
 
-def test_a_log_that_ends_before_its_snapshot_begins_again_behind_it() -> None:
-    found = saved(entry(1), entry(2))
-    found.settle(Snapshot(8, 2, MEMBERS))
-    assert (found.log.view.base, found.log.view.last, found.log.is_void) == (8, 8, True)
+def test_log_that_ends_before_its_snapshot_restarts_after_it() -> None:
+    recovered = saved(entry(1), entry(2))
+    recovered.settle(Snapshot(8, 2, MEMBERS))
+    assert (recovered.log.view.base, recovered.log.view.last, recovered.log.is_void) == (8, 8, True)
 
 
-def test_a_truncation_reaches_behind_what_is_left_of_the_log() -> None:
-    found = saved(entry(7), entry(8), Record(Kind.TRUNCATE, 5, 2), entry(5, 2), entry(6, 2))
-    assert (found.log.view.base, found.log.view.last, found.log.view.last_term) == (4, 6, 2)
+def test_truncation_can_reach_before_the_start_of_the_log() -> None:
+    recovered = saved(entry(7), entry(8), Record(Kind.TRUNCATE, 5, 2), entry(5, 2), entry(6, 2))
+    assert (recovered.log.view.base, recovered.log.view.last, recovered.log.view.last_term) == (4, 6, 2)
 
 
-def test_changes_of_members_are_found_again() -> None:
+def test_membership_changes_are_recovered_from_the_log() -> None:
     change = Record(Kind.MEMBERS, 2, 1, encode_members(Members((1, 2))))
-    found = saved(entry(1), change, entry(3))
-    assert [found.log.membership.at(index) for index in (1, 2, 3)] == [
+    recovered = saved(entry(1), change, entry(3))
+    assert [recovered.log.membership.at(index) for index in (1, 2, 3)] == [
         MEMBERS,
         Members((1, 2)),
         Members((1, 2)),
@@ -207,7 +213,7 @@ def test_changes_of_members_are_found_again() -> None:
     assert saved(entry(1), change, Record(Kind.TRUNCATE, 2, 2)).log.membership.now == MEMBERS
 
 
-def test_memory_is_trimmed_in_front_and_never_beyond_what_is_applied() -> None:
+def test_memory_is_trimmed_from_the_front_up_to_the_applied_index() -> None:
     view = LogView()
     view.append([entry(index, data=b"x" * 36) for index in range(1, 11)])
     assert view.bytes == 10 * (36 + OVERHEAD_BYTES)
@@ -224,8 +230,8 @@ def test_memory_is_trimmed_in_front_and_never_beyond_what_is_applied() -> None:
     assert view.term_of(0) is None
 
 
-def test_logs_that_differ_where_ours_begins_agree_in_front_of_it() -> None:
-    """So a snapshot follows. A leader that took its first entry for equal sent the same again for ever."""
+def test_conflict_at_the_base_moves_the_match_point_before_it() -> None:
+    """A snapshot is then sent. A leader that assumed its first entry matched used to resend it forever."""
     view = LogView(base=3, base_term=2)
     view.append((entry(4, 2),))
     assert view.agrees_below(4, 2) == (4, 2)

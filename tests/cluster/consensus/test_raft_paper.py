@@ -1,7 +1,7 @@
-"""What the papers say of Raft, each test named after the sentence it checks.
+"""Raft, tested against statements in Ongaro's dissertation.
 
-Sentences are from Ongaro's dissertation, "Consensus: Bridging Theory and Practice" (2014); the number in
-each docstring is its section there. What goes wrong where a sentence is not kept is in `transcripts`.
+Each docstring gives the section of "Consensus: Bridging Theory and Practice" (2014). `transcripts` shows what
+goes wrong if a rule is violated.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from tests.cluster.consensus.steps import begin_with, do, led, send, staged, tol
 # Elections
 
 
-def test_a_server_remains_in_follower_state_as_long_as_it_receives_valid_rpcs_from_a_leader() -> None:
-    """3.4"""
+def test_server_remains_follower_while_it_receives_rpcs_from_a_leader() -> None:
+    """Section 3.4."""
     stage = led(1, 2, 3)
     for _ in range(20):
         do(stage.reign(1, 100, 2, 3))
@@ -30,8 +30,8 @@ def test_a_server_remains_in_follower_state_as_long_as_it_receives_valid_rpcs_fr
     assert told(stage, 1).term == 1
 
 
-def test_a_follower_increments_its_term_votes_for_itself_and_issues_requestvote_rpcs_in_parallel() -> None:
-    """3.4, once a majority would vote for it (9.6)."""
+def test_candidate_increments_term_votes_for_itself_and_requests_votes() -> None:
+    """Section 3.4, after a successful pre-vote (section 9.6)."""
     stage = staged(1, 2, 3)
     do(stage.campaign(1))
     do(stage.deliver("1-2"))
@@ -42,10 +42,8 @@ def test_a_follower_increments_its_term_votes_for_itself_and_issues_requestvote_
 
 
 @pytest.mark.parametrize(("term", "role"), [(1, "follower"), (2, "follower"), (0, "candidate")])
-def test_if_the_leaders_term_is_at_least_as_large_the_candidate_returns_to_follower_state(
-    term: int, role: str
-) -> None:
-    """3.4: "if the term in the RPC is smaller [...] the candidate rejects the RPC and continues"."""
+def test_candidate_yields_to_a_leader_whose_term_is_at_least_as_large(term: int, role: str) -> None:
+    """Section 3.4: "if the term in the RPC is smaller [...] the candidate rejects the RPC and continues"."""
     stage = staged(1, 2, 3)
     do(stage.campaign(1))
     do(stage.deliver("1-2"))
@@ -53,13 +51,13 @@ def test_if_the_leaders_term_is_at_least_as_large_the_candidate_returns_to_follo
     do(stage.lose_messages())
     send(stage, 3, 1, Append(term, 0, 0, 0, 1))
     assert told(stage, 1).role == role
-    (_, _, answer) = stage.under_way[-1]
-    assert isinstance(answer, Appended)
-    assert (answer.is_refused, answer.term) == (role == "candidate", max(term, 1))
+    (_, _, response) = stage.under_way[-1]
+    assert isinstance(response, Appended)
+    assert (response.is_refused, response.term) == (role == "candidate", max(term, 1))
 
 
-def test_when_votes_are_split_each_candidate_will_time_out_and_start_a_new_election() -> None:
-    """3.4"""
+def test_split_vote_times_out_and_starts_a_new_election() -> None:
+    """Section 3.4."""
     stage = staged(1, 2)
     do(stage.campaign(1))
     do(stage.lose_patience(2))
@@ -70,7 +68,7 @@ def test_when_votes_are_split_each_candidate_will_time_out_and_start_a_new_elect
 
 
 def test_election_timeouts_are_chosen_randomly_from_a_fixed_interval() -> None:
-    """3.4"""
+    """Section 3.4."""
     stage = staged(*range(1, 30))
     waits = [actor.strategy.deadline_ns() for actor in stage.actors.values()]
     assert len(set(waits)) == len(waits)
@@ -91,17 +89,17 @@ def test_election_timeouts_are_chosen_randomly_from_a_fixed_interval() -> None:
 def test_the_voter_denies_its_vote_if_its_own_log_is_more_up_to_date(
     own: list[int], other: list[int], *, votes: bool
 ) -> None:
-    """3.6.1: later term first, then length."""
+    """Section 3.6.1: the last term is compared first, then the length."""
     stage = staged(1, 2, 3)
     begin_with(stage, 2, own)
     stage.now_ns += 2 * ELECTION_NS
     send(stage, 3, 2, Vote(5, len(other), other[-1]))
-    (_, _, answer) = stage.under_way[-1]
-    assert answer == Voted(5, is_granted=votes)
+    (_, _, response) = stage.under_way[-1]
+    assert response == Voted(5, is_granted=votes)
 
 
-def test_while_a_server_is_partitioned_it_wont_be_able_to_increment_its_term() -> None:
-    """9.6"""
+def test_partitioned_server_does_not_increment_its_term() -> None:
+    """Section 9.6."""
     stage = led(1, 2, 3)
     for _ in range(5):
         do(stage.campaign(3))
@@ -109,8 +107,8 @@ def test_while_a_server_is_partitioned_it_wont_be_able_to_increment_its_term() -
     assert told(stage, 3).term == 1
 
 
-def test_a_server_that_receives_a_requestvote_while_it_hears_a_leader_does_not_update_its_term() -> None:
-    """4.2.3: "within the minimum election timeout of hearing from a current leader"."""
+def test_request_vote_is_ignored_while_a_leader_is_active() -> None:
+    """Section 4.2.3: "within the minimum election timeout of hearing from a current leader"."""
     stage = led(1, 2, 3)
     do(stage.beat(1))
     do(stage.settle())
@@ -122,8 +120,8 @@ def test_a_server_that_receives_a_requestvote_while_it_hears_a_leader_does_not_u
     assert (told(stage, 2).term, told(stage, 2).voted_for) == (9, 3)
 
 
-def test_a_leader_steps_down_if_an_election_timeout_elapses_without_heartbeats_to_a_majority() -> None:
-    """6.2"""
+def test_leader_without_a_majority_steps_down_after_election_timeout() -> None:
+    """Section 6.2."""
     stage = led(1, 2, 3)
     for _ in range(20):
         do(stage.beat(1))
@@ -137,16 +135,16 @@ def test_a_leader_steps_down_if_an_election_timeout_elapses_without_heartbeats_t
 # The log
 
 
-def test_the_leader_appends_the_command_then_issues_appendentries_rpcs_in_parallel() -> None:
-    """3.5"""
+def test_leader_appends_command_and_replicates_it_in_parallel() -> None:
+    """Section 3.5."""
     stage = led(1, 2, 3)
     stage.hold(1)
     assert do(stage.propose(1, "x")) == ["1 writes 2/1 x"]
     assert [to for _, to, message in stage.under_way if isinstance(message, Append)] == [2, 3]
 
 
-def test_the_leader_retries_indefinitely_until_all_followers_eventually_store_all_log_entries() -> None:
-    """3.5"""
+def test_leader_retries_until_all_followers_store_all_entries() -> None:
+    """Section 3.5."""
     stage = led(1, 2, 3)
     do(stage.crash(3))
     for number in range(10):
@@ -172,10 +170,10 @@ LEADER = (1, 1, 1, 4, 4, 5, 5, 6, 6, 6)
     ],
     ids="abcdef",
 )
-def test_the_leader_handles_inconsistencies_by_forcing_the_followers_logs_to_duplicate_its_own(
+def test_leader_overwrites_inconsistent_follower_logs(
     terms: tuple[int, ...],
 ) -> None:
-    """3.5, and the logs of figure 3.6 (figure 7 of the extended paper)."""
+    """Section 3.5, with the logs of figure 3.6 (figure 7 of the extended paper)."""
     stage = staged(1, 2, 3)
     begin_with(stage, 1, LEADER)
     begin_with(stage, 3, LEADER)
@@ -192,17 +190,15 @@ def test_the_leader_handles_inconsistencies_by_forcing_the_followers_logs_to_dup
     assert [entry.term for entry in entries[2].values()] == [*LEADER, 8]
 
 
-def test_a_candidate_or_leader_that_discovers_that_its_term_is_out_of_date_reverts_to_follower_state() -> (
-    None
-):
-    """3.3"""
+def test_leader_with_a_stale_term_reverts_to_follower() -> None:
+    """Section 3.3."""
     stage = led(1, 2, 3)
     send(stage, 2, 1, Appended(7, 0, 0, is_refused=True))
     assert (told(stage, 1).role, told(stage, 1).term) == ("follower", 7)
 
 
-def test_if_a_server_receives_a_request_with_a_stale_term_number_it_rejects_the_request() -> None:
-    """3.3"""
+def test_request_with_a_stale_term_is_rejected() -> None:
+    """Section 3.3."""
     stage = led(1, 2, 3)
     send(stage, 2, 1, Appended(7, 0, 0, is_refused=True))
     do(stage.lose_messages())
@@ -215,7 +211,7 @@ def test_if_a_server_receives_a_request_with_a_stale_term_number_it_rejects_the_
 
 
 def test_the_commit_index_can_safely_be_reinitialized_to_zero_on_a_restart() -> None:
-    """3.8"""
+    """Section 3.8."""
     stage = led(1, 2, 3)
     do(stage.propose(1, "x"))
     do(stage.settle())
@@ -230,8 +226,8 @@ def test_the_commit_index_can_safely_be_reinitialized_to_zero_on_a_restart() -> 
 # Members
 
 
-def test_agreement_requires_separate_majorities_from_both_the_old_and_new_configurations() -> None:
-    """4.3"""
+def test_joint_consensus_requires_old_and_new_majorities() -> None:
+    """Section 4.3."""
     stage = led(1, 2, 3)
     do(stage.change(1, 1, 4, 5))
     do(stage.settle(1, 4, 5))
@@ -243,8 +239,8 @@ def test_agreement_requires_separate_majorities_from_both_the_old_and_new_config
     assert told(stage, 1).committed >= 2
 
 
-def test_a_leader_that_is_removed_steps_down_once_the_new_configuration_is_committed() -> None:
-    """4.2.2"""
+def test_removed_leader_steps_down_once_new_configuration_is_committed() -> None:
+    """Section 4.2.2."""
     stage = led(1, 2, 3)
     do(stage.change(1, 2, 3))
     assert told(stage, 1).role == "leader"
@@ -254,8 +250,8 @@ def test_a_leader_that_is_removed_steps_down_once_the_new_configuration_is_commi
     assert told(stage, 3).role == "leader"
 
 
-def test_a_server_also_grants_its_vote_to_a_candidate_that_is_not_part_of_its_latest_configuration() -> None:
-    """4.1"""
+def test_vote_is_granted_to_a_candidate_outside_the_configuration() -> None:
+    """Section 4.1."""
     stage = staged(1, 2, 3)
     stage.now_ns += 2 * ELECTION_NS
     send(stage, 9, 2, Vote(1, 0, 0))
@@ -266,15 +262,15 @@ def test_a_server_also_grants_its_vote_to_a_candidate_that_is_not_part_of_its_la
     ("wanted", "reason"),
     [
         (Members(()), "no voters"),
-        (Members((1, 2, 2)), "a voter twice"),
-        (Members((0, 1)), "no number above 0"),
-        (Members((1, 2), learners=(2,)), "2 as voter and as learner"),
-        (Members((1, 2, 3), witnesses=(4,)), "a witness that is no voter"),
-        (Members((3,), witnesses=(3,)), "witnesses only"),
-        (Members((1, 2, 3), witnesses=(3,)), "member 3 cannot begin or end to be a witness"),
+        (Members((1, 2, 2)), "a duplicate voter"),
+        (Members((0, 1)), "number that is not above 0"),
+        (Members((1, 2), learners=(2,)), "member 2 as both voter and learner"),
+        (Members((1, 2, 3), witnesses=(4,)), "a witness that is not a voter"),
+        (Members((3,), witnesses=(3,)), "only witnesses"),
+        (Members((1, 2, 3), witnesses=(3,)), "member 3 cannot become or stop being a witness"),
     ],
 )
-def test_a_change_that_makes_no_sense_is_refused_with_its_reason(wanted: Members, reason: str) -> None:
+def test_invalid_membership_change_is_rejected_with_a_reason(wanted: Members, reason: str) -> None:
     stage = led(1, 2, 3)
     actor = stage.actors[1]
     actor.strategy.reconfigure(wanted, 5, stage.now_ns)
@@ -300,12 +296,12 @@ def test_a_witness_gets_no_commands_and_never_leads() -> None:
 
 
 def test_the_prior_leader_stops_accepting_new_client_requests() -> None:
-    """3.10, and "updates the target server's log", and sends TimeoutNow."""
+    """Section 3.10. It also "updates the target server's log" and sends TimeoutNow."""
     stage = led(1, 2, 3)
     do(stage.propose(1, "x"))
     do(stage.lose_messages())
     do(stage.transfer(1, 2))
-    assert do(stage.propose(1, "y")) == ["1 refuses #0: member 2 is taking over"]
+    assert do(stage.propose(1, "y")) == ["1 refuses #0: leadership is being transferred to member 2"]
     do(stage.beat(1))
     do(stage.settle())
     assert (told(stage, 2).role, told(stage, 2).term) == ("leader", 2)
@@ -313,23 +309,21 @@ def test_the_prior_leader_stops_accepting_new_client_requests() -> None:
     assert stage.actors[2].book().entries[2].data == b"x"
 
 
-def test_if_leadership_transfer_does_not_complete_the_prior_leader_resumes_accepting_client_requests() -> (
-    None
-):
-    """3.10"""
+def test_leader_accepts_requests_again_after_a_failed_transfer() -> None:
+    """Section 3.10."""
     stage = led(1, 2, 3)
     do(stage.crash(2))
     do(stage.transfer(1, 2))
     do(stage.reign(1, 350, 3))
     assert do(stage.propose(1, "y")) == ["1 writes 2/1 y"]
-    assert do(stage.transfer(1, 1)) == ["1 refuses #0: member 1 leads already"]
+    assert do(stage.transfer(1, 1)) == ["1 refuses #0: member 1 is already the leader"]
 
 
 # Reads
 
 
-def test_the_leader_issues_a_new_round_of_heartbeats_for_any_number_of_queries_it_has_accumulated() -> None:
-    """6.4"""
+def test_one_heartbeat_round_serves_all_accumulated_reads() -> None:
+    """Section 6.4."""
     stage = led(1, 2, 3)
     reader = stage.actors[1].strategy
     for number in range(1, 6):
@@ -341,33 +335,33 @@ def test_the_leader_issues_a_new_round_of_heartbeats_for_any_number_of_queries_i
     ]
 
 
-def test_a_partitioned_leader_answers_no_query() -> None:
-    """6.4: "it would return stale results"."""
+def test_partitioned_leader_serves_no_reads() -> None:
+    """Section 6.4: "it would return stale results"."""
     stage = led(1, 2, 3)
     do(stage.read(1, 7))
     do(stage.lose_messages())
     do(stage.elect(2, 3))
     do(stage.settle(2, 3))
     lines = [line for _ in range(20) if told(stage, 1).role == "leader" for line in do(stage.beat(1))]
-    assert "1 refuses #7: this member leads no more" in lines
+    assert "1 refuses #7: this member is no longer the leader" in lines
     assert not any("reads" in line for line in lines)
 
 
-def test_a_follower_could_issue_a_request_to_the_leader_that_just_asked_for_a_current_read_index() -> None:
-    """6.4, and what it does where nobody answers."""
+def test_follower_requests_the_read_index_from_the_leader() -> None:
+    """Section 6.4, including the case in which the leader does not respond."""
     stage = led(1, 2, 3, reads_max=1)
     assert do(stage.read(2, 7)) == []
-    assert do(stage.read(2, 8)) == ["2 refuses #8: 1 reads wait already"]
+    assert do(stage.read(2, 8)) == ["2 refuses #8: 1 reads are already pending"]
     do(stage.lose_messages())
-    assert do(stage.campaign(2))[0] == "2 refuses #7: the leader did not answer"
+    assert do(stage.campaign(2))[0] == "2 refuses #7: the leader did not respond"
     assert do(stage.read(2, 9)) == ["2 refuses #9: there is no leader"]
     do(stage.lose_messages())
     do(stage.beat(1))
     do(stage.settle())
 
 
-def test_the_leader_would_extend_its_lease_by_the_election_timeout_over_the_clock_drift_bound() -> None:
-    """6.4.1, with clocks that may be off both ways."""
+def test_lease_is_the_election_timeout_reduced_by_clock_drift() -> None:
+    """Section 6.4.1, with clocks that may drift in both directions."""
     settings = Settings(election_ns=1_000_000, drift_ppm=100_000)
     assert settings.lease_ns == 818_181  # 0.9 / 1.1
     assert Settings(election_ns=1_000_000, drift_ppm=0).lease_ns == 1_000_000
@@ -376,8 +370,8 @@ def test_the_leader_would_extend_its_lease_by_the_election_timeout_over_the_cloc
 # Snapshots
 
 
-def test_the_follower_discards_its_entire_log_it_is_all_superseded_by_the_snapshot() -> None:
-    """5.1"""
+def test_follower_discards_a_log_superseded_by_a_snapshot() -> None:
+    """Section 5.1."""
     stage = led(1, 2, 3)
     do(stage.crash(3))
     for text in "abc":
@@ -400,7 +394,7 @@ def test_the_follower_discards_its_entire_log_it_is_all_superseded_by_the_snapsh
 
 
 def test_entries_following_the_snapshot_are_still_valid_and_must_be_retained() -> None:
-    """5.1"""
+    """Section 5.1."""
     stage = led(1, 2, 3)
     do(stage.compact(1))
     do(stage.propose(1, "a"))

@@ -1,4 +1,4 @@
-"""Words of Raft that come late, twice or for nothing: what a member answers, and what it counts."""
+"""How a Raft member handles late, duplicate and irrelevant messages."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ from tests.cluster.consensus.steps import begin_with, do, led, send, staged, tol
 
 
 def answer(stage: Stage, sender: int, to: int, message: object) -> Any:
-    """What a member says to a message, first of all."""
+    """Send a message to a member and return its first response, if any."""
     before = len(stage.under_way)
     send(stage, sender, to, message)
-    answers = [message for _, receiver, message in stage.under_way[before:] if receiver == sender]
-    return answers[0] if answers else None
+    responses = [message for _, receiver, message in stage.under_way[before:] if receiver == sender]
+    return responses[0] if responses else None
 
 
 def patient(stage: Stage) -> Stage:
-    """Nobody was heard for long enough, so that votes are free."""
+    """Advance the clock past the election timeout, so that members are willing to vote."""
     stage.now_ns += 2 * ELECTION_NS
     return stage
 
 
 def candidate(stage: Stage) -> None:
-    """Member 1, in term 1, with its own vote only."""
+    """Make member 1 a candidate in term 1, with only its own vote."""
     do(stage.campaign(1))
     do(stage.deliver("1-2"))
     do(stage.deliver("2-1"))
@@ -33,12 +33,13 @@ def candidate(stage: Stage) -> None:
     assert (told(stage, 1).role, told(stage, 1).term) == ("candidate", 1)
 
 
-def test_a_vote_that_got_lost_is_given_again_and_to_nobody_else() -> None:
+def test_vote_is_granted_again_only_to_the_same_candidate() -> None:
     stage = patient(staged(1, 2, 3))
     assert answer(stage, 3, 2, Vote(5, 0, 0)) == Voted(5, is_granted=True)
     written = len(stage.actors[2].log)
     assert told(stage, 2).voted_for == 3
-    assert stage.actors[2].strategy.deadline_ns() >= stage.now_ns + ELECTION_NS  # it gives it some time
+    # voting resets the election timer
+    assert stage.actors[2].strategy.deadline_ns() >= stage.now_ns + ELECTION_NS
     do(stage.wait(290))
     assert answer(stage, 3, 2, Vote(5, 0, 0)) == Voted(5, is_granted=True)
     assert stage.actors[2].strategy.deadline_ns() >= stage.now_ns + ELECTION_NS
@@ -46,18 +47,18 @@ def test_a_vote_that_got_lost_is_given_again_and_to_nobody_else() -> None:
     assert len(stage.actors[2].log) == written
 
 
-def test_a_trial_takes_no_vote() -> None:
+def test_pre_vote_does_not_change_term_or_vote() -> None:
     stage = patient(staged(1, 2, 3))
     send(stage, 1, 2, Vote(1, 0, 0))
     for term in (0, 1):
-        trial = Vote(term, 0, 0, is_trial=True)
-        assert answer(stage, 3, 2, trial) == Voted(1, is_granted=False, is_trial=True)
+        pre_vote = Vote(term, 0, 0, is_trial=True)
+        assert answer(stage, 3, 2, pre_vote) == Voted(1, is_granted=False, is_trial=True)
     patient(stage)
     assert answer(stage, 3, 2, Vote(2, 0, 0, is_trial=True)) == Voted(2, is_granted=True, is_trial=True)
     assert (told(stage, 2).term, told(stage, 2).voted_for) == (1, 1)
 
 
-def test_whoever_is_asked_for_a_trial_of_its_own_term_has_still_its_vote() -> None:
+def test_pre_vote_for_the_current_term_does_not_use_up_the_vote() -> None:
     stage = staged(1, 2, 3)
     send(stage, 1, 2, Append(1, 0, 0, 0, 1))
     patient(stage)
@@ -66,8 +67,8 @@ def test_whoever_is_asked_for_a_trial_of_its_own_term_has_still_its_vote() -> No
     assert [record.kind for record in stage.actors[2].log] == [Kind.STATE]
 
 
-def test_a_vote_of_an_earlier_term_counts_no_more() -> None:
-    """Else two members could lead one term, each with votes of some other."""
+def test_vote_from_an_earlier_term_is_ignored() -> None:
+    """Otherwise two members could lead the same term, each with votes from other terms."""
     stage = staged(1, 2, 3, 4, 5)
     do(stage.campaign(1))
     for node in (2, 3):
@@ -86,7 +87,7 @@ def test_a_vote_of_an_earlier_term_counts_no_more() -> None:
     assert told(stage, 1).role == "leader"
 
 
-def test_answers_to_a_trial_are_no_votes() -> None:
+def test_pre_vote_responses_do_not_count_as_votes() -> None:
     stage = staged(1, 2, 3)
     candidate(stage)
     for is_granted in (True, False):
@@ -95,7 +96,7 @@ def test_answers_to_a_trial_are_no_votes() -> None:
             assert told(stage, 1).role == "candidate"
 
 
-def test_a_late_answer_to_a_trial_elects_nobody() -> None:
+def test_late_pre_vote_response_is_ignored() -> None:
     stage = staged(1, 2, 3)
     send(stage, 2, 1, Append(1, 0, 0, 0, 1))
     do(stage.campaign(1))
@@ -105,7 +106,7 @@ def test_a_late_answer_to_a_trial_elects_nobody() -> None:
     assert (told(stage, 1).role, told(stage, 1).term) == ("follower", 1)
 
 
-def test_whoever_is_refused_by_a_majority_waits() -> None:
+def test_candidate_rejected_by_a_majority_becomes_follower() -> None:
     stage = staged(1, 2, 3)
     do(stage.campaign(1))
     assert told(stage, 1).role == "trial"
@@ -119,16 +120,16 @@ def test_whoever_is_refused_by_a_majority_waits() -> None:
     assert (told(stage, 1).role, told(stage, 1).term) == ("follower", 1)
 
 
-def test_a_heartbeat_confirms_no_more_than_was_compared() -> None:
-    """What stands behind it may be of somebody who leads no more, and be written over."""
+def test_heartbeat_response_acknowledges_only_matched_entries() -> None:
+    """Later entries may come from a former leader and be overwritten."""
     stage = staged(1, 2, 3)
     begin_with(stage, 2, [1, 1, 1])
     for previous in (1, 3):
         assert answer(stage, 3, 2, Append(2, previous, 1, 0, 7)) == Appended(2, previous, 7)
 
 
-def test_a_snapshot_of_an_earlier_term_is_left() -> None:
-    """Whoever sent it leads no more."""
+def test_snapshot_from_an_earlier_term_is_ignored() -> None:
+    """Its sender is no longer the leader."""
     stage = staged(1, 2, 3)
     send(stage, 1, 2, Append(5, 0, 0, 0, 1))
     do(stage.lose_messages())
@@ -137,9 +138,9 @@ def test_a_snapshot_of_an_earlier_term_is_left() -> None:
     assert (told(stage, 2).leader, told(stage, 2).committed, stage.under_way) == (1, 0, [])
 
 
-def test_a_snapshot_of_a_newer_leader_ends_what_was_before() -> None:
+def test_snapshot_from_a_newer_leader_makes_the_member_follow_it() -> None:
     stage = led(1, 2, 3)
-    stage.laws.on_decided = None  # nobody has what the snapshot stands for
+    stage.laws.on_decided = None  # no member has the entries that the snapshot covers
     for term, (node, leader) in enumerate([(1, 2), (3, 1)], 5):
         actor = stage.actors[node]
         snapshot = Snapshot(9, 4, Members((1, 2, 3)))
@@ -150,7 +151,7 @@ def test_a_snapshot_of_a_newer_leader_ends_what_was_before() -> None:
         assert stage.under_way[-1] == (node, leader, Appended(term, 9, 0))
 
 
-def test_whoever_cannot_lead_says_too_that_nobody_does() -> None:
+def test_witness_reports_no_leader_after_election_timeout() -> None:
     stage = staged(1, 2, 3, witnesses=(3,))
     do(stage.elect(1, 2, 3))
     do(stage.settle())
@@ -159,7 +160,7 @@ def test_whoever_cannot_lead_says_too_that_nobody_does() -> None:
     assert (told(stage, 3).role, told(stage, 3).leader) == ("follower", 0)
 
 
-def test_entries_are_confirmed_though_a_heartbeat_comes_right_behind_them() -> None:
+def test_entries_are_acknowledged_although_a_heartbeat_follows() -> None:
     stage = led(1, 2, 3)
     strategy = stage.actors[2].strategy
     for entries in ((Record(Kind.COMMAND, 2, 1, b"x"),), ()):
@@ -168,7 +169,7 @@ def test_entries_are_confirmed_though_a_heartbeat_comes_right_behind_them() -> N
     assert (2, 1, Appended(1, 2, 5)) in stage.under_way
 
 
-def test_only_the_leader_of_now_names_who_takes_over() -> None:
+def test_only_the_current_leader_can_transfer_leadership() -> None:
     stage = staged(1, 2, 3)
     send(stage, 1, 2, Append(5, 0, 0, 0, 1))
     for sender, term in ((3, 5), (1, 4)):
@@ -178,8 +179,8 @@ def test_only_the_leader_of_now_names_who_takes_over() -> None:
     assert (told(stage, 2).role, told(stage, 2).term) == ("candidate", 6)
 
 
-def test_whoever_lost_entries_has_all_once_its_leader_knew_of_that() -> None:
-    """Before, more may be decided with what it confirmed before the loss; its vote could forget that."""
+def test_quarantine_ends_once_caught_up_with_a_leader_aware_of_the_loss() -> None:
+    """Until then, entries may be committed on its earlier acknowledgements, and its vote could lose them."""
     stage = led(1, 2, 3)
     do(stage.lose(3))
     do(stage.hold(3))
@@ -194,8 +195,8 @@ def test_whoever_lost_entries_has_all_once_its_leader_knew_of_that() -> None:
         assert told(stage, 3).quarantined == is_quarantined
 
 
-def test_whoever_is_elected_leads_once_its_own_vote_is_durable() -> None:
-    """Else a crash could let it vote for somebody else, and two lead in one term."""
+def test_candidate_leads_only_once_its_own_vote_is_durable() -> None:
+    """Otherwise it could vote again after a crash, and two members could lead the same term."""
     stage = staged(1, 2, 3)
     do(stage.hold(1))
     do(stage.campaign(1))

@@ -1,4 +1,4 @@
-"""Whatever happens in whatever order: no word is taken back, nothing that was decided changes."""
+"""In any order of events, no promise is broken and no committed entry changes."""
 
 from __future__ import annotations
 
@@ -13,13 +13,11 @@ from tests.seeds import seeds
 
 @seeds(6, of=SEEDS)
 @pytest.mark.parametrize("algorithm", ALGORITHMS)
-def test_members_keep_their_word_in_any_order_of_events(algorithm: str, seed: int) -> None:
+def test_invariants_hold_in_any_order_of_events(algorithm: str, seed: int) -> None:
     RandomSchedule(seed, algorithm, members=3 if seed % 3 else 5).run(STEPS)
 
 
 @seeds(6, of=60)
-def test_the_honest_keep_their_word_whatever_one_of_them_says(
-    seed: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_invariants_hold_with_one_byzantine_member(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(clients, "REMEMBERED", REMEMBERED)
     LiarSchedule(seed).run(1000)

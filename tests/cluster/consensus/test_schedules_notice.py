@@ -1,4 +1,6 @@
-"""Members that forget a word, heed the past or believe one liar are noticed in random schedules."""
+"""Random schedules detect mutants that forget a promise, accept stale messages or trust a
+Byzantine member.
+"""
 
 from __future__ import annotations
 
@@ -30,13 +32,13 @@ Patch = pytest.MonkeyPatch
 def keeps_its_vote_in_memory(patch: Patch) -> str:
     set_state = Core.set_state
 
-    def forget(self: Core, term: int, voted_for: int) -> None:
+    def set_state_in_memory(self: Core, term: int, voted_for: int) -> None:
         if term == self.term and voted_for != self.id:
             self.voted_for = voted_for
         else:
             set_state(self, term, voted_for)
 
-    patch.setattr(Core, "set_state", forget)
+    patch.setattr(Core, "set_state", set_state_in_memory)
     return "raft"
 
 
@@ -57,8 +59,8 @@ def takes_proposals_of_an_older_epoch(patch: Patch) -> str:
 
 def carries_out_again_what_is_long_ago(patch: Patch) -> str:
     def is_done(self: Clients, client: int, timestamp: int) -> bool:
-        known = self._book.clients.get(client)
-        return known is not None and timestamp in known.above
+        state = self._book.clients.get(client)
+        return state is not None and timestamp in state.above
 
     patch.setattr(Clients, "is_done", is_done)
     return "pbft"
@@ -68,8 +70,8 @@ def believes_a_proof_whose_parts_differ(patch: Patch) -> str:
     is_proof = Checkpoints.is_proof
 
     def believe(self: Checkpoints, slot: int, proof: tuple[Checkpoint, ...]) -> bool:
-        slots = {one.slot for one in proof}
-        members = {one.member for one in proof}
+        slots = {checkpoint.slot for checkpoint in proof}
+        members = {checkpoint.member for checkpoint in proof}
         return is_proof(self, slot, proof) or (
             slots == {slot} and self._quorum <= len(members) == len(proof) and members <= self._known.keys()
         )
@@ -92,7 +94,7 @@ def repeats_what_is_not_on_disk_yet(patch: Patch) -> str:
 
 
 def run_seeds(algorithm: str) -> None:
-    """The first dozen is enough for each; whatever changes in the schedules moves that a little."""
+    """Run all seeds. About the first dozen suffice for each mutant; changes to the schedules shift that."""
     for seed in range(SEEDS):
         if algorithm == "pbft":
             LiarSchedule(seed).run(STEPS)
@@ -112,8 +114,8 @@ def run_seeds(algorithm: str) -> None:
     ],
     ids=lambda wrong: wrong.__name__,
 )
-def test_a_wrong_member_is_noticed(wrong: Callable[[Patch], str], monkeypatch: Patch) -> None:
+def test_mutant_is_detected(wrong: Callable[[Patch], str], monkeypatch: Patch) -> None:
     algorithm = wrong(monkeypatch)
     monkeypatch.setattr(clients, "REMEMBERED", REMEMBERED)
-    with pytest.raises((Broken, InvariantError)):  # the second where a log makes no sense to its own member
+    with pytest.raises((Broken, InvariantError)):  # the latter if a member rejects its own log
         run_seeds(algorithm)

@@ -1,4 +1,4 @@
-"""Stories of members that do what a script says, each as it must go; see `stage`."""
+"""Scripted consensus scenarios match their recorded transcripts; see `stage`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ TRANSCRIPTS = sorted((Path(__file__).parent / "transcripts").glob("*.txt"))
 
 
 @pytest.mark.parametrize("path", TRANSCRIPTS, ids=lambda path: path.stem)
-def test_members_do_what_the_transcript_says(path: Path) -> None:
+def test_script_matches_its_transcript(path: Path) -> None:
     text = path.read_text()
     assert run(text, path.stem) == text, (
         f"python -m tests.cluster.consensus.stage {path.name} writes what is new"

@@ -1,4 +1,4 @@
-"""What a Zab leader does for its followers, and what it leaves them to find out."""
+"""How a Zab leader establishes an epoch and synchronises its followers."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ HISTORY = (1, 1, 1, 4, 4, 5, 5, 6, 6, 6)
     ],
     ids=str,
 )
-def test_a_follower_gets_the_history_of_its_leader(epochs: tuple[int, ...]) -> None:
-    """Wherever they differ, it is found out message by message, and not heartbeat by heartbeat."""
+def test_follower_is_synchronised_with_the_leaders_history(epochs: tuple[int, ...]) -> None:
+    """The point of divergence is found at one step per message, not one per heartbeat."""
     stage = Stage("histories")
     do(stage.begin_with(ZAB, 1, 2, 3))
     do(stage.lose_messages())
-    for number, known in ((1, HISTORY), (3, HISTORY), (2, epochs)):
-        begin_with(stage, number, known)
+    for number, history in ((1, HISTORY), (3, HISTORY), (2, epochs)):
+        begin_with(stage, number, history)
         stage.actors[number].log.append(Record(Kind.STATE, 0, 6, msgspec.msgpack.encode(Accepted())))
         do(stage.start(number))
     do(stage.pass_time(190))
@@ -56,7 +56,7 @@ def test_a_follower_gets_the_history_of_its_leader(epochs: tuple[int, ...]) -> N
 
 
 def elected(members: Members = MEMBERS, *, history: int = 0) -> Zab:
-    """Member 1 is to lead, and told its epoch: 1, or 2 behind so many entries of the first."""
+    """Return member 1 as the elected leader, having announced epoch 1, or 2 if it has `history` entries."""
     algorithm = ZabAlgorithm(SETTINGS)
     fold = algorithm.fold(members)
     for index in range(1, history + 1):
@@ -75,13 +75,13 @@ def elected(members: Members = MEMBERS, *, history: int = 0) -> Zab:
 
 
 def hear(member: Zab, sender: int, message: Any) -> list[Any]:
-    """What it answers, to whomever."""
+    """Deliver a message and return everything that the member sends, to any recipient."""
     member.step(sender, message, 0)
     return say(member)
 
 
-def test_nothing_is_sent_before_a_majority_accepted_the_epoch() -> None:
-    """Whoever has the newest history may still be among the others."""
+def test_no_entries_are_sent_before_a_majority_accepts_the_epoch() -> None:
+    """One of the remaining members may still have a newer history."""
     member = elected(Members((1, 2, 3, 4, 5)), history=2)
     assert not hear(member, 2, AckEpoch(2, 0, 0))
     member.tick(SETTINGS.heartbeat_ns * 5)
@@ -89,37 +89,37 @@ def test_nothing_is_sent_before_a_majority_accepted_the_epoch() -> None:
     assert {to for to, message in hear(member, 3, AckEpoch(2, 0, 0)) if message.entries} == {2, 3}
 
 
-def test_nothing_new_is_taken_before_a_majority_has_the_history() -> None:
+def test_proposals_are_rejected_until_a_majority_has_the_history() -> None:
     member = elected()
     hear(member, 2, AckEpoch(1, 0, 0))
     member.propose(b"x", 1, 0)
     member.reconfigure(Transfer(2), 2, 0)
     ready = member.ready(0)
     assert ready is not None
-    assert ready.events == tuple(Refused(id_, "this member does not lead yet", 0) for id_ in (1, 2))
+    assert ready.events == tuple(Refused(id_, "this member is not the leader yet", 0) for id_ in (1, 2))
     assert (member.audit().role, member.audit().leader) == ("candidate", 0)
     hear(member, 2, Ack(1, 1, 1))
     assert (member.audit().role, member.audit().leader) == ("leader", 1)
 
 
-def test_a_read_waits_until_a_majority_has_the_history() -> None:
-    """Before, more may be decided than this leader knows."""
+def test_read_waits_until_a_majority_has_the_history() -> None:
+    """Until then, more entries may be committed than this leader knows."""
     member = elected()
     hear(member, 2, AckEpoch(1, 0, 0))
     member.read_index(7, 0)
     for index, reads in ((0, ()), (1, (Read(7, 1),))):
-        found: tuple[Read, ...] = ()
+        completed: tuple[Read, ...] = ()
         for round_ in (1, 2, 3):
             member.tick(SETTINGS.heartbeat_ns * 4)
             member.step(2, Ack(1, index, round_), 0)
             while (ready := member.ready(0)) is not None:
                 member.persisted(ready.id)
-                found += ready.reads
-        assert found == reads
+                completed += ready.reads
+        assert completed == reads
 
 
-def test_history_of_an_earlier_epoch_is_decided_with_the_first_entry_of_this_one() -> None:
-    """A majority alone says nothing: somebody with a later epoch could still write it over."""
+def test_earlier_epochs_commit_with_the_first_entry_of_the_new_epoch() -> None:
+    """A majority alone is not enough: a leader with a later epoch could still overwrite the entries."""
     member = elected(history=2)
     hear(member, 2, AckEpoch(2, 0, 0))
     for index, committed in ((2, 0), (3, 3)):
@@ -127,8 +127,8 @@ def test_history_of_an_earlier_epoch_is_decided_with_the_first_entry_of_this_one
         assert member.audit().committed == committed
 
 
-def test_whoever_comes_late_does_not_end_an_epoch() -> None:
-    """Neither one that accepted this number of somebody else, nor a learner that has more."""
+def test_late_follower_does_not_end_the_epoch() -> None:
+    """This covers a member that accepted the epoch from another leader, and a learner with a longer log."""
     member = elected(Members((1, 2, 3), learners=(4,)))
     hear(member, 4, AckEpoch(1, 0, 9))
     hear(member, 2, AckEpoch(1, 0, 0))
@@ -137,10 +137,10 @@ def test_whoever_comes_late_does_not_end_an_epoch() -> None:
     assert member.audit().role == "leader"
 
 
-def test_an_earlier_write_says_nothing_of_an_epoch_that_is_not_known_yet() -> None:
+def test_earlier_write_does_not_count_as_the_new_epoch_being_durable() -> None:
     algorithm = ZabAlgorithm(SETTINGS)
     fold = algorithm.fold(MEMBERS)
-    fold.settle(Snapshot(5, 1, MEMBERS))  # its log says first where it begins
+    fold.settle(Snapshot(5, 1, MEMBERS))  # the first write records the start of the log
     member = algorithm.start(1, fold, seed=1, now_ns=0)
     earlier = member.ready(0)
     assert earlier is not None
@@ -149,17 +149,17 @@ def test_an_earlier_write_says_nothing_of_an_epoch_that_is_not_known_yet() -> No
     member.tick(SETTINGS.settle_ns)
     member.persisted(earlier.id)
     member.step(2, FollowerInfo(0), 0)
-    own = member.ready(0)
-    assert own is not None
+    epoch_write = member.ready(0)
+    assert epoch_write is not None
     member.step(2, AckEpoch(1, 0, 0), 0)
     assert member.audit().last == 5
-    member.persisted(own.id)
+    member.persisted(epoch_write.id)
     assert member.audit().last == 6
 
 
-def test_witnesses_are_refused() -> None:
+def test_witnesses_are_rejected() -> None:
     member = elected()
     member.reconfigure(Members((1, 2, 3), witnesses=(3,)), 1, 0)
     ready = member.ready(0)
     assert ready is not None
-    assert ready.events == (Refused(1, "found witnesses, which this algorithm has not", 0),)
+    assert ready.events == (Refused(1, "this algorithm does not support witnesses", 0),)

@@ -1,4 +1,4 @@
-"""Single Zab members, told what others say: cases that a cluster reaches seldom."""
+"""Single Zab members fed with scripted messages, for cases that a cluster rarely reaches."""
 
 from __future__ import annotations
 
@@ -32,15 +32,15 @@ def begin() -> Zab:
 
 
 def elect(member: Zab, leader: int) -> int:
-    """2 votes for the same, and nothing better comes. The time then."""
+    """Let member 2 vote for `leader` and let the election settle. Return the resulting time."""
     say(member)
     member.step(2, Notification(1, Vote(0, 0, leader), Standing.LOOKING), 0)
     member.tick(SETTINGS.settle_ns)
     return SETTINGS.settle_ns
 
 
-def test_somebody_who_joined_meanwhile_hears_our_vote() -> None:
-    """He may need it, and our list of members may be old."""
+def test_vote_is_also_sent_to_unknown_members() -> None:
+    """A new member may need the vote, and the local membership may be outdated."""
     member = begin()
     say(member)
     member.step(9, Notification(1, Vote(0, 0, 1), Standing.LOOKING), 0)
@@ -49,26 +49,26 @@ def test_somebody_who_joined_meanwhile_hears_our_vote() -> None:
     assert {8, 9} <= {to for to, _ in say(member)}
 
 
-def test_whoever_has_no_vote_does_not_stand_for_election() -> None:
+def test_non_voter_does_not_stand_for_election() -> None:
     algorithm = ZabAlgorithm(SETTINGS)
     member = algorithm.start(1, algorithm.fold(Members((2, 3))), seed=1, now_ns=0)
-    assert {one.vote.leader for _, one in say(member)} == {0}
+    assert {notification.vote.leader for _, notification in say(member)} == {0}
 
 
-def test_whoever_is_alone_for_long_still_asks_often() -> None:
-    member, asked_ns = begin(), [0]
+def test_election_backoff_is_capped_at_the_election_timeout() -> None:
+    member, sent_ns = begin(), [0]
     for _ in range(20):
         due_ns = member.deadline_ns()
         assert due_ns is not None
-        asked_ns.append(due_ns)
+        sent_ns.append(due_ns)
         member.tick(due_ns)
         assert say(member)
-    waits = [later - before for before, later in pairwise(asked_ns[1:])]
+    waits = [later - before for before, later in pairwise(sent_ns[1:])]
     assert waits[0] == 2 * SETTINGS.heartbeat_ns
     assert max(waits) == waits[-1] == SETTINGS.election_ns
 
 
-def test_whoever_is_alone_leads() -> None:
+def test_single_member_becomes_leader() -> None:
     algorithm = ZabAlgorithm(SETTINGS)
     member = algorithm.start(1, algorithm.fold(Members((1,))), seed=1, now_ns=0)
     say(member)
@@ -77,8 +77,8 @@ def test_whoever_is_alone_leads() -> None:
     assert member.audit().role == "leader"
 
 
-def test_what_was_acknowledged_in_an_earlier_epoch_counts_no_more() -> None:
-    """It may have been written over since."""
+def test_acknowledgement_from_an_earlier_epoch_is_ignored() -> None:
+    """The entries may have been overwritten since."""
     member = begin()
     now_ns = elect(member, 1)
     member.step(2, FollowerInfo(4), now_ns)
@@ -93,7 +93,7 @@ def test_what_was_acknowledged_in_an_earlier_epoch_counts_no_more() -> None:
         assert member.audit().committed == committed
 
 
-def test_an_epoch_counts_for_its_leader_once_it_is_durable_and_not_with_an_earlier_write() -> None:
+def test_leader_counts_its_epoch_only_once_that_write_is_durable() -> None:
     member = begin()
     now_ns = elect(member, 2)
     member.step(2, NewEpoch(4), now_ns)
@@ -104,16 +104,16 @@ def test_an_epoch_counts_for_its_leader_once_it_is_durable_and_not_with_an_earli
     member.step(2, Notification(9, Vote(0, 0, 1), Standing.LOOKING), now_ns)
     member.tick(now_ns + SETTINGS.settle_ns)
     member.step(2, FollowerInfo(4), now_ns)
-    own = member.ready(now_ns)
-    assert own is not None
-    assert [record.term for record in own.records] == [5]
+    epoch_write = member.ready(now_ns)
+    assert epoch_write is not None
+    assert [record.term for record in epoch_write.records] == [5]
     member.step(2, AckEpoch(5, 0, 0), now_ns)
-    for ready, last in ((earlier, 0), (own, 1)):
+    for ready, last in ((earlier, 0), (epoch_write, 1)):
         member.persisted(ready.id)
         assert member.audit().last == last
 
 
-def test_an_epoch_that_a_follower_accepted_of_somebody_else_is_given_up() -> None:
+def test_epoch_accepted_from_another_leader_is_abandoned() -> None:
     member = begin()
     now_ns = elect(member, 1)
     member.step(2, FollowerInfo(0), now_ns)
@@ -127,7 +127,7 @@ def test_an_epoch_that_a_follower_accepted_of_somebody_else_is_given_up() -> Non
     assert (2, NewEpoch(2)) in say(member)
 
 
-def test_a_leader_that_hears_of_a_newer_history_or_epoch_is_none() -> None:
+def test_leader_steps_down_on_a_newer_history_or_epoch() -> None:
     for newer in (AckEpoch(1, 1, 5), FollowerInfo(7)):
         member = begin()
         now_ns = elect(member, 1)
@@ -138,22 +138,22 @@ def test_a_leader_that_hears_of_a_newer_history_or_epoch_is_none() -> None:
         assert member.audit().role == "looking", newer
 
 
-def test_a_follower_accepts_no_older_epoch() -> None:
+def test_follower_rejects_an_older_epoch() -> None:
     member = begin()
     now_ns = elect(member, 2)
     member.step(2, NewEpoch(4), now_ns)
     assert (2, AckEpoch(4, 0, 0)) in say(member)
     for sender, message in ((3, NewEpoch(9)), (3, Propose(4, 0, 0, 0, 1)), (2, Propose(3, 0, 0, 0, 1))):
         member.step(sender, message, now_ns)
-        assert not say(member), "3 is not followed, and 2 leads epoch 4"
+        assert not say(member), "3 is not its leader, and 2 leads epoch 4"
     member.step(2, NewEpoch(3), now_ns)
     say(member)
     assert member.audit().role == "looking"
     assert member.audit().term == 4
 
 
-def test_a_member_remembers_over_a_restart_whose_epoch_it_accepted() -> None:
-    """Else its leader would have to begin another one; and nobody else may use that number."""
+def test_leader_of_the_accepted_epoch_survives_a_restart() -> None:
+    """Otherwise that leader would have to start a new epoch. No other leader may use the same number."""
     algorithm = ZabAlgorithm(SETTINGS)
     before = begin()
     before.step(2, NewEpoch(4), elect(before, 2))
@@ -168,7 +168,7 @@ def test_a_member_remembers_over_a_restart_whose_epoch_it_accepted() -> None:
         assert (leader, AckEpoch(4, 0, 0, is_promise=is_promise)) in say(member)
 
 
-def test_whoever_looks_for_a_leader_heeds_none() -> None:
+def test_looking_member_ignores_proposals() -> None:
     member = begin()
     now_ns = elect(member, 2)
     member.step(2, NewEpoch(4), now_ns)
@@ -178,7 +178,7 @@ def test_whoever_looks_for_a_leader_heeds_none() -> None:
     assert not say(member)
 
 
-def test_only_the_leader_of_now_names_who_goes_on() -> None:
+def test_only_the_current_leader_can_hand_over() -> None:
     member = begin()
     now_ns = elect(member, 2)
     member.step(2, NewEpoch(4), now_ns)
@@ -190,7 +190,7 @@ def test_only_the_leader_of_now_names_who_goes_on() -> None:
     assert say(member) == [(3, FollowerInfo(4))]
 
 
-def test_a_newer_round_does_not_make_it_forget_what_it_has() -> None:
+def test_newer_election_round_keeps_the_vote_for_a_better_history() -> None:
     algorithm = ZabAlgorithm(SETTINGS)
     fold = algorithm.fold(MEMBERS)
     fold.add(Record(Kind.COMMAND, 1, 1, b"x"))
@@ -200,7 +200,7 @@ def test_a_newer_round_does_not_make_it_forget_what_it_has() -> None:
     assert (2, Notification(5, Vote(1, 1, 1), Standing.LOOKING)) in say(member)
 
 
-def test_an_epoch_that_a_quorum_acknowledged_is_that_of_its_leader() -> None:
+def test_epoch_acknowledged_by_a_quorum_belongs_to_its_leader() -> None:
     member = begin()
     now_ns = elect(member, 2)
     member.step(2, NewEpoch(4), now_ns)
@@ -212,7 +212,7 @@ def test_an_epoch_that_a_quorum_acknowledged_is_that_of_its_leader() -> None:
     assert member.audit().voted_for == 3
 
 
-def test_a_follower_that_nobody_answers_offers_itself_again_and_then_looks() -> None:
+def test_follower_retries_follower_info_then_starts_an_election() -> None:
     member = begin()
     now_ns = elect(member, 2)
     assert (2, FollowerInfo(0)) in say(member)
@@ -220,7 +220,7 @@ def test_a_follower_that_nobody_answers_offers_itself_again_and_then_looks() -> 
     assert say(member) == [(2, FollowerInfo(0))]
     member.step(2, Notification(1, Vote(0, 0, 2), Standing.LEADING), now_ns + SETTINGS.heartbeat_ns)
     member.tick(now_ns + SETTINGS.election_ns)
-    assert member.audit().role == "follower", "it waits for a leader that is there"
+    assert member.audit().role == "follower", "it keeps waiting for a responsive leader"
     member.tick(now_ns + SETTINGS.heartbeat_ns + SETTINGS.election_ns)
     ready = member.ready(0)
     assert ready is not None
@@ -228,8 +228,8 @@ def test_a_follower_that_nobody_answers_offers_itself_again_and_then_looks() -> 
     assert member.audit().role == "looking"
 
 
-def test_whoever_comes_back_to_his_followers_leads_them() -> None:
-    """They need not lose their patience first. Those of somebody else are no reason to lead."""
+def test_restarted_leader_resumes_leading_its_followers() -> None:
+    """They need not time out first. Followers of another leader are no reason to lead."""
     for followed, role in ((1, "candidate"), (3, "looking")):
         member = begin()
         member.step(2, Notification(1, Vote(0, 0, followed), Standing.FOLLOWING), 0)
@@ -237,7 +237,7 @@ def test_whoever_comes_back_to_his_followers_leads_them() -> None:
         assert member.audit().role == role
 
 
-def test_a_leader_that_looks_for_another_one_is_left_and_not_for_what_he_said_before() -> None:
+def test_follower_leaves_a_leader_that_is_looking_in_a_newer_round() -> None:
     member = begin()
     say(member)
     member.step(2, Notification(5, Vote(0, 0, 2), Standing.LOOKING), 0)
@@ -247,45 +247,45 @@ def test_a_leader_that_looks_for_another_one_is_left_and_not_for_what_he_said_be
         assert member.audit().role == role
 
 
-def test_whoever_waits_for_a_leader_wakes_up_in_time() -> None:
-    """To offer itself again, and to look for another one where the first says nothing."""
+def test_waiting_follower_sets_its_deadlines_correctly() -> None:
+    """It wakes up to resend its follower info, and to start an election if the leader is unresponsive."""
     member = begin()
     ready = member.ready(0)
     assert ready is not None
     assert not ready.events, "it had no leader that it could lose"
     now_ns = elect(member, 2)
-    heard_ns = now_ns + SETTINGS.heartbeat_ns // 2
-    member.step(2, Notification(1, Vote(0, 0, 2), Standing.LEADING), heard_ns)
+    last_contact_ns = now_ns + SETTINGS.heartbeat_ns // 2
+    member.step(2, Notification(1, Vote(0, 0, 2), Standing.LEADING), last_contact_ns)
     offered_ns = [now_ns]
     while member.audit().role == "follower":
         due_ns = member.deadline_ns()
         assert due_ns is not None
         member.tick(due_ns)
         offered_ns += [due_ns] * ((2, FollowerInfo(0)) in say(member))
-    assert due_ns == heard_ns + SETTINGS.election_ns
+    assert due_ns == last_contact_ns + SETTINGS.election_ns
     assert offered_ns == list(range(now_ns, due_ns, SETTINGS.heartbeat_ns))
 
 
-def test_a_snapshot_of_what_is_there_already_counts_as_decided() -> None:
+def test_snapshot_of_existing_entries_commits_them() -> None:
     member = begin()
     now_ns = elect(member, 2)
     member.step(2, NewEpoch(1), now_ns)
     member.step(2, Propose(1, 0, 0, 0, 1, (Record(Kind.NOTHING, 1, 1), Record(0, 2, 1, b"x"))), now_ns)
     say(member)
     member.snapshot_received(3, Snapshot(2, 1, MEMBERS), 1, now_ns)
-    assert member.audit().committed == 0, "3 is not followed"
+    assert member.audit().committed == 0, "3 is not its leader"
     for epoch in (0, 2):
         member.snapshot_received(2, Snapshot(2, 1, MEMBERS), epoch, now_ns)
-        assert member.audit().committed == 0, "it is of another epoch"
+        assert member.audit().committed == 0, "it is from another epoch"
     member.snapshot_received(2, Snapshot(2, 1, MEMBERS), 1, now_ns)
     assert member.audit().committed == 2
     say(member)
-    with pytest.raises(LocalProtocolError, match="no snapshot can be made of entry 9"):
+    with pytest.raises(LocalProtocolError, match="cannot snapshot entry 9"):
         member.snapshot_at(9)
 
 
-def test_a_heartbeat_confirms_no_more_than_was_compared() -> None:
-    """What stands behind it may be of somebody who leads no more, and be written over."""
+def test_heartbeat_response_acknowledges_only_matched_entries() -> None:
+    """Later entries may come from a former leader and be overwritten."""
     member = begin()
     now_ns = elect(member, 2)
     member.step(2, NewEpoch(1), now_ns)
@@ -296,13 +296,13 @@ def test_a_heartbeat_confirms_no_more_than_was_compared() -> None:
         assert say(member) == [(2, Ack(1, previous, 2))]
 
 
-def test_a_log_that_cannot_be_right_is_refused() -> None:
+def test_inconsistent_log_is_rejected() -> None:
     saved = Saved(MEMBERS, memory_bytes_max=1000)
-    with pytest.raises(InvariantError, match="a record of kind 19"):
+    with pytest.raises(InvariantError, match="unexpected record of kind 19"):
         saved.add(Record(Kind.STAGE, 1, 1))
     saved.add(Record(Kind.BASE, 5, 2, encode_members(MEMBERS)))
-    with pytest.raises(InvariantError, match="begins behind entry 5, the snapshot ends at 3"):
+    with pytest.raises(InvariantError, match="begins after entry 5, but the snapshot ends at 3"):
         saved.settle(Snapshot(3, 1, MEMBERS))
-    saved.add(Record(Kind.TRUNCATE, 4, 0))  # everything that was there
+    saved.add(Record(Kind.TRUNCATE, 4, 0))  # removes all existing entries
     saved.add(Record(Kind.COMMAND, 4, 3, b"x"))
     assert (saved.log.view.base, saved.log.view.last) == (3, 4)

@@ -22,7 +22,7 @@ def site(folder: Path, *, member: int = 1, name: str = "plant", members: str = T
 
 
 def section_of(config: Path) -> tuple[Site, ClusterSection]:
-    found = load(config, kinds())
-    section = found.section(ClusterSection)
+    loaded = load(config, kinds())
+    section = loaded.section(ClusterSection)
     assert section is not None
-    return found, section
+    return loaded, section

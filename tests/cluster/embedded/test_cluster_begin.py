@@ -1,4 +1,4 @@
-"""How a gateway becomes a member, what is refused then, and what people may ask of one that runs."""
+"""Initialising a gateway as a cluster member, and parsing management requests to a running member."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from tests.virtual_time import run
 
 
 def view_of(config: Path, state: Path) -> ClusterView:
-    """As a gateway that starts there sees it."""
+    """Return the cluster view of a gateway started with this configuration and state directory."""
 
-    async def look() -> ClusterView:
-        found, section = section_of(config)
+    async def load_view() -> ClusterView:
+        loaded, section = section_of(config)
         member = EmbeddedMember(
-            home=found.directory,
+            home=loaded.directory,
             state=state,
             filesystem=RealFileSystem(),
             clock=SystemClock(),
@@ -35,40 +35,42 @@ def view_of(config: Path, state: Path) -> ClusterView:
         member.prepare(section)
         return member.view()
 
-    return run(look())
+    return run(load_view())
 
 
 def tree(folder: Path) -> dict[str, bytes]:
     return {str(path): path.read_bytes() for path in sorted(folder.rglob("*")) if path.is_file()}
 
 
-def test_a_member_is_born_once(tmp_path: Path) -> None:
+def test_member_is_initialised_only_once(tmp_path: Path) -> None:
     config = site(tmp_path / "site")
-    said = begin(config, tmp_path, is_joining=False)
-    assert said == "member 1 of plant begins with members 1, 2, 3"
+    message = begin(config, tmp_path, is_joining=False)
+    assert message == "member 1 of plant starts with members 1, 2, 3"
     before = tree(tmp_path)
-    with pytest.raises(GatewayError, match="a member of a cluster is there already: nothing is changed"):
+    with pytest.raises(GatewayError, match="a cluster member already exists, nothing was changed"):
         begin(config, tmp_path, is_joining=True)
     assert tree(tmp_path) == before
 
 
-def test_two_members_are_never_called_safe(tmp_path: Path) -> None:
+def test_two_member_cluster_warns_that_it_is_not_fault_tolerant(tmp_path: Path) -> None:
     config = site(tmp_path / "site", members='{1: "127.0.0.1:7401", 2: "127.0.0.1:7402"}')
-    assert begin(config, tmp_path, is_joining=False).endswith("; no member may fail: that takes three")
+    assert begin(config, tmp_path, is_joining=False).endswith(
+        "; no member may fail: fault tolerance needs three members"
+    )
     first, *others = cluster_lines(section_of(config)[1])
-    assert first == "cluster plant: member 1 of 2, none may fail: that takes three"
-    assert any("anybody who reaches its port" in line for line in others)
-    assert any("2 members survive no more than 1" in line for line in others)
+    assert first == "cluster plant: member 1 of 2, none may fail: fault tolerance needs three members"
+    assert any("anyone who can reach the port" in line for line in others)
+    assert any("2 members tolerate no more failures than 1" in line for line in others)
 
 
 @pytest.mark.parametrize(
     ("member", "name", "found"),
     [
-        (2, "plant", "found member 1 of plant, the configuration says member 2 of plant"),
-        (1, "other", "found member 1 of plant, the configuration says member 1 of other"),
+        (2, "plant", "found member 1 of plant, but the configuration specifies member 2 of plant"),
+        (1, "other", "found member 1 of plant, but the configuration specifies member 1 of other"),
     ],
 )
-def test_the_log_of_another_member_is_not_touched(tmp_path: Path, member: int, name: str, found: str) -> None:
+def test_log_of_another_member_is_not_modified(tmp_path: Path, member: int, name: str, found: str) -> None:
     begin(site(tmp_path / "site"), tmp_path / "state", is_joining=False)
     before = tree(tmp_path / "state")
     view = view_of(site(tmp_path / "changed", member=member, name=name), tmp_path / "state")
@@ -77,26 +79,26 @@ def test_the_log_of_another_member_is_not_touched(tmp_path: Path, member: int, n
     assert tree(tmp_path / "state") == before
 
 
-def test_a_gateway_without_a_member_says_how_to_begin(tmp_path: Path) -> None:
+def test_uninitialised_gateway_explains_how_to_create_a_cluster(tmp_path: Path) -> None:
     view = view_of(site(tmp_path / "site"), tmp_path)
     assert view.state == "stopped"
-    assert "`gateway cluster init DIR` on each gateway begins one" in view.reason
+    assert "`gateway cluster init DIR` on each gateway to create a cluster" in view.reason
 
 
-def test_a_site_without_the_section_is_told_what_to_write(tmp_path: Path) -> None:
+def test_missing_cluster_section_error_shows_the_expected_keys(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text("version: 1\ngateway: {name: gw}\n")
-    with pytest.raises(ConfigError, match="no section `cluster`, expected cluster:"):
+    with pytest.raises(ConfigError, match="no `cluster` section, expected cluster:"):
         begin(tmp_path, tmp_path / "state", is_joining=False)
 
 
-def test_a_spoiled_snapshot_begins_nothing(tmp_path: Path) -> None:
+def test_corrupt_snapshot_initialises_nothing(tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(b"no snapshot")
-    with pytest.raises(GatewayError, match="its checksum does not match"):
+    with pytest.raises(GatewayError, match="checksum mismatch"):
         begin(site(tmp_path / "site"), tmp_path / "state", is_joining=False, snapshot=tmp_path / "file")
     assert tree(tmp_path / "state") == {}
 
 
-# What people ask
+# Management requests
 
 
 @pytest.mark.parametrize(
@@ -111,7 +113,7 @@ def test_a_spoiled_snapshot_begins_nothing(tmp_path: Path) -> None:
         ("PUT", "/v1/cluster", "do=snapshot", ClusterRequest(action="snapshot")),
     ],
 )
-def test_requests_are_understood(method: str, path: str, query: str, expected: ClusterRequest) -> None:
+def test_valid_requests_are_parsed(method: str, path: str, query: str, expected: ClusterRequest) -> None:
     assert request_of(method, path, query) == expected
 
 
@@ -127,7 +129,7 @@ def test_requests_are_understood(method: str, path: str, query: str, expected: C
         ("PUT", "/v1/cluster", "do=remove&member=-1", "member: found '-1'"),
     ],
 )
-def test_other_wishes_are_refused(method: str, path: str, query: str, found: str) -> None:
+def test_invalid_requests_are_rejected(method: str, path: str, query: str, found: str) -> None:
     with pytest.raises(ValueError, match=found):
         request_of(method, path, query)
 
@@ -142,13 +144,13 @@ def test_other_wishes_are_refused(method: str, path: str, query: str, found: str
         ("GET", "key=a&after=-1", "after: found '-1', expected a revision"),
     ],
 )
-def test_who_does_not_say_what_to_watch_is_told_how(method: str, query: str, found: str) -> None:
+def test_invalid_watch_request_is_rejected_with_a_hint(method: str, query: str, found: str) -> None:
     with pytest.raises(ValueError, match=found):
         interest_of(method, query)
 
 
 class Shut:
-    """A source that nobody may ask."""
+    """A source that fails the test if any request reaches it."""
 
     def serves(self, _path: str) -> bool:
         return True
@@ -169,7 +171,7 @@ class Shut:
         raise AssertionError(f"{interest} was let through")
 
 
-def test_the_store_is_not_on_the_network() -> None:
+def test_store_routes_are_forbidden_over_the_network() -> None:
     router = router_of(routes(ports_with(Shut())))
     assert ask(router, "GET", "/v1/cluster").code == 200
     for method, path in (

@@ -11,17 +11,17 @@ from gateway.aio.clock import SystemClock
 from gateway.cluster.embedded import reads as cluster_reads
 from gateway.cluster.requests import Refusal, Unknown
 
-LOST, NOBODY = Unknown("member 1 leads no more"), Refusal("nobody leads")
+LOST, NOBODY = Unknown("member 1 is no longer the leader"), Refusal("nobody leads")
 
 
 class Asked:
-    """A member that answers at once, in this order."""
+    """A fake member that returns the given responses immediately, in order."""
 
     def __init__(self, *answers: Refusal | Unknown | None) -> None:
         self.answers = deque(answers)
 
-    def read(self, answered, _now_ns: int, *, until_ns: int) -> None:
-        answered(self.answers.popleft())
+    def read(self, callback, _now_ns: int, *, until_ns: int) -> None:
+        callback(self.answers.popleft())
 
 
 @pytest.mark.parametrize(
@@ -33,16 +33,18 @@ class Asked:
         ((LOST, NOBODY), 0, LOST),
     ],
 )
-def test_the_next_leader_is_asked(monkeypatch: pytest.MonkeyPatch, answers, within_s: int, wanted) -> None:
+def test_read_is_retried_with_the_next_leader(
+    monkeypatch: pytest.MonkeyPatch, answers, within_s: int, wanted
+) -> None:
     monkeypatch.setattr(cluster_reads, "AGAIN_S", 0)
     clock = SystemClock()
 
-    async def asked() -> object:
-        answer = asyncio.get_running_loop().create_future()
+    async def read_once() -> object:
+        result = asyncio.get_running_loop().create_future()
         until_ns = clock.monotonic_ns() + within_s * 1_000_000_000
         cluster_reads.read(
-            Asked(*answers), answer.set_result, clock=clock, until_ns=until_ns, wake=lambda: None
+            Asked(*answers), result.set_result, clock=clock, until_ns=until_ns, wake=lambda: None
         )
-        return await answer
+        return await result
 
-    assert asyncio.run(asked()) == wanted
+    assert asyncio.run(read_once()) == wanted

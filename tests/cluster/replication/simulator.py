@@ -1,6 +1,7 @@
-"""Three sites: lines with delay, speed, price and outages; clients with demand by place and time.
+"""Simulation of three sites: network links with delay, speed, price and outages, and demand by site and time.
 
-Everything comes from a seed. `DEMANDS` has the demand that each policy was made for, and four that were not.
+All randomness is seeded. There are demand patterns that the policies were designed for, and four in `OTHERS`
+that they were not.
 """
 
 from __future__ import annotations
@@ -18,16 +19,16 @@ DAYS = 28
 
 
 class Line(msgspec.Struct, frozen=True, kw_only=True):
-    """One way between two sites."""
+    """A network link between two sites."""
 
     name: str = "fibre"
     delay_s: float = 0.02
     bytes_per_s: float = 1e6
-    price: float = 0.0  # of a gigabyte
+    price: float = 0.0  # per gigabyte
     outages: Sequence[tuple[float, float]] = ()
 
     def is_up(self, at_s: float) -> bool:
-        return not any(begin <= at_s < end for begin, end in self.outages)
+        return not any(start <= at_s < end for start, end in self.outages)
 
     def takes_s(self, size: float) -> float:
         return self.delay_s / 2 + size / self.bytes_per_s
@@ -36,17 +37,17 @@ class Line(msgspec.Struct, frozen=True, kw_only=True):
 def outages(
     seed: int, *, days: int = DAYS, every_s: float = 2 * DAY_S, hours: float = 4
 ) -> list[tuple[float, float]]:
-    """About so often, and so long."""
-    chance, at_s, found = random.Random(seed), 0.0, []
+    """Return random (start, end) outages that occur about every `every_s` and last about `hours`."""
+    chance, at_s, periods = random.Random(seed), 0.0, []
     while (at_s := at_s + chance.expovariate(1 / every_s)) < days * DAY_S:
         end_s = at_s + chance.uniform(0.2, 2) * hours * HOUR_S
-        found.append((at_s, end_s))
+        periods.append((at_s, end_s))
         at_s = end_s
-    return found
+    return periods
 
 
 class Access(msgspec.Struct, frozen=True):
-    """Somebody reads or writes."""
+    """One read or write by a client."""
 
     at_s: float
     site: str
@@ -56,11 +57,11 @@ class Access(msgspec.Struct, frozen=True):
 
 
 Demand = Callable[[int, int], list[Access]]
-"""(seed, days) → in order of time."""
+"""A function of (seed, days) that returns accesses in chronological order."""
 
 
 def _poisson(chance: random.Random, expected: float) -> int:
-    """How often something happens that is expected so often: by inversion."""
+    """Draw a Poisson-distributed count with mean `expected`, by inversion."""
     left, share, count = chance.random(), math.exp(-expected), 0
     while left > share and share > 0:
         left -= share
@@ -77,21 +78,21 @@ def demand(
     groups: int = 20,
     size: int = 100_000,
 ) -> list[Access]:
-    """`rate(hour, site, group)`: reads and writes that are expected in that hour."""
-    chance, found = random.Random(seed), []
+    """Generate accesses. `rate(hour, site, group)` returns the expected reads and writes in that hour."""
+    chance, accesses = random.Random(seed), []
     for hour in range(24 * days):
         for site in SITES:
             for group in range(groups):
                 for is_write, expected in enumerate(rate(hour, site, group)):
-                    found += [
+                    accesses += [
                         Access((hour + chance.random()) * HOUR_S, site, f"g{group}", size, bool(is_write))
                         for _ in range(_poisson(chance, expected) if expected else 0)
                     ]
-    return sorted(found, key=lambda one: one.at_s)
+    return sorted(accesses, key=lambda access: access.at_s)
 
 
 def uniform(seed: int, days: int = DAYS) -> list[Access]:
-    """Everybody reads and writes everything, at any time."""
+    """Return demand in which all sites read and write all keys at all times."""
     return demand(seed, days, lambda hour, site, group: (0.2, 0.05))
 
 
@@ -100,12 +101,12 @@ def mostly_writes(seed: int, days: int = DAYS) -> list[Access]:
 
 
 def one_site(seed: int, days: int = DAYS) -> list[Access]:
-    """Only one has clients."""
+    """Return demand in which only one site has clients."""
     return demand(seed, days, lambda hour, site, group: (0.5, 0.1) if site == "south" else (0.0, 0.0))
 
 
 def changing_sides(seed: int, days: int = DAYS) -> list[Access]:
-    """Another site each day."""
+    """Return demand in which a different site is busy each day."""
     return demand(
         seed, days, lambda hour, site, group: (0.6, 0.1) if SITES[(hour // 24) % 3] == site else (0.01, 0.02)
     )
@@ -120,7 +121,7 @@ OTHERS: Mapping[str, Demand] = {
 
 
 def moving_heat(seed: int, days: int = 2 * DAYS) -> list[Access]:
-    """Engineers at one site write; each group is read at one site for a week or two, then at another."""
+    """Return demand with writes mostly at one site, and each group's readers moving every week or two."""
 
     def rate(hour: int, site: str, group: int) -> tuple[float, float]:
         hot = SITES[(hour // (24 * (7 + group % 7)) + group) % 3]
@@ -130,7 +131,7 @@ def moving_heat(seed: int, days: int = 2 * DAYS) -> list[Access]:
 
 
 def follow_the_sun(seed: int, days: int = DAYS) -> list[Access]:
-    """Day shift is at another site every eight hours."""
+    """Return demand in which the day shift moves to another site every eight hours."""
 
     def rate(hour: int, site: str, group: int) -> tuple[float, float]:
         return (0.1, 0.4) if SITES[hour % 24 // 8] == site else (0.05, 0.05)
@@ -139,7 +140,7 @@ def follow_the_sun(seed: int, days: int = DAYS) -> list[Access]:
 
 
 def shifts(seed: int, days: int = 2 * DAYS) -> list[Access]:
-    """Each shift of the week has its recipes, each of four crews some of its own; a few come by chance."""
+    """Return demand in which each weekly shift and each of four crews reads its own recipes, plus noise."""
     order = random.Random(seed)
     plan = {shift: set(order.sample(range(100), 12)) for shift in range(21)}
     crews = [set(order.sample(range(100, 120), 4)) for _ in range(4)]
@@ -155,10 +156,10 @@ def shifts(seed: int, days: int = 2 * DAYS) -> list[Access]:
 
 
 def by_hour(accesses: Sequence[Access]) -> Iterator[tuple[int, list[Access]]]:
-    """Each hour, also those without any."""
+    """Yield each hour with its accesses, including hours without any."""
     at = 0
     for hour in range(int(accesses[-1].at_s // HOUR_S) + 1):
-        begin = at
+        start = at
         while at < len(accesses) and accesses[at].at_s < (hour + 1) * HOUR_S:
             at += 1
-        yield hour, list(accesses[begin:at])
+        yield hour, list(accesses[start:at])

@@ -1,4 +1,4 @@
-"""Each policy beside the best fixed choice: on demand that it was made for, and on four others."""
+"""Compare each policy with the best fixed choice, on its intended demand pattern and on four others."""
 
 from __future__ import annotations
 
@@ -19,22 +19,22 @@ LONG = {"auto_tune"}
 
 
 @pytest.mark.parametrize(
-    "name", [pytest.param(one, marks=[pytest.mark.long] * (one in LONG)) for one in GOALS]
+    "name", [pytest.param(policy, marks=[pytest.mark.long] * (policy in LONG)) for policy in GOALS]
 )
-def test_it_is_better_than_any_fixed_choice_on_demand_that_it_was_made_for(name) -> None:
-    found = trials.made_for(name)
-    for what, most in GOALS[name].items():
-        assert found[what] <= most, found
+def test_policy_beats_any_fixed_choice_on_its_intended_demand(name) -> None:
+    results = trials.made_for(name)
+    for metric, most in GOALS[name].items():
+        assert results[metric] <= most, results
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("demand", OTHERS)
-def test_it_is_hardly_worse_on_other_demand(demand) -> None:
-    found = trials.on_other(demand)
-    assert {name: cost for name, cost in found.items() if cost > OTHER_MOST} == {}
+def test_policies_are_only_slightly_worse_on_other_demand(demand) -> None:
+    results = trials.on_other(demand)
+    assert {name: cost for name, cost in results.items() if cost > OTHER_MOST} == {}
 
 
-def test_a_budget_ends_what_is_not_urgent() -> None:
+def test_exhausted_budget_stops_non_urgent_traffic() -> None:
     lte = LineOffer(name="lte", price=4, bytes_per_s=1e6)
     waiting = Waiting(size=10**9, oldest_s=3600)
     assert choose_line(waiting, [lte], rpo_s=3600, budget=5) == lte
@@ -42,7 +42,7 @@ def test_a_budget_ends_what_is_not_urgent() -> None:
     assert choose_line(Waiting(size=10**9, oldest_s=0, is_urgent=True), [lte], budget=0) == lte
 
 
-def test_costs_that_are_no_numbers_change_nothing() -> None:
+def test_nan_infinite_and_negative_costs_are_ignored() -> None:
     rivals, tuner = Rivals(["fixed"]), Tuner([Setting(name="batch", low=1, high=9, start=3)])
     for cost in (math.nan, math.inf, -1.0):
         rivals.add({POLICY: cost, "fixed": 1.0})
@@ -65,27 +65,27 @@ def test_the_tuner_finds_the_best_value_and_stays_near_it() -> None:
 @pytest.mark.parametrize("seed", range(8))
 def test_the_tuner_is_not_misled_by_noise_and_changing_traffic(seed) -> None:
     chance, tuner = random.Random(seed), Tuner([Setting(name="batch", low=1, high=4096, start=32)])
-    ours = best = fixed = 0.0
+    tuned = best = fixed = 0.0
     for period in range(8000):
-        busy = max(0.0, math.sin(period / 50))  # at night no batch is better than another
+        busy = max(0.0, math.sin(period / 50))  # at night, the batch size makes no difference
         noise = math.exp(chance.gauss(0, 0.1 + 0.3 * busy))
         cost, least, first = (
             noise * (0.1 + busy * (150 / batch + batch / 150)) for batch in (tuner.values["batch"], 150, 32)
         )
         tuner.measure(cost)
-        ours, best, fixed = ours + cost, best + least, fixed + first
-    assert ours < OTHER_MOST * best
-    assert fixed > 1.8 * best  # so it had something to find
+        tuned, best, fixed = tuned + cost, best + least, fixed + first
+    assert tuned < OTHER_MOST * best
+    assert fixed > 1.8 * best  # shows that there was room for improvement
 
 
-def test_the_tuner_goes_back_to_the_fixed_choice_where_that_is_cheaper() -> None:
+def test_tuner_reverts_to_the_fixed_choice_if_that_is_cheaper() -> None:
     tuner = Tuner([Setting(name="batch", low=1, high=4096, start=32)], best={"batch": 2000})
-    for _ in range(5000):  # a trap: no small step helps there
+    for _ in range(5000):  # a plateau on which no small step helps
         tuner.measure(1.0 if tuner.values["batch"] < 100 else 3.0)
     assert tuner.best["batch"] < 100
 
 
-def test_line_turns_starve_nobody() -> None:
+def test_link_scheduling_starves_no_priority_class() -> None:
     turns, sent = Turns(), [0, 0, 0]
     for _ in range(1200):
         sent[turns.next([True, True, True])] += 1

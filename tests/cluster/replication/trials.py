@@ -1,4 +1,7 @@
-"""Each policy beside the best fixed choice. `python -m tests.cluster.replication.trials` prints the table."""
+"""Compare each policy with the best fixed choice.
+
+`python -m tests.cluster.replication.trials` prints the table.
+"""
 
 from __future__ import annotations
 
@@ -39,18 +42,21 @@ GROUP_SIZE = 500_000
 
 
 def adaptive(accesses: list[Access]) -> tuple[float, float]:
-    """Bytes moved, and those with the best fixed choice of sites for all keys. The home site has them."""
-    groups = sorted({one.key for one in accesses})
+    """Return the bytes moved with the policy and with the best fixed choice of sites for all keys.
+
+    The home site always has all keys.
+    """
+    groups = sorted({access.key for access in accesses})
     others = [site for site in SITES if site != HOME]
     choices = {(site, group): CopyChoice(has_copy=True) for site in others for group in groups}
     has = dict.fromkeys(choices, True)  # as configured
     fixed = {(site, wants): 0.0 for site in others for wants in (False, True)}
-    moved = home = 0.0
+    moved = to_home = 0.0
     for hour, now in by_hour(accesses):
         reads, writes = defaultdict(float), defaultdict(float)
-        for one in now:
-            (writes if one.is_write else reads)[one.site, one.key] += one.size
-        home += sum(size for (site, _), size in writes.items() if site != HOME)
+        for access in now:
+            (writes if access.is_write else reads)[access.site, access.key] += access.size
+        to_home += sum(size for (site, _), size in writes.items() if site != HOME)
         for (site, group), choice in choices.items():
             read = reads[site, group]
             written = sum(writes[other, group] for other in SITES if other != site)
@@ -62,22 +68,24 @@ def adaptive(accesses: list[Access]) -> tuple[float, float]:
             has[site, group] = wants
             if hour % 24 == 23:
                 choice.end_day()
-    return home + moved, home + sum(min(fixed[site, False], fixed[site, True]) for site in others)
+    return to_home + moved, to_home + sum(min(fixed[site, False], fixed[site, True]) for site in others)
 
 
 def latency(accesses: list[Access]) -> tuple[float, float]:
-    """Seconds that clients wait, and with the best fixed lead."""
-    choice, lead, waited = LeadChoice(SITES, HOME), HOME, 0.0
+    """Return the seconds that clients wait with the policy and with the best fixed leading site."""
+    choice, leader, waited = LeadChoice(SITES, HOME), HOME, 0.0
     fixed = dict.fromkeys(SITES, 0.0)
     for hour, now in by_hour(accesses):
-        writes = {site: float(sum(one.is_write for one in now if one.site == site)) for site in SITES}
-        waited += waits_s(lead, writes, DELAYS)
+        writes = {
+            site: float(sum(access.is_write for access in now if access.site == site)) for site in SITES
+        }
+        waited += waits_s(leader, writes, DELAYS)
         for site in SITES:
             fixed[site] += waits_s(site, writes, DELAYS)
         new = choice.measure(writes, DELAYS)
-        if new != lead:
+        if new != leader:
             waited += sum(writes.values()) * 2 / 3600 * 1
-            lead = new
+            leader = new
         if hour % 24 == 23:
             choice.rivals.end_day()
     return waited, min(fixed.values())
@@ -86,115 +94,126 @@ def latency(accesses: list[Access]) -> tuple[float, float]:
 def predictive(
     accesses: list[Access], *, site: str = "south", room: int = 30, learn: int = 42
 ) -> dict[str, float]:
-    """First reads that wait and bytes, beside a cache of the same size. The first weeks are for learning."""
-    sizes = {one.key: float(one.size) for one in accesses}
+    """Return cache misses and bytes fetched, relative to a plain cache of the same size.
+
+    The first `learn` shifts are for training and are not counted.
+    """
+    sizes = {access.key: float(access.size) for access in accesses}
     size = next(iter(sizes.values()))
     prefetch = Prefetch(
         room * size, Reads(other=lambda past, ahead: autoregressive(past, ahead, differences=0))
     )
-    ours, plain, before = Cache(room * size), Cache(room * size), (0, 0.0, 0, 0.0)
+    prefetching, baseline, before = Cache(room * size), Cache(room * size), (0, 0.0, 0, 0.0)
     for hour, now in by_hour(accesses):
         shift = hour // 8
         if hour % 8 == 0:
             for name in reversed(prefetch.begin_shift(shift % 21, sizes)):
-                ours.fetch(name, sizes[name])
+                prefetching.fetch(name, sizes[name])
             if shift == learn:
-                before = ours.waits, ours.fetched, plain.waits, plain.fetched
-        for one in now:
-            if one.site == site and not one.is_write:
-                prefetch.read(one.key, one.size)
-                ours.read(one.key, one.size)
-                plain.read(one.key, one.size)
-            elif one.is_write and one.site != site:
-                for cache in (prefetch, ours, plain):
-                    (cache.changed if isinstance(cache, Prefetch) else cache.forget)(one.key)
+                before = prefetching.waits, prefetching.fetched, baseline.waits, baseline.fetched
+        for access in now:
+            if access.site == site and not access.is_write:
+                prefetch.read(access.key, access.size)
+                prefetching.read(access.key, access.size)
+                baseline.read(access.key, access.size)
+            elif access.is_write and access.site != site:
+                for cache in (prefetch, prefetching, baseline):
+                    (cache.changed if isinstance(cache, Prefetch) else cache.forget)(access.key)
         if hour % 8 == 7:
             prefetch.end_shift(shift % 21)
             if shift % 3 == 2:
                 prefetch.rivals.end_day()
     return {
-        "first reads that wait": (ours.waits - before[0]) / max(1, plain.waits - before[2]),
-        "bytes": (ours.fetched - before[1]) / max(1.0, plain.fetched - before[3]),
+        "first reads that wait": (prefetching.waits - before[0]) / max(1, baseline.waits - before[2]),
+        "bytes": (prefetching.fetched - before[1]) / max(1.0, baseline.fetched - before[3]),
     }
 
 
 def intelligent(accesses: list[Access]) -> tuple[float, float]:
-    """Seconds that writers wait for another site where rules say which do, and where all wait."""
+    """Return the seconds that writers wait for another site with per-key rules, and if all writes wait."""
     chance, waited, everything = random.Random(1), 0.0, 0.0
     rules, sends = RuleFinder(["released/*", "drafts/*", "*"]), ("wait", "never", "later")
-    for one in accesses:
-        if one.is_write:
+    for access in accesses:
+        if access.is_write:
             kind = chance.choices(("released/", "drafts/", "recipes/"), (10, 25, 65))[0]
-            other = SITES[(SITES.index(one.site) + 1) % len(SITES)]
-            everything += DELAYS[one.site, other]
-            at = rules.find(f"{kind}{one.key}".encode())
-            waited += DELAYS[one.site, other] if at is not None and sends[at] == "wait" else 0
+            other = SITES[(SITES.index(access.site) + 1) % len(SITES)]
+            everything += DELAYS[access.site, other]
+            at = rules.find(f"{kind}{access.key}".encode())
+            waited += DELAYS[access.site, other] if at is not None and sends[at] == "wait" else 0
     return waited, everything
 
 
 def priority(*, seed: int = 1, load: float = 0.9) -> dict[str, float]:
-    """A full line in slices: p99 of alarms beside first come, first served, and when bulk is through."""
+    """Simulate a busy link: return the p99 delay of alarms and the bulk delay, relative to FIFO order."""
     chance, slice_s = random.Random(seed), 16_384 / 1e6
-    jobs = []  # (when, class, slices)
+    jobs = []  # (arrival time, priority class, slices)
     at_s = 0.0
     while at_s < 3600:
         at_s += chance.expovariate(load / (200 * slice_s))
         jobs.append((at_s, 2, 200 * chance.choice((0.2, 1, 1.8))))
         jobs += [(at_s + chance.uniform(0, 3), 0, 1) for _ in range(3)]
     jobs.sort()
-    plain, free_s = ([], [], []), 0.0
-    for begun_s, urgency, slices in jobs:
-        free_s = max(free_s, begun_s) + slices * slice_s
-        plain[urgency].append(free_s - begun_s)
-    ours, turns, queues, now_s, at = ([], [], []), Turns(), ([], [], []), 0.0, 0
+    baseline, free_s = ([], [], []), 0.0
+    for arrived_s, urgency, slices in jobs:
+        free_s = max(free_s, arrived_s) + slices * slice_s
+        baseline[urgency].append(free_s - arrived_s)
+    prioritised, turns, queues, now_s, at = ([], [], []), Turns(), ([], [], []), 0.0, 0
     while at < len(jobs) or any(queues):
         while at < len(jobs) and jobs[at][0] <= now_s:
             queues[jobs[at][1]].append([jobs[at][2], jobs[at][0]])
             at += 1
-        turn = turns.next(queues)
-        if turn is None:
+        next_class = turns.next(queues)
+        if next_class is None:
             now_s = jobs[at][0]
             continue
         now_s += slice_s
-        job = queues[turn][0]
+        job = queues[next_class][0]
         job[0] -= 1
         if job[0] <= 0:
-            queues[turn].pop(0)
-            ours[turn].append(now_s - job[1])
+            queues[next_class].pop(0)
+            prioritised[next_class].append(now_s - job[1])
 
-    def p99(found: list[float]) -> float:
-        return sorted(found)[len(found) * 99 // 100]
+    def p99(delays: list[float]) -> float:
+        return sorted(delays)[len(delays) * 99 // 100]
 
     return {
-        "p99 of alarms": p99(ours[0]) / p99(plain[0]),
-        "bulk": sum(ours[2]) / sum(plain[2]),
-        "alarms_s": p99(ours[0]),
+        "p99 of alarms": p99(prioritised[0]) / p99(baseline[0]),
+        "bulk": sum(prioritised[2]) / sum(baseline[2]),
+        "alarms_s": p99(prioritised[0]),
     }
 
 
 def cost(accesses: list[Access], *, rpo_s: float = 4 * HOUR_S, step_s: float = 300) -> tuple[float, float]:
-    """Money, and that of sending at once over the cheapest line that works. Nothing is older than the RPO."""
+    """Return the cost with the policy, and of sending immediately over the cheapest available link.
+
+    Also check that no pending change gets older than the RPO.
+    """
     down = outages(7, days=int(accesses[-1].at_s // DAY_S) + 1)
     fibre, lte = Line(outages=down), Line(name="lte", bytes_per_s=2e5, price=4.0)
-    writes = [one for one in accesses if one.is_write]
+    writes = [access for access in accesses if access.is_write]
     money = at_once = 0.0
     waiting: dict[str, Access] = {}
     at, now_s = 0, 0.0
     while at < len(writes) or waiting:
         now_s += step_s
         while at < len(writes) and writes[at].at_s <= now_s:
-            one = writes[at]
-            at_once += 0 if fibre.is_up(one.at_s) else lte.price * one.size / 1e9
-            before = waiting.get(one.key)  # only the newest version goes, but it counts as old as the first
-            waiting[one.key] = one if before is None else msgspec.structs.replace(one, at_s=before.at_s)
+            access = writes[at]
+            at_once += 0 if fibre.is_up(access.at_s) else lte.price * access.size / 1e9
+            # only the newest version is sent, but it keeps the age of the first
+            before = waiting.get(access.key)
+            waiting[access.key] = (
+                access if before is None else msgspec.structs.replace(access, at_s=before.at_s)
+            )
             at += 1
         if waiting:
-            oldest_s = now_s - min(one.at_s for one in waiting.values())
+            oldest_s = now_s - min(access.at_s for access in waiting.values())
             assert oldest_s <= rpo_s
-            size = sum(one.size for one in waiting.values())
+            size = sum(access.size for access in waiting.values())
             offers = [
-                LineOffer(name=one.name, price=one.price, bytes_per_s=one.bytes_per_s, is_up=one.is_up(now_s))
-                for one in (fibre, lte)
+                LineOffer(
+                    name=link.name, price=link.price, bytes_per_s=link.bytes_per_s, is_up=link.is_up(now_s)
+                )
+                for link in (fibre, lte)
             ]
             line = choose_line(Waiting(size=size, oldest_s=oldest_s), offers, rpo_s=rpo_s)
             if line is not None:
@@ -204,28 +223,28 @@ def cost(accesses: list[Access], *, rpo_s: float = 4 * HOUR_S, step_s: float = 3
 
 
 def stream_delay_s(seed: int, rate: float, batch: float, *, size: int = 1000, for_s: float = 20.0) -> float:
-    """How late a change is elsewhere, in the mean: one message at a time, long ones fail more often."""
+    """Return the mean replication delay with one message in flight, where longer messages fail more often."""
     chance, line, most = random.Random(seed).random, Line(delay_s=0.05, bytes_per_s=1e6), int(batch)
     count = max(20, int(rate * for_s))
     now_s = total = takes_s = fails = 0.0
     sent = before = 0
     while sent < count:
         now_s = max(now_s, sent / rate)
-        taken = max(1, min(most, int(now_s * rate) + 1 - sent, count - sent))
-        if taken != before:
-            takes_s = 2 * line.delay_s + taken * size / line.bytes_per_s
-            fails, before = 1 - math.exp(-taken * size / 4e5), taken
+        batch_size = max(1, min(most, int(now_s * rate) + 1 - sent, count - sent))
+        if batch_size != before:
+            takes_s = 2 * line.delay_s + batch_size * size / line.bytes_per_s
+            fails, before = 1 - math.exp(-batch_size * size / 4e5), batch_size
         now_s += takes_s
         while chance() < fails:
             now_s += takes_s
-        total += taken * now_s - (2 * sent + taken - 1) * taken / 2 / rate
-        sent += taken
+        total += batch_size * now_s - (2 * sent + batch_size - 1) * batch_size / 2 / rate
+        sent += batch_size
     return total / count
 
 
 def rate_at(accesses: list[Access], peak: float = 400.0) -> list[float]:
-    """Changes a second, by hour: as busy as the demand is, with a peak."""
-    counts = [sum(one.is_write for one in now) for _, now in by_hour(accesses)]
+    """Return the changes per second for each hour, following the demand and scaled to `peak`."""
+    counts = [sum(access.is_write for access in now) for _, now in by_hour(accesses)]
     busy = [
         sum(counts[max(0, at - 6) : at + 6]) / len(counts[max(0, at - 6) : at + 6])
         for at in range(len(counts))
@@ -236,20 +255,20 @@ def rate_at(accesses: list[Access], peak: float = 400.0) -> list[float]:
 def auto_tune(
     accesses: list[Access], seed: int, *, batches: Iterable[int] = (32, 64, 128, 256, 512)
 ) -> dict[str, float]:
-    """The delay of changes, beside a batch of 32, and beside the best fixed one."""
+    """Return the tuned replication delay relative to a batch size of 32 and to the best fixed size."""
     tuner = Tuner([Setting(name="batch", low=1, high=4096, start=32)])
-    ours, fixed = 0.0, dict.fromkeys(batches, 0.0)
+    tuned, fixed = 0.0, dict.fromkeys(batches, 0.0)
     for hour, rate in enumerate(rate_at(accesses)):
         for part in range(12):
             luck = (seed << 32) + 12 * hour + part
             delay_s = stream_delay_s(luck, rate, tuner.values["batch"])
-            ours += delay_s * rate
+            tuned += delay_s * rate
             tuner.measure(delay_s)
             for batch in fixed:
                 fixed[batch] += stream_delay_s(luck, rate, batch) * rate
         if hour % 24 == 23:
             tuner.rivals.end_day()
-    return {"beside 32": ours / fixed[32], "beside the best": ours / min(fixed.values())}
+    return {"beside 32": tuned / fixed[32], "beside the best": tuned / min(fixed.values())}
 
 
 GOALS = {
@@ -265,12 +284,12 @@ OTHER_MOST = 1.15
 
 
 def ratio(costs: tuple[float, float]) -> float:
-    """Of ours and the best fixed one."""
+    """Return the policy's cost divided by that of the best fixed choice."""
     return costs[0] / costs[1] if costs[1] else 1.0 + costs[0]
 
 
 def made_for(name: str, seed: int = 1) -> dict[str, float]:
-    """Measures of a policy on its own demand, as `GOALS` has them."""
+    """Return a policy's metrics on its intended demand, keyed as in `GOALS`."""
     match name:
         case "intelligent":
             return {"waiting": ratio(intelligent(follow_the_sun(seed, 7)))}
@@ -289,7 +308,7 @@ def made_for(name: str, seed: int = 1) -> dict[str, float]:
 
 
 def on_other(demand: str, seed: int = 1) -> dict[str, float]:
-    """What each policy costs beside the best fixed choice on demand that it was not made for."""
+    """Return each policy's cost relative to the best fixed choice, on demand that it was not designed for."""
     accesses = OTHERS[demand](seed, 2 * DAYS)
     ahead = predictive(accesses)
     return {
@@ -304,14 +323,14 @@ def on_other(demand: str, seed: int = 1) -> dict[str, float]:
 
 
 def main() -> None:
-    """Print both tables for each seed that is given, or the first, and then the worst of several."""
+    """Print both tables for each given seed (default 1) and, for several seeds, the worst results."""
     seeds = [int(seed) for seed in sys.argv[1:]] or [1]
     worst: dict[str, dict[str, float]] = {}
 
-    def show(what: str, found: dict[str, float]) -> None:
-        print(what, {name: round(cost, 3) for name, cost in found.items()}, flush=True)
-        before = worst.setdefault(what, found)
-        worst[what] = {name: max(cost, before[name]) for name, cost in found.items()}
+    def show(label: str, results: dict[str, float]) -> None:
+        print(label, {name: round(cost, 3) for name, cost in results.items()}, flush=True)
+        before = worst.setdefault(label, results)
+        worst[label] = {name: max(cost, before[name]) for name, cost in results.items()}
 
     for seed in seeds:
         print(f"seed {seed}")
@@ -321,8 +340,8 @@ def main() -> None:
             show(demand, on_other(demand, seed))
     if len(seeds) > 1:
         print("the worst of them")
-        for what, found in list(worst.items()):
-            show(what, found)
+        for label, results in list(worst.items()):
+            show(label, results)
 
 
 if __name__ == "__main__":

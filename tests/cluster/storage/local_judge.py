@@ -1,4 +1,4 @@
-"""Lets programs on this machine in without a token, for tests of what stands behind the judge."""
+"""An authoriser that admits local programs without a token, for testing the services behind it."""
 
 from __future__ import annotations
 
@@ -12,26 +12,26 @@ from gateway.cluster.storage.generated.error_pb2 import REASON_DENIED
 
 
 class LocalApplication:
-    """Whoever calls from this machine."""
+    """Any caller on this machine."""
 
     name: Final = "local"
     quota_bytes: Final = 0
 
     def may_read(self, _key: str) -> bool:
-        """Everything."""
+        """Allow every key."""
         return True
 
     may_read_tag = may_read
 
 
 class LocalJudge:
-    """Lets in everybody on this machine, and nobody else."""
+    """An authoriser that admits all local callers and rejects remote ones."""
 
     def __init__(self) -> None:
         self._application: Final = LocalApplication()
 
     def admit(self, _method: str, _request: Any, context: Context) -> LocalApplication:
-        """As `Judge.admit`."""
+        """Admit a local caller; see `Judge.admit`."""
         peer = context.peer()
         if peer.startswith(("ipv4:127.", "ipv6:[::1]", "ipv6:%5B::1%5D", "unix:")):
             return self._application
@@ -39,8 +39,8 @@ class LocalJudge:
         raise Failure(REASON_DENIED, text, code=grpc.StatusCode.UNAUTHENTICATED)
 
     def judge(self, _method: str, _request: Any, _application: object, _context: Context) -> None:
-        """As `Judge.judge`: all may do everything."""
+        """Allow every request; see `Judge.judge`."""
 
-    def readmit(self, _method: str, _request: Any, _application: object, _answer: Any) -> float:
-        """As `Judge.readmit`."""
+    def readmit(self, _method: str, _request: Any, _application: object, _response: Any) -> float:
+        """Do nothing; see `Judge.readmit`."""
         return 0.0

@@ -1,4 +1,4 @@
-"""The store that every member has, written to directly."""
+"""A member's store, written to directly without consensus."""
 
 from __future__ import annotations
 

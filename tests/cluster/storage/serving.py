@@ -1,4 +1,4 @@
-"""A server in this process, over a store without a cluster, and a channel to it."""
+"""An in-process storage server on a store without a cluster, and a channel to it."""
 
 from __future__ import annotations
 
@@ -28,7 +28,9 @@ from tests.patience import patience
 async def serving(
     judge: Any = None, *, make_replacing: Any = lambda _copy: None, engine: Any = None
 ) -> AsyncIterator[SimpleNamespace]:
-    """`engine`, `copy`, `channel`, `storage` (a stub), `server`, `port`, `service`."""
+    """Yield a namespace with `engine`, `copy`, `channel`, `storage` (a stub), `server`, `port`
+    and `service`.
+    """
     owns_engine, engine = engine is None, engine or StoreEngine()
     copy = StoreCopy(engine)
     following = asyncio.create_task(copy.run())
@@ -56,7 +58,7 @@ async def serving(
 
 
 async def refusal(call: Any) -> tuple[grpc.StatusCode, str, Fault]:
-    """Why a call failed."""
+    """Await a call that must fail, and return its status code, message and error details."""
     with pytest.raises(grpc.aio.AioRpcError) as failed:
         await call
     fault = fault_of(failed.value.trailing_metadata())

@@ -1,4 +1,4 @@
-"""`gateway storage` beside a running gateway, seen from outside."""
+"""Black-box control of a `gateway storage` process next to a running gateway."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ RENEW_S: Final = 300.0
 
 
 class _WithToken(grpc.UnaryUnaryClientInterceptor, grpc.UnaryStreamClientInterceptor):
-    """Each call has it."""
+    """An interceptor that adds the token to every call."""
 
     def __init__(self, metadata: Metadata) -> None:
         self._metadata: Final = metadata
 
-    def _intercept(self, go_on: Any, details: Any, request: Any) -> Any:
+    def _intercept(self, continuation: Any, details: Any, request: Any) -> Any:
         more = _Details(details.method, details.timeout, (*(details.metadata or ()), *self._metadata))
-        return go_on(more, request)
+        return continuation(more, request)
 
     intercept_unary_unary = intercept_unary_stream = _intercept
 
@@ -48,19 +48,19 @@ class _Details(NamedTuple):
 
 
 class Storage:
-    """Of one gateway."""
+    """The storage platform process of one gateway."""
 
     def __init__(self, gateway: Gateway) -> None:
         self.gateway: Final = gateway
         self._log: Final = gateway.folder / "storage.log"
         self.process: subprocess.Popen[bytes] | None = None
         self.address = ""
-        self.is_apart = True  # as `Gateway.is_apart`
+        self.is_apart = True  # see `Gateway.is_apart`
         self._secrets: Final[dict[str, str]] = {}
         self._everything: tuple[float, Metadata] = (0.0, ())
 
     def start(self, *before: str) -> None:
-        """Return once it listens; `before` are words in front of the command."""
+        """Start the process and wait until it listens. `before` is a command prefix."""
         command = [sys.executable, "-m", "gateway.cli.main", "storage", "--state", str(self.gateway.state)]
         with self._log.open("wb") as log:
             self.process = subprocess.Popen(
@@ -73,15 +73,15 @@ class Storage:
         self.find()
 
     def find(self, which: int = -1) -> None:
-        """Where it listens; `which`: of all that it has said."""
+        """Read the listen address from the log. `which` selects among all logged addresses."""
 
-        def look() -> list[str]:
+        def logged_addresses() -> list[str]:
             return re.findall(r"storage platform listens.*?address=\"?([^\s\"]+)", self.log)
 
-        self.address = until(look, lambda: f"a platform that listens: {self.log}")[which]
+        self.address = until(logged_addresses, lambda: f"a platform that listens: {self.log}")[which]
 
     def stop(self) -> int:
-        """SIGTERM; the exit code."""
+        """Send SIGTERM and return the exit code."""
         assert self.process is not None
         self.process.send_signal(signal.SIGTERM)
         code = self.process.wait(patience(STOP_S + 10))
@@ -89,35 +89,35 @@ class Storage:
         return code
 
     def kill(self) -> None:
-        """SIGKILL; nothing where it is down."""
+        """Send SIGKILL, if the process is running."""
         if self.process is not None:
             self.process.kill()
             self.process.wait()
             self.process = None
 
-    def app(self, *words: str) -> str:
-        """`gateway app …`; what it said."""
-        done = say("app", *words, "--state", str(self.gateway.state))
+    def app(self, *arguments: str) -> str:
+        """Run `gateway app …` and return its output."""
+        done = say("app", *arguments, "--state", str(self.gateway.state))
         return done.stdout + done.stderr
 
     def log_in(self, name: str, *may: str) -> Metadata:
-        """Add an application; what its calls need for the next ten minutes."""
-        said = self.app("add", name, *(word for right in may for word in ("--may", right)))
-        found = re.search(r"secret: (\S+)", said)
-        assert found is not None, said
-        self._secrets[name] = found[1]
+        """Add an application and return call metadata with a token that is valid for ten minutes."""
+        output = self.app("add", name, *(argument for right in may for argument in ("--may", right)))
+        match = re.search(r"secret: (\S+)", output)
+        assert match is not None, output
+        self._secrets[name] = match[1]
         return self._new_token(name)
 
     def _new_token(self, name: str) -> Metadata:
         with grpc.insecure_channel(self.address) as channel:
-            asked = GetTokenRequest(id=name, secret=self._secrets[name])
-            token = ApplicationServiceStub(channel).GetToken(asked, timeout=patience(10)).token
+            request = GetTokenRequest(id=name, secret=self._secrets[name])
+            token = ApplicationServiceStub(channel).GetToken(request, timeout=patience(10)).token
         return (("authorization", f"Bearer {token}"),)
 
     def await_applications(self) -> None:
-        """After a new start it listens before the store has said who may call."""
+        """Wait until the applications are loaded. After a restart, the platform listens before that."""
 
-        def knows() -> bool:
+        def is_loaded() -> bool:
             try:
                 return bool(self._new_token(EVERYTHING))
             except grpc.RpcError as error:
@@ -125,15 +125,15 @@ class Storage:
                     raise
                 return False
 
-        until(knows, lambda: f"a platform that knows its applications: {self.log}")
+        until(is_loaded, lambda: f"a platform that knows its applications: {self.log}")
 
     def credentials(self) -> tuple[str, str]:
-        """Id and secret of an application that may do everything."""
+        """Return the ID and secret of an application that has all rights."""
         self.metadata()
         return EVERYTHING, self._secrets[EVERYTHING]
 
     def metadata(self) -> Metadata:
-        """For its calls; renewed in time."""
+        """Return the call metadata of that application, renewing its token before it expires."""
         now_s = time.monotonic()
         if EVERYTHING not in self._secrets:
             self._everything = now_s, self.log_in(EVERYTHING, "read,write *", "read-tags,command *")
@@ -142,15 +142,15 @@ class Storage:
         return self._everything[1]
 
     def channel(self) -> grpc.Channel:
-        """To it, without TLS, for that application."""
+        """Return an unencrypted channel that is authenticated as the application with all rights."""
         return grpc.intercept_channel(grpc.insecure_channel(self.address), _WithToken(self.metadata()))
 
     @property
     def log(self) -> str:
-        """What it wrote."""
+        """The output of the process."""
         return self._log.read_text(errors="replace")
 
     def status(self) -> dict[str, object]:
-        """As the gateway shows it."""
-        found = json.loads(self.gateway.get("/v1/status").body)
-        return dict(found.get("services", {}).get("storage") or {})
+        """Return the storage platform's section of the gateway status."""
+        gateway_status = json.loads(self.gateway.get("/v1/status").body)
+        return dict(gateway_status.get("services", {}).get("storage") or {})

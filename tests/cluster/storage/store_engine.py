@@ -1,4 +1,4 @@
-"""An engine without a cluster: the store that every member has, applied to directly."""
+"""A storage engine without a cluster, which applies operations directly to a member's store."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from gateway.core.errors import GatewayError
 
 
 class StoreEngine:
-    """An `Engine`. `trouble`: why it does not answer."""
+    """An in-memory `Engine`. Set `trouble` to an error message to make all requests fail."""
 
-    word_s = 1.0  # silence is never longer for who watches
+    word_s = 1.0  # heartbeat interval of a watch
 
     def __init__(self) -> None:
         self.store = Store()
         self.trouble = ""
-        self.is_silent = False  # as one whose machine stands still
+        self.is_silent = False  # suppresses heartbeats, as if the machine had frozen
         self.confirmations = 0
         self.on_changes: Callable[[Sequence[Change]], None] | None = None  # called for each write
         self._changed = asyncio.Event()
@@ -38,8 +38,8 @@ class StoreEngine:
     async def look(self, first: bytes, end: bytes = b"", *, limit: int = FOUND_MAX) -> Found:
         await asyncio.sleep(0)
         self._check()
-        found, is_all = look_up(self.store, Look(first, end, limit))
-        return Found(self.store.revision, found, is_all, self.store.changed)
+        items, is_all = look_up(self.store, Look(first, end, limit))
+        return Found(self.store.revision, items, is_all, self.store.changed)
 
     async def confirm(self) -> int:
         self.confirmations += 1
@@ -67,7 +67,7 @@ class StoreEngine:
         self._check()
 
     async def close(self) -> None:
-        """Nothing is open."""
+        """Do nothing: the engine holds no resources."""
 
     async def open_session(self) -> int:
         return (await self.change(Open())).revision
@@ -78,10 +78,12 @@ class StoreEngine:
         course = Course(first, end, after=from_revision - 1)
         while True:
             self._check()
-            question = course.question()
+            follow_request = course.question()
             changed = self._changed
-            outcome, changes = look_back(self.store, Follow(first, end, question.after, question.begun))
-            if changes or outcome.error or outcome.revision > question.after:
+            outcome, changes = look_back(
+                self.store, Follow(first, end, follow_request.after, follow_request.begun)
+            )
+            if changes or outcome.error or outcome.revision > follow_request.after:
                 for update in course.take(Reply(0, outcome, changes=changes)):
                     yield update
                 if gather is not None:

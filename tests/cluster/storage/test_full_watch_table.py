@@ -1,4 +1,4 @@
-"""A refused watch shows in the health model."""
+"""A rejected watch is reported in the health model."""
 
 import asyncio
 
@@ -13,16 +13,16 @@ from tests.cluster.storage.serving import refusal, serving
 from tests.pipeline.status.status_rig import Plant
 
 
-def test_a_refused_watch_degrades_the_server(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rejected_watch_degrades_the_server(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.cluster.storage.copy.WATCHES_MAX", 0)
 
     async def run() -> StorageState:
-        async with serving() as it:
-            answers = aiter(it.storage.Watch(m.WatchRequest()))
-            await anext(answers)
-            await refusal(anext(answers))
+        async with serving() as rig:
+            responses = aiter(rig.storage.Watch(m.WatchRequest()))
+            await anext(responses)
+            await refusal(anext(responses))
             listeners = {"grpc": ListenerLoad(connections=1, limit=64)}
-            return StorageState(listeners=listeners, tables=(it.copy.watch_load(),))
+            return StorageState(listeners=listeners, tables=(rig.copy.watch_load(),))
 
     state = msgspec.msgpack.decode(msgspec.msgpack.encode(asyncio.run(run())), type=StorageState)
     (warning,) = Plant(*storage_components(state, None, SiteProgress())).last.warnings

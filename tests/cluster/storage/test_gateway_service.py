@@ -60,74 +60,79 @@ def refused(call: Any, request: Any) -> tuple[grpc.StatusCode, str]:
 def test_tags_are_listed_in_pages_and_read_in_order(site: SimpleNamespace) -> None:
     first = site.stub.ListTags(m.ListTagsRequest(page_size=2), timeout=patience(20))
     rest = site.stub.ListTags(m.ListTagsRequest(page_token=first.next_page_token), timeout=patience(10))
-    names = [one.tag for one in (*first.tags, *rest.tags)]
+    names = [tag_info.tag for tag_info in (*first.tags, *rest.tags)]
     assert len(first.tags) == 2
     assert names == sorted(names)
-    [described] = [one for one in rest.tags if one.tag == "oven/sp"]
+    [described] = [tag_info for tag_info in rest.tags if tag_info.tag == "oven/sp"]
     assert (described.unit, described.type, described.is_writable) == ("°C", "int", True)
     only = site.stub.ListTags(m.ListTagsRequest(match=["oven/r*", "!oven/r2"]), timeout=patience(10))
-    assert [one.tag for one in only.tags] == [
-        one for one in names if one.startswith("oven/r") and one != "oven/r2"
+    assert [tag_info.tag for tag_info in only.tags] == [
+        name for name in names if name.startswith("oven/r") and name != "oven/r2"
     ]
 
     def read() -> m.ReadTagsResponse | None:
-        found = site.stub.ReadTags(m.ReadTagsRequest(tags=["oven/sp", "oven/count"]), timeout=patience(10))
-        return found if all(one.quality == "good" for one in found.readings) else None
+        response = site.stub.ReadTags(m.ReadTagsRequest(tags=["oven/sp", "oven/count"]), timeout=patience(10))
+        return response if all(reading.quality == "good" for reading in response.readings) else None
 
-    found = until(read, "good values")
-    assert [one.tag for one in found.readings] == ["oven/sp", "oven/count"]
-    assert found.readings[1].value.integer > 0
-    assert found.readings[1].time.seconds > 1_700_000_000
+    response = until(read, "good values")
+    assert [reading.tag for reading in response.readings] == ["oven/sp", "oven/count"]
+    assert response.readings[1].value.integer > 0
+    assert response.readings[1].time.seconds > 1_700_000_000
     assert refused(site.stub.ReadTags, m.ReadTagsRequest(tags=["oven/sp", "oven/x"])) == (
         grpc.StatusCode.NOT_FOUND,
         "tags[1]",
     )
 
 
-def test_a_subscription_tells_everything_then_what_changes(site: SimpleNamespace) -> None:
-    heard = site.stub.SubscribeTags(
+def test_subscription_sends_all_values_then_changes(site: SimpleNamespace) -> None:
+    stream = site.stub.SubscribeTags(
         m.SubscribeTagsRequest(match=["oven/count", "oven/sp"]), timeout=patience(30)
     )
-    first = next(heard)
+    first = next(stream)
     assert first.is_live
-    assert sorted(one.tag for one in first.readings) == ["oven/count", "oven/sp"]
-    counts = [one.value.integer for one in first.readings if one.tag == "oven/count"]
+    assert sorted(reading.tag for reading in first.readings) == ["oven/count", "oven/sp"]
+    counts = [reading.value.integer for reading in first.readings if reading.tag == "oven/count"]
     while len(counts) < 4:
-        answer = next(heard)
-        assert {one.tag for one in answer.readings} <= {"oven/count", "oven/sp"}
-        counts += [one.value.integer for one in answer.readings if one.tag == "oven/count"]
+        response = next(stream)
+        assert {reading.tag for reading in response.readings} <= {"oven/count", "oven/sp"}
+        counts += [reading.value.integer for reading in response.readings if reading.tag == "oven/count"]
     assert counts == sorted(set(counts))
-    heard.cancel()
+    stream.cancel()
 
 
-def test_an_application_hears_of_its_own_tags_and_no_more_once_a_right_is_gone(site: SimpleNamespace) -> None:
+def test_application_receives_only_tags_that_it_currently_may_read(site: SimpleNamespace) -> None:
     storage = site.storage
-    who = storage.log_in("ward", "read-tags oven/count", "read-tags oven/sp")
+    metadata = storage.log_in("ward", "read-tags oven/count", "read-tags oven/sp")
     with grpc.insecure_channel(storage.address) as channel:
         stub = GatewayServiceStub(channel)
-        listed = stub.ListTags(m.ListTagsRequest(), metadata=who, timeout=patience(20))
-        assert [one.tag for one in listed.tags] == ["oven/count", "oven/sp"]
-        heard = stub.SubscribeTags(m.SubscribeTagsRequest(), metadata=who, timeout=patience(60))
-        assert sorted(one.tag for one in next(heard).readings) == ["oven/count", "oven/sp"]
-        assert any(one.tag == "oven/count" for _ in range(20) for one in next(heard).readings)
+        listed = stub.ListTags(m.ListTagsRequest(), metadata=metadata, timeout=patience(20))
+        assert [tag_info.tag for tag_info in listed.tags] == ["oven/count", "oven/sp"]
+        stream = stub.SubscribeTags(m.SubscribeTagsRequest(), metadata=metadata, timeout=patience(60))
+        assert sorted(reading.tag for reading in next(stream).readings) == ["oven/count", "oven/sp"]
+        assert any(reading.tag == "oven/count" for _ in range(20) for reading in next(stream).readings)
         assert "ward may" in storage.app("change", "ward", "--may", "read-tags oven/sp")
 
         def is_denied() -> bool:
-            asked = m.ReadTagsRequest(tags=["oven/count"])
+            request = m.ReadTagsRequest(tags=["oven/count"])
             try:
-                stub.ReadTags(asked, metadata=who, timeout=patience(10))
+                stub.ReadTags(request, metadata=metadata, timeout=patience(10))
             except grpc.RpcError as error:
-                return error.code() is grpc.StatusCode.PERMISSION_DENIED  # type: ignore[attr-defined]  # as all
+                # as all
+                return error.code() is grpc.StatusCode.PERMISSION_DENIED  # type: ignore[attr-defined]
             return False
 
         until(is_denied, "the new rights")
-        next(heard)  # was on its way
-        later = [one.tag for _, answer in zip(range(3), heard, strict=False) for one in answer.readings]
+        next(stream)  # already in flight
+        later = [
+            reading.tag
+            for _, response in zip(range(3), stream, strict=False)
+            for reading in response.readings
+        ]
         assert "oven/count" not in later
-        heard.cancel()
+        stream.cancel()
 
 
-def test_a_command_is_judged_carried_out_and_written_down_with_its_application(site: SimpleNamespace) -> None:
+def test_command_is_validated_executed_and_audited_with_its_application(site: SimpleNamespace) -> None:
     request = m.CommandRequest(tag="oven/sp", value=m.ProcessValue(integer=120), id="once")
     done = site.stub.Command(request, timeout=patience(20))
     assert (done.id, done.state, done.reason) == ("once", "verified", "")
@@ -136,30 +141,30 @@ def test_a_command_is_judged_carried_out_and_written_down_with_its_application(s
     assert site.stub.Command(request, timeout=patience(20)) == done
     assert len(site.plant.writes) == writes
     too_high = m.CommandRequest(tag="oven/sp", value=m.ProcessValue(integer=999))
-    told = site.stub.Command(too_high, timeout=patience(20))
-    assert told.state == "rejected"
-    assert "200" in told.reason
+    result = site.stub.Command(too_high, timeout=patience(20))
+    assert result.state == "rejected"
+    assert "200" in result.reason
     lines = [
         json.loads(line)
         for path in Path(site.state).glob("audit/*")
         for line in path.read_text().splitlines()
     ]
-    assert {one["issuer"] for one in lines if "issuer" in one and "oven/sp" in json.dumps(one)} == {
-        "application:everything"
-    }
+    assert {
+        record["issuer"] for record in lines if "issuer" in record and "oven/sp" in json.dumps(record)
+    } == {"application:everything"}
     nowhere = m.CommandRequest(tag="oven/none", value=m.ProcessValue(integer=1))
     assert refused(site.stub.Command, nowhere)[0] is grpc.StatusCode.NOT_FOUND
     assert refused(site.stub.Command, m.CommandRequest(tag="oven/sp"))[1] == "value"
 
 
-def test_history_comes_as_it_was_recorded_or_by_spans(site: SimpleNamespace) -> None:
+def test_history_is_returned_raw_or_aggregated(site: SimpleNamespace) -> None:
     def read(**more: Any) -> list[m.TagReading]:
         request = m.ReadHistoryRequest(tags=["oven/count"], **more)
-        answers = site.stub.ReadHistory(request, timeout=patience(20))
-        return [one for answer in answers for one in answer.readings if one.tag]
+        responses = site.stub.ReadHistory(request, timeout=patience(20))
+        return [reading for response in responses for reading in response.readings if reading.tag]
 
-    found = until(lambda: found if len(found := read()) > 5 else None, "recorded values")
-    values = [one.value.integer for one in found if one.quality == "good"]
+    readings = until(lambda: recorded if len(recorded := read()) > 5 else None, "recorded values")
+    values = [reading.value.integer for reading in readings if reading.quality == "good"]
     assert values == sorted(values)
     [*_, last] = read(every=Duration(seconds=3600), aggregate="max")
     assert last.value.number >= values[-1]

@@ -1,4 +1,4 @@
-"""The index after a restart: only what changed is read anew; a damaged file is made anew."""
+"""After a restart, the index reads only what has changed, and a corrupt file is rebuilt."""
 
 from __future__ import annotations
 
@@ -19,19 +19,19 @@ def found(index: EntryIndex) -> list[tuple[bytes, bytes]]:
     reader = index.reader()
     try:
         page = Query(schema.QueryRequest()).run(reader, may_read=lambda _: True)
-        return [(one.key, one.item.value) for one in page.entries]
+        return [(entry.key, entry.item.value) for entry in page.entries]
     finally:
         reader.close()
 
 
-def test_begins_with_what_the_store_has_whatever_was_in_the_file(tmp_path: Path) -> None:
+def test_index_matches_the_store_whatever_its_file_contained(tmp_path: Path) -> None:
     store = PlainStore()
     for key in (b"a", b"b", b"c"):
         store.write(Put(key, b"1"))
     index = EntryIndex(tmp_path / "index")
     index.begin(store.revision, store.items())
     index.close()
-    other = PlainStore()  # another cluster, which came to the same revisions
+    other = PlainStore()  # a different cluster that reached the same revisions
     for key, value in ((b"a", b"1"), (b"b", b"2"), (b"d", b"3")):
         other.write(Put(key, value))
     index = EntryIndex(tmp_path / "index")
@@ -42,7 +42,7 @@ def test_begins_with_what_the_store_has_whatever_was_in_the_file(tmp_path: Path)
 
 
 @pytest.mark.parametrize("place", [0, 40, 4096 + 100])
-def test_a_damaged_file_is_made_anew(tmp_path: Path, place: int) -> None:
+def test_corrupt_file_is_rebuilt(tmp_path: Path, place: int) -> None:
     store = PlainStore()
     store.write(Put(b"a", b"1"))
     path = tmp_path / "index"
@@ -59,7 +59,7 @@ def test_a_damaged_file_is_made_anew(tmp_path: Path, place: int) -> None:
     assert not path.exists()
 
 
-def test_knows_which_chunks_objects_have_and_their_older_versions(tmp_path: Path) -> None:
+def test_index_tracks_chunks_of_objects_and_their_older_versions(tmp_path: Path) -> None:
     def details(*chunks: bytes) -> Details:
         return Details(manifest=Manifest(5, b"", b"".join(chunks)), application="camera")
 
@@ -78,8 +78,8 @@ def test_knows_which_chunks_objects_have_and_their_older_versions(tmp_path: Path
     store.write(Put(b"a", b"by hand"))
     index.apply(store.updates_after(index.revision))
     assert index.used(range(4)) == {one, two}
-    again = EntryIndex(tmp_path / "other")
-    again.begin(store.revision, store.items())
-    assert again.used(range(256)) == {one, two}
-    again.close()
+    rebuilt = EntryIndex(tmp_path / "other")
+    rebuilt.begin(store.revision, store.items())
+    assert rebuilt.used(range(256)) == {one, two}
+    rebuilt.close()
     index.close()

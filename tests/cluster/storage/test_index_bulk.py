@@ -1,4 +1,4 @@
-"""The index under bulk writes: it neither reads the store again nor needs a statement for each key."""
+"""Under bulk writes, the index neither rereads the store nor needs one SQL statement per key."""
 
 from __future__ import annotations
 
@@ -25,13 +25,15 @@ def test_a_lagging_index_compares_all_keys_only_after_an_eighth_has_changed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, behind: int, comparisons: int
 ) -> None:
     monkeypatch.setattr(copy_module, "CHANGES_MAX", 2)
-    begin, begun = EntryIndex.begin, []
+    original_begin, rebuilds = EntryIndex.begin, []
 
     async def main() -> None:
         async with following(tmp_path / "labels") as (engine, indexer):
             many = Transaction((), tuple(Put(b"old/%d" % number, b"1") for number in range(100)))
             await indexer.reach((await engine.change(many)).revision)
-            monkeypatch.setattr(EntryIndex, "begin", lambda *args: (begun.append(1), begin(*args)))
+            monkeypatch.setattr(
+                EntryIndex, "begin", lambda *args: (rebuilds.append(1), original_begin(*args))
+            )
             started, disk = threading.Event(), threading.Event()
             hanging = asyncio.create_task(indexer.ask(lambda _: (started.set(), disk.wait(patience(20)))))
             try:
@@ -45,7 +47,7 @@ def test_a_lagging_index_compares_all_keys_only_after_an_eighth_has_changed(
                 disk.set()
             await hanging
             await indexer.reach(revision)
-            assert (await count(indexer), len(begun)) == (100 + behind, comparisons)
+            assert (await count(indexer), len(rebuilds)) == (100 + behind, comparisons)
 
     asyncio.run(main())
 

@@ -1,4 +1,4 @@
-"""An index that falls behind the store reports that."""
+"""An index that lags behind the store reports a warning."""
 
 from __future__ import annotations
 

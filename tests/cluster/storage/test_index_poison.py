@@ -1,4 +1,4 @@
-"""No entry stops the index of labels."""
+"""No malformed entry can stop the label index."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_a_time_that_cannot_be_stored_is_invalid(year: int, nanos: int) -> None:
         labels_of({"until": time_label(year, nanos)}, "labels")
 
 
-def test_far_times_are_compared_and_sorted_exactly(tmp_path: Path) -> None:
+def test_distant_times_are_compared_and_sorted_exactly(tmp_path: Path) -> None:
     store = PlainStore()
     for key, label in ((b"c", time_label(2026)), (b"b", time_label(2300)), (b"a", time_label(2300, 1))):
         store.write(entry(key, msgspec.msgpack.encode(Details(labels=labels_of({"until": label}, "")))))
@@ -50,7 +50,7 @@ def test_far_times_are_compared_and_sorted_exactly(tmp_path: Path) -> None:
     def keys(comparison: int, value: entry_pb2.LabelValue) -> bytes:
         condition = {"label": "until", "comparison": comparison, "value": value}
         request = schema.QueryRequest(filter={"label": condition}, sort=[{"label": "until"}])
-        return b"".join(one.key for one in Query(request).run(reader, may_read=lambda _: True).entries)
+        return b"".join(result.key for result in Query(request).run(reader, may_read=lambda _: True).entries)
 
     assert keys(schema.COMPARISON_LESS, time_label(9999)) == b"cba"
     assert keys(schema.COMPARISON_GREATER, time_label(1)) == b"cba"
@@ -60,7 +60,7 @@ def test_far_times_are_compared_and_sorted_exactly(tmp_path: Path) -> None:
     index.close()
 
 
-def test_an_entry_that_raises_is_left_out_also_after_a_restart(tmp_path: Path) -> None:
+def test_entry_that_raises_is_skipped_even_after_a_restart(tmp_path: Path) -> None:
     overflow = msgspec.msgpack.encode(Details(labels={"a": Time(1), "b": 2**64 - 1}))
     chunk = bytes(32)
 

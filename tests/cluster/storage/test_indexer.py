@@ -1,4 +1,4 @@
-"""The index while its disk is in trouble: it says so, and is right again afterwards."""
+"""The index reports disk errors and recovers from them."""
 
 from __future__ import annotations
 
@@ -17,9 +17,7 @@ from tests.cluster.storage.objects.site import until
 from tests.patience import patience
 
 
-def test_a_file_that_is_damaged_while_it_is_used_is_made_anew(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_file_corrupted_while_in_use_is_rebuilt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "AGAIN_S", 0.01)
     path = tmp_path / "labels"
 
@@ -35,11 +33,11 @@ def test_a_file_that_is_damaged_while_it_is_used_is_made_anew(
                 file.write(b"\xa5" * (size - 4096))
             with pytest.raises(StorageError):
                 await count(indexer)
-            found = 0
-            while found != 300:
+            entries = 0
+            while entries != 300:
                 await engine.change(Put(b"0", b""))
                 try:
-                    found = await count(indexer)
+                    entries = await count(indexer)
                 except StorageError:
                     await asyncio.sleep(0.01)
             assert indexer.trouble == ""
@@ -47,7 +45,7 @@ def test_a_file_that_is_damaged_while_it_is_used_is_made_anew(
     asyncio.run(main())
 
 
-def test_a_full_disk_only_stops_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_disk_only_pauses_indexing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "FULL_S", 0.01)
     apply, full = EntryIndex.apply, [True]
 
@@ -63,7 +61,7 @@ def test_a_full_disk_only_stops_it(tmp_path: Path, monkeypatch: pytest.MonkeyPat
             monkeypatch.setattr(EntryIndex, "begin", lambda self, *_: fail(self, ()))
             await engine.change(Put(b"a", b"1"))
             await until(lambda: indexer.trouble)
-            assert await count(indexer) == 0  # what it knew is still found
+            assert await count(indexer) == 0  # queries still work on the existing index
             full[0] = False
             monkeypatch.undo()
             await indexer.reach(1)
@@ -73,24 +71,24 @@ def test_a_full_disk_only_stops_it(tmp_path: Path, monkeypatch: pytest.MonkeyPat
 
 
 @pytest.mark.parametrize("fault", [None, StorageFull("no room")])
-def test_an_end_while_it_begins_closes_the_file(
+def test_shutdown_during_initial_build_closes_the_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: StorageError | None
 ) -> None:
-    begun: list[EntryIndex] = []
+    started: list[EntryIndex] = []
     ends = threading.Event()
 
-    def begin(index: EntryIndex, *_: object) -> None:
-        begun.append(index)
+    def slow_begin(index: EntryIndex, *_: object) -> None:
+        started.append(index)
         ends.wait(patience(20))
         if fault:
             raise fault
 
     async def main() -> None:
         async with following(tmp_path / "labels"):
-            await until(lambda: begun)
+            await until(lambda: started)
             ends.set()
 
-    monkeypatch.setattr(EntryIndex, "begin", begin)
+    monkeypatch.setattr(EntryIndex, "begin", slow_begin)
     asyncio.run(main())
     with pytest.raises(StorageError, match="closed database"):
-        assert begun[0].revision
+        assert started[0].revision

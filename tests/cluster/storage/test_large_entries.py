@@ -19,7 +19,7 @@ KEYS = [f"k/{number:02}" for number in range(75)]
 
 
 @in_loop
-async def test_labels_count_for_the_size_of_a_response(tmp_path: Path) -> None:
+async def test_labels_count_towards_the_response_size(tmp_path: Path) -> None:
     async with members(tmp_path) as (member,):
         storage = member.storage
         for at in range(0, len(KEYS), 15):
@@ -45,20 +45,20 @@ async def test_labels_count_for_the_size_of_a_response(tmp_path: Path) -> None:
 
 @in_loop
 async def test_a_value_larger_than_a_message_is_invalid() -> None:
-    async with serving() as it:
+    async with serving() as rig:
         request = m.WriteRequest(write={"key": "k", "value": bytes(5_000_000)})
-        code, text, _ = await refusal(it.storage.Write(request))
+        code, text, _ = await refusal(rig.storage.Write(request))
         assert code is grpc.StatusCode.INVALID_ARGUMENT
-        assert "more is an object" in text
+        assert "store larger data as an object" in text
 
 
 @in_loop
 async def test_a_watch_has_heartbeats_while_only_other_keys_change(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.cluster.storage.copy.WORD_S", 3600)  # the subscription is never idle
     monkeypatch.setattr("gateway.cluster.storage.storage_service.WORD_S", 0)
-    async with serving() as it:
-        watch = it.storage.Watch(m.WatchRequest(ranges=[{"prefix": "a"}, {"prefix": "c"}]))
+    async with serving() as rig:
+        watch = rig.storage.Watch(m.WatchRequest(ranges=[{"prefix": "a"}, {"prefix": "c"}]))
         await watch.read()
-        written = await it.storage.Write(m.WriteRequest(write={"key": "b", "value": b""}))
+        written = await rig.storage.Write(m.WriteRequest(write={"key": "b", "value": b""}))
         assert await watch.read() == m.WatchResponse(revision=written.revision)
         watch.cancel()

@@ -1,4 +1,4 @@
-"""Queries on the index, beside a plain model; pages while others write; what is refused, and how."""
+"""Index queries compared with a reference model, paging during writes, and invalid queries."""
 
 from __future__ import annotations
 
@@ -96,11 +96,11 @@ def set_value(message: Any, value: LabelValue) -> None:
 
 
 def condition(label: str, comparison: int, value: LabelValue | None = None) -> schema.Filter:
-    found = schema.Filter()
-    found.label.label, found.label.comparison = label, comparison
+    result = schema.Filter()
+    result.label.label, result.label.comparison = label, comparison
     if value is not None:
-        set_value(found.label.value, value)
-    return found
+        set_value(result.label.value, value)
+    return result
 
 
 # The model
@@ -115,53 +115,53 @@ def plain(value: LabelValue) -> Any:
     return value.ns if isinstance(value, Time) else 0 if value != value else value
 
 
-def meets(one: schema.Filter, labels: dict[str, LabelValue]) -> bool:
-    kind = one.WhichOneof("kind")
+def meets(filter_: schema.Filter, labels: dict[str, LabelValue]) -> bool:
+    kind = filter_.WhichOneof("kind")
     if kind == "not":
-        return not meets(getattr(one, "not"), labels)
+        return not meets(getattr(filter_, "not"), labels)
     if kind in {"all", "any"}:
-        return (all if kind == "all" else any)(meets(part, labels) for part in getattr(one, kind).filters)
-    found = labels.get(one.label.label)
-    if found is None or one.label.comparison == schema.COMPARISON_EXISTS:
-        return found is not None
-    wanted = getattr(one.label.value, one.label.value.WhichOneof("kind"))
-    if one.label.value.HasField("time"):
-        wanted = Time(wanted.seconds * 10**9 + wanted.nanos)
-    return kind_of(found) == kind_of(wanted) and COMPARISONS[one.label.comparison](
-        plain(found), plain(wanted)
+        return (all if kind == "all" else any)(meets(part, labels) for part in getattr(filter_, kind).filters)
+    actual = labels.get(filter_.label.label)
+    if actual is None or filter_.label.comparison == schema.COMPARISON_EXISTS:
+        return actual is not None
+    expected = getattr(filter_.label.value, filter_.label.value.WhichOneof("kind"))
+    if filter_.label.value.HasField("time"):
+        expected = Time(expected.seconds * 10**9 + expected.nanos)
+    return kind_of(actual) == kind_of(expected) and COMPARISONS[filter_.label.comparison](
+        plain(actual), plain(expected)
     )
 
 
-def ranked(labels: dict[str, dict[str, LabelValue]], sort: list[tuple[str, bool]]) -> list[str]:
-    found = sorted(labels)
-    for label, descending in reversed(sort):
-        there = [key for key in found if label in labels[key]]
-        there.sort(
+def ranked(labels: dict[str, dict[str, LabelValue]], sort_keys: list[tuple[str, bool]]) -> list[str]:
+    ordered = sorted(labels)
+    for label, descending in reversed(sort_keys):
+        labelled = [key for key in ordered if label in labels[key]]
+        labelled.sort(
             key=lambda key: (kind_of(labels[key][label]), plain(labels[key][label])), reverse=descending
         )
-        found = there + [key for key in found if label not in labels[key]]
-    return found
+        ordered = labelled + [key for key in ordered if label not in labels[key]]
+    return ordered
 
 
 def any_filter(chance: random.Random, depth: int = 0) -> schema.Filter:
     kind = chance.choice(["label"] * 3 + ["all", "any", "not"] * (depth < 3))
     if kind == "label":
         label = chance.choice([*VALUES, "absent"])
-        value = chance.choice([one for one in VALUES.get(label, ["x"]) if one == one])
+        value = chance.choice([candidate for candidate in VALUES.get(label, ["x"]) if candidate == candidate])
         comparison = chance.choice([*COMPARISONS, schema.COMPARISON_EXISTS])
         if comparison == schema.COMPARISON_PREFIX and not isinstance(value, str):
             comparison = schema.COMPARISON_EQUAL
         return condition(label, comparison, None if comparison == schema.COMPARISON_EXISTS else value)
-    found = schema.Filter()
+    result = schema.Filter()
     if kind == "not":
-        getattr(found, "not").CopyFrom(any_filter(chance, depth + 1))
+        getattr(result, "not").CopyFrom(any_filter(chance, depth + 1))
     else:
         parts = [any_filter(chance, depth + 1) for _ in range(chance.randint(1, 3))]
-        getattr(found, kind).filters.extend(parts)
-    return found
+        getattr(result, kind).filters.extend(parts)
+    return result
 
 
-def test_finds_what_a_plain_model_finds_in_its_order(site: Site) -> None:
+def test_results_and_order_match_the_reference_model(site: Site) -> None:
     chance = random.Random(7)
     for number in range(120):
         labels = {name: chance.choice(values) for name, values in VALUES.items() if chance.random() < 0.7}
@@ -171,38 +171,38 @@ def test_finds_what_a_plain_model_finds_in_its_order(site: Site) -> None:
     sizes = set()
     for _ in range(250):
         request = schema.QueryRequest(filter=any_filter(chance), page_size=chance.choice([3, 20, 100]))
-        sort = [(chance.choice(list(VALUES)), chance.random() < 0.5) for _ in range(chance.randrange(3))]
-        for label, descending in sort:
+        sort_keys = [(chance.choice(list(VALUES)), chance.random() < 0.5) for _ in range(chance.randrange(3))]
+        for label, descending in sort_keys:
             request.sort.add(label=label, descending=descending)
-        found = [key for page in site.pages(request) for key in keys(page.entries)]
+        listed = [key for page in site.pages(request) for key in keys(page.entries)]
         matching = {key: labels for key, labels in site.labels.items() if meets(request.filter, labels)}
-        assert found == ranked(matching, sort), request
-        sizes.add(len(found))
-    assert len(sizes) > 20  # neither all nor nothing
+        assert listed == ranked(matching, sort_keys), request
+        sizes.add(len(listed))
+    assert len(sizes) > 20  # the filters vary in selectivity
 
 
-def test_a_page_begins_behind_the_last_entry_whatever_was_written_meanwhile(site: Site) -> None:
+def test_page_starts_after_the_last_entry_despite_concurrent_writes(site: Site) -> None:
     for number in range(30):
         site.write(f"part/{number:02}", {"line": number % 3})
     request = schema.QueryRequest(page_size=4)
     request.sort.add(label="line", descending=True)
-    found: list[str] = []
+    listed: list[str] = []
     for count, page in enumerate(site.pages(request)):
-        found += keys(page.entries)
-        site.delete(found[-1])  # where the next page begins
-        site.write(f"new/{count}", {"line": 9})  # before it
-    assert found == sorted(found, key=lambda key: (-(int(key[-2:]) % 3), key))
-    assert sorted(found) == [f"part/{number:02}" for number in range(30)]
+        listed += keys(page.entries)
+        site.delete(listed[-1])  # the entry that the page token points to
+        site.write(f"new/{count}", {"line": 9})  # sorts before the next page
+    assert listed == sorted(listed, key=lambda key: (-(int(key[-2:]) % 3), key))
+    assert sorted(listed) == [f"part/{number:02}" for number in range(30)]
 
 
-def test_compares_what_is_known_of_an_entry_besides_labels(site: Site) -> None:
+def test_filters_on_built_in_attributes(site: Site) -> None:
     details = Details(content_type="image/png", written_ms=5000)
     site.store.write(
         Transaction((), (Put(b"a/1", b"12345"), Put(DETAILS + b"a/1", msgspec.msgpack.encode(details))))
     )
     site.store.write(Put(b"a/2", b"file of 7000 bytes, sha256 " + b"ab" * 32 + b", text/csv"))
     site.store.write(Put(b"b", b"12"))
-    for label, comparison, value, found in [
+    for label, comparison, value, expected in [
         ("@key", schema.COMPARISON_PREFIX, "a/", ["a/1", "a/2"]),
         ("@size", schema.COMPARISON_GREATER, 5, ["a/2"]),
         ("@size", schema.COMPARISON_LESS_OR_EQUAL, 5.0, ["a/1", "b"]),
@@ -211,9 +211,11 @@ def test_compares_what_is_known_of_an_entry_besides_labels(site: Site) -> None:
         ("@written_at", schema.COMPARISON_EQUAL, Time(5 * 10**9), ["a/1"]),
     ]:
         request = schema.QueryRequest(filter=condition(label, comparison, value))
-        assert keys(site.query(request).entries) == found
+        assert keys(site.query(request).entries) == expected
         request.filter.CopyFrom(schema.Filter(**{"not": request.filter}))
-        assert keys(site.query(request).entries) == [key for key in ("a/1", "a/2", "b") if key not in found]
+        assert keys(site.query(request).entries) == [
+            key for key in ("a/1", "a/2", "b") if key not in expected
+        ]
     request = schema.QueryRequest()
     request.range.bounds.first, request.range.bounds.end = "a/2", "b"
     assert keys(site.query(request).entries) == ["a/2"]
@@ -221,14 +223,14 @@ def test_compares_what_is_known_of_an_entry_besides_labels(site: Site) -> None:
     assert keys(site.query(request).entries) == ["b"]
 
 
-def test_labels_of_a_value_that_was_written_without_them_are_gone(site: Site) -> None:
+def test_writing_a_value_without_labels_removes_its_labels(site: Site) -> None:
     site.write("a", {"line": 1})
     site.store.write(Put(b"a", b"by hand"))
     assert site.query(schema.QueryRequest(filter=condition("line", schema.COMPARISON_EXISTS))).entries == ()
-    assert [one.item.value for one in site.query(schema.QueryRequest()).entries] == [b"by hand"]
+    assert [entry.item.value for entry in site.query(schema.QueryRequest()).entries] == [b"by hand"]
 
 
-def test_shows_only_what_may_be_read(site: Site) -> None:
+def test_results_contain_only_readable_keys(site: Site) -> None:
     for number in range(10):
         site.write(f"{'mine' if number % 2 else 'theirs'}/{number}", {})
     page = site.query(schema.QueryRequest(page_size=5), may_read=lambda key: key.startswith(b"mine/"))
@@ -236,23 +238,23 @@ def test_shows_only_what_may_be_read(site: Site) -> None:
     assert page.next_page_token == ""
 
 
-def test_a_page_ends_with_its_bytes(site: Site) -> None:
+def test_page_is_limited_by_bytes(site: Site) -> None:
     for number in range(12):
         site.write(f"{number:02}", {}, value=bytes(250_000))
     assert [len(page.entries) for page in site.pages(schema.QueryRequest())] == [9, 3]
 
 
 def nested(levels: int) -> schema.Filter:
-    found = condition("line", schema.COMPARISON_EXISTS)
+    result = condition("line", schema.COMPARISON_EXISTS)
     for _ in range(levels):
-        found = schema.Filter(**{"not": found})
-    return found
+        result = schema.Filter(**{"not": result})
+    return result
 
 
 def wide() -> schema.Filter:
-    found = schema.Filter()
-    found.any.filters.extend([condition("line", schema.COMPARISON_EQUAL, 1)] * (CONDITIONS_MAX + 1))
-    return found
+    result = schema.Filter()
+    result.any.filters.extend([condition("line", schema.COMPARISON_EQUAL, 1)] * (CONDITIONS_MAX + 1))
+    return result
 
 
 @pytest.mark.parametrize(
@@ -277,30 +279,30 @@ def wide() -> schema.Filter:
         (schema.QueryRequest(page_token="ä"), "page_token"),
     ],
 )  # fmt: skip
-def test_names_the_field_that_cannot_be(request_: schema.QueryRequest, field: str) -> None:
+def test_invalid_query_error_names_the_field(request_: schema.QueryRequest, field: str) -> None:
     with pytest.raises(Failure) as error:
         Query(request_)
     assert error.value.field == field
 
 
-def test_the_query_of_the_manual_finds_what_it_says(site: Site) -> None:
+def test_example_query_in_the_manual_works(site: Site) -> None:
     text = (ROOT / "docs/storage.md").read_text()
     example = re.search(r"-d '([^']*)' \S+ edgegateway.v1.StorageService/Query", text)
     assert example
     for number, (result, line) in enumerate([("failed", 3), ("passed", 3), ("failed", 4), ("failed", 3)]):
         site.write(f"{number}", {"result": result, "line": line})
-    found = site.query(json_format.Parse(example[1], schema.QueryRequest())).entries
-    assert sorted(keys(found)) == ["0", "3"]
+    entries = site.query(json_format.Parse(example[1], schema.QueryRequest())).entries
+    assert sorted(keys(entries)) == ["0", "3"]
 
 
 @given(token=st.text(min_size=1) | st.binary(min_size=1).map(lambda data: urlsafe_b64encode(data).decode()))
-def test_no_text_is_a_token_but_those_of_the_query(token: str) -> None:
+def test_arbitrary_page_token_is_rejected(token: str) -> None:
     with pytest.raises(Failure) as error:
         Query(schema.QueryRequest(page_token=token, sort=[schema.SortKey(label="line")]))
     assert error.value.field == "page_token"
 
 
-def test_a_token_is_for_its_query_alone(site: Site) -> None:
+def test_page_token_is_valid_only_for_its_query(site: Site) -> None:
     for number in range(3):
         site.write(f"{number}", {})
     token = site.query(schema.QueryRequest(page_size=1)).next_page_token
@@ -310,12 +312,12 @@ def test_a_token_is_for_its_query_alone(site: Site) -> None:
         schema.QueryRequest(page_token=("B" if token[0] == "A" else "A") + token[1:]),
         schema.QueryRequest(page_token=token[:-4]),
     ):
-        with pytest.raises(Failure, match="the token that came with a page of this query"):
+        with pytest.raises(Failure, match="a token returned with a page of this query"):
             Query(other)
 
 
 @reaches("gateway.cluster.storage.queries.STEPS_MAX")
-def test_a_query_that_looks_at_too_much_is_refused(site: Site) -> None:
+def test_query_that_scans_too_much_is_rejected(site: Site) -> None:
     for number in range(2000):
         site.write(f"{number}", {"line": number})
     request = schema.QueryRequest(sort=[schema.SortKey(label="line")])

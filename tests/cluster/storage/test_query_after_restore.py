@@ -21,12 +21,12 @@ def test_a_query_does_not_return_keys_of_the_replaced_store(
 ) -> None:
     monkeypatch.setattr("gateway.cluster.storage.copy.AGAIN_S", 0.01)
     monkeypatch.setattr("gateway.cluster.storage.indexer.LAG_S", 0)
-    begin, is_rebuilding, may_finish = EntryIndex.begin, threading.Event(), threading.Event()
+    original_begin, is_rebuilding, may_finish = EntryIndex.begin, threading.Event(), threading.Event()
 
     def begin_slowly(index: EntryIndex, *arguments: object) -> None:
         is_rebuilding.set()
         may_finish.wait(patience(20))
-        begin(index, *arguments)
+        original_begin(index, *arguments)
 
     async def run() -> None:
         async with following(tmp_path / "labels") as (engine, indexer):
@@ -45,7 +45,7 @@ def test_a_query_does_not_return_keys_of_the_replaced_store(
             warning = indexer.warning
             may_finish.set()
             assert await query == 1
-            assert "under construction" in warning
+            assert "has been building" in warning
             assert not indexer.warning
 
     asyncio.run(run())

@@ -1,4 +1,4 @@
-"""The platform authenticates before it parses much, and refuses what is too large or malformed."""
+"""The platform authenticates before it parses large requests, and rejects oversized or malformed ones."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ Code = grpc.StatusCode
 
 
 class Platform:
-    """Both servers behind the real judge, with one application."""
+    """The gRPC and HTTP servers with the real authoriser and one application."""
 
     channel: grpc.aio.Channel
     client: httpx.AsyncClient
@@ -63,16 +63,18 @@ async def running() -> AsyncIterator[Platform]:
     member, engine, platform = Member(SystemClock()), StoreEngine(), Platform()
     secret = await member.add("mes", "read,write *")
     platform.bearer = "Bearer " + (await member.issuer.issue("mes", secret, "")).token
-    copy, judge = StoreCopy(engine), member.judge
+    copy, authorizer = StoreCopy(engine), member.judge
     following = asyncio.create_task(copy.run())
     services = [StorageService(engine, copy, clock=SystemClock())]
     rpc = grpc_server.RpcServer(
         services,
-        judge=judge,
+        judge=authorizer,
         open_services=[HealthService(engine, copy, ())],
-        authenticate=judge.authenticate,
+        authenticate=authorizer.authenticate,
     )
-    platform.http = http_server.HttpServer(RpcEndpoint(services, judge, judge.authenticate).routes())
+    platform.http = http_server.HttpServer(
+        RpcEndpoint(services, authorizer, authorizer.authenticate).routes()
+    )
     url = f"http://127.0.0.1:{platform.http.start('127.0.0.1:0', None)}"
     try:
         async with (
@@ -88,7 +90,7 @@ async def running() -> AsyncIterator[Platform]:
 
 
 @in_loop
-async def test_bytes_that_are_no_protobuf_are_invalid_and_logged_once(
+async def test_malformed_protobuf_is_invalid_and_logged_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with running() as platform:
@@ -99,7 +101,7 @@ async def test_bytes_that_are_no_protobuf_are_invalid_and_logged_once(
             "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
         ):
             assert await platform.call(path, JUNK) is Code.INVALID_ARGUMENT
-    (record,) = [one for one in caplog.records if one.levelno >= logging.WARNING]
+    (record,) = [logged for logged in caplog.records if logged.levelno >= logging.WARNING]
     assert (record.__dict__["peer"], record.exc_info) == ("127.0.0.1", None)
 
 
@@ -117,11 +119,11 @@ async def test_large_grpc_requests_need_a_token_first() -> None:
         deep = base64url(b'{"x":' + b"[" * 1200)
         assert await platform.call(WRITE_MANY, b"", f"Bearer {deep}.a.a") is Code.UNAUTHENTICATED
         write = platform.channel.unary_unary(WRITE_MANY)
-        for data, words in (
-            (EMPTY_WRITE * (LIST_ITEMS_MAX + 1), f"expected {LIST_ITEMS_MAX} at most"),
+        for data, expected in (
+            (EMPTY_WRITE * (LIST_ITEMS_MAX + 1), f"expected at most {LIST_ITEMS_MAX}"),
             (bytes(MESSAGE_BYTES_MAX + 1), str(MESSAGE_BYTES_MAX)),
         ):
-            with pytest.raises(grpc.aio.AioRpcError, match=words):
+            with pytest.raises(grpc.aio.AioRpcError, match=expected):
                 await write(data, metadata=(("authorization", platform.bearer),))
 
 
@@ -145,21 +147,21 @@ async def test_streams_without_a_token_are_limited(limit: str, monkeypatch: pyte
 
 @reaches("gateway.cluster.storage.http.message_pack.VALUES_MAX")
 @in_loop
-async def test_http_refuses_before_it_decodes(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_http_rejects_before_decoding(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(message_pack, "VALUES_MAX", 5000)
     async with running() as platform:
         million = b"\x81\x01\xdd" + (1_000_000).to_bytes(4) + b"\x80" * 1_000_000
         assert (await platform.post(million)).status_code == 401
         for body in (million, msgspec.msgpack.encode({1: [{}] * 10_000})):
-            refused = await platform.post(body, platform.bearer)
-            assert (refused.status_code, b"too many values" in refused.content) == (400, True)
+            response = await platform.post(body, platform.bearer)
+            assert (response.status_code, b"too many values" in response.content) == (400, True)
 
 
 @reaches(
     "gateway.cluster.storage.http.server.CONNECTIONS_MAX", "gateway.cluster.storage.http.server.REQUESTS_MAX"
 )
 @in_loop
-async def test_watches_outlast_silent_connections(
+async def test_idle_connections_do_not_evict_watches(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(http_server, "CONNECTIONS_MAX", 3)
@@ -172,12 +174,12 @@ async def test_watches_outlast_silent_connections(
             "POST", "/v1/StorageService/Watch", content=body, headers=headers
         ) as watch:
             assert watch.status_code == 200
-            silent = [await asyncio.open_connection("127.0.0.1", port) for _ in range(6)]
-            assert await silent[3][0].read() == b""
+            idle = [await asyncio.open_connection("127.0.0.1", port) for _ in range(6)]
+            assert await idle[3][0].read() == b""
             assert (await platform.post(b"\x80", platform.bearer)).status_code == 503, "the watch goes on"
-            for _, writer in silent:
+            for _, writer in idle:
                 writer.close()
-    assert not [one for one in caplog.records if one.exc_info]
+    assert not [logged for logged in caplog.records if logged.exc_info]
 
 
 SCALARS = st.none() | st.booleans() | st.integers(-(2**63), 2**64 - 1) | st.floats() | st.text() | st.binary()
@@ -185,7 +187,7 @@ SCALARS = st.none() | st.booleans() | st.integers(-(2**63), 2**64 - 1) | st.floa
 
 def count(value: object) -> int:
     if isinstance(value, dict):
-        return 1 + sum(1 + count(one) for one in value.values())
+        return 1 + sum(1 + count(item) for item in value.values())
     return 1 + sum(map(count, value)) if isinstance(value, list) else 1
 
 
@@ -194,7 +196,7 @@ def count(value: object) -> int:
         SCALARS, lambda inner: st.lists(inner) | st.dictionaries(st.integers(0, 300), inner), max_leaves=20
     )
 )
-def test_values_are_counted_exactly_also_in_extensions(value: object) -> None:
+def test_values_are_counted_exactly_including_extensions(value: object) -> None:
     inner = msgspec.msgpack.encode(value)
     data = msgspec.msgpack.encode([value, msgspec.msgpack.Ext(1, inner), msgspec.msgpack.Ext(9, inner)])
     values = 3 + 2 * count(value)

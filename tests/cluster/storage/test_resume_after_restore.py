@@ -30,8 +30,8 @@ def resume(served, after):
     return aiter(served.storage.Watch(m.WatchRequest(from_revision=after + 1)))
 
 
-async def is_compacted(answers):
-    return (await refusal(anext(answers)))[2].reason == REASON_COMPACTED
+async def is_compacted(responses):
+    return (await refusal(anext(responses)))[2].reason == REASON_COMPACTED
 
 
 @asynccontextmanager
@@ -55,7 +55,7 @@ def retry_quickly(monkeypatch):
     monkeypatch.setattr("gateway.cluster.storage.copy.AGAIN_S", 0.01)
 
 
-def test_old_revisions_are_refused_and_a_new_listing_can_always_be_watched():
+def test_old_revisions_are_rejected_and_a_new_listing_can_be_watched():
     async def run():
         async with restored() as served:
             for old in (2, 4, 10):
@@ -72,12 +72,12 @@ def test_old_revisions_are_refused_and_a_new_listing_can_always_be_watched():
 def test_a_watch_from_a_repeated_revision_ends_when_the_store_passes_the_old_one():
     async def run():
         async with restored() as served:
-            answers = resume(served, await write(served.engine, 2))
-            await anext(answers)
+            responses = resume(served, await write(served.engine, 2))
+            await anext(responses)
             await write(served.engine, 6)
 
             async def read_all():
-                async for _ in answers:
+                async for _ in responses:
                     pass
 
             assert (await refusal(read_all()))[2].reason == REASON_COMPACTED

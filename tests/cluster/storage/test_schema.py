@@ -1,4 +1,4 @@
-"""The schema itself: what `buf lint` does not look at."""
+"""Checks of the protobuf schema that `buf lint` does not cover."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ def messages() -> Iterator[Descriptor]:
         yield from file.DESCRIPTOR.message_types_by_name.values()
 
 
-def test_each_single_field_tells_whether_it_is_set() -> None:
+def test_every_singular_field_has_explicit_presence() -> None:
     fields = [field for message in messages() for field in message.fields]
     assert len(fields) > 100
     assert [field.full_name for field in fields if not field.is_repeated and not field.has_presence] == []
 
 
-def test_each_file_is_of_one_version() -> None:
+def test_all_files_are_in_the_same_package_version() -> None:
     assert {file.DESCRIPTOR.package for file in FILES} == {"edgegateway.v1"}

@@ -1,4 +1,4 @@
-"""A session holds at every member, also at one whose copy is behind."""
+"""A session is valid at every member, including one whose copy lags."""
 
 from __future__ import annotations
 
@@ -15,27 +15,27 @@ from tests.cluster.storage.store_engine import StoreEngine
 from tests.virtual_time import run
 
 
-def test_the_first_session_of_a_site_holds_at_a_member_that_has_not_heard_of_it() -> None:
+def test_first_session_of_a_site_is_valid_at_a_lagging_member() -> None:
     async def main() -> None:
         engine = StoreEngine()
-        first, behind = StoreCopy(engine), StoreCopy(engine)
+        first, lagging = StoreCopy(engine), StoreCopy(engine)
         tasks = [asyncio.create_task(first.run())]
-        given = WriteIdentity(session=await Sessions(engine, first).open("mes"), serial=1)
-        tasks.append(asyncio.create_task(behind.run()))
-        assert (await Sessions(engine, behind).identity(given, "mes")).serial == 1
+        identity = WriteIdentity(session=await Sessions(engine, first).open("mes"), serial=1)
+        tasks.append(asyncio.create_task(lagging.run()))
+        assert (await Sessions(engine, lagging).identity(identity, "mes")).serial == 1
         for task in tasks:
             task.cancel()
 
     run(main())
 
 
-def test_before_the_first_session_no_proof_holds() -> None:
+def test_no_session_id_is_valid_before_the_first_session() -> None:
     async def main() -> None:
         engine = StoreEngine()
         copy = StoreCopy(engine)
         following = asyncio.create_task(copy.run())
         without_secret = hmac.digest(b"", b"1/mes", "sha256").hex()[:22]
-        with pytest.raises(Failure, match="a session that OpenSession gave"):
+        with pytest.raises(Failure, match="a session that OpenSession issued"):
             await Sessions(engine, copy).identity(
                 WriteIdentity(session=f"1-{without_secret}", serial=1), "mes"
             )

@@ -1,4 +1,4 @@
-"""The whole way: a program, `gateway storage`, the member in the gateway, its disk, and back."""
+"""End-to-end tests from a client through `gateway storage` and the gateway's member to disk and back."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Members, St
     members.stop()
 
 
-def test_what_a_program_writes_is_what_people_read_and_the_other_way_round(
+def test_grpc_and_command_line_see_each_others_writes(
     site: tuple[Members, Storage],
 ) -> None:
     members, storage = site
@@ -42,20 +42,20 @@ def test_what_a_program_writes_is_what_people_read_and_the_other_way_round(
         written = stub.Write(m.WriteRequest(write=m.Write(key="recipe", value=b"42")), timeout=patience(10))
         assert members.cluster(1, "get", "recipe").split()[:1] == ["42"]
         members.cluster(1, "put", "recipe", "43")
-        found = stub.Read(m.ReadRequest(key="recipe"), timeout=patience(10))
-        assert found.entry.value == b"43"
-        assert found.entry.address.revision > written.revision
+        response = stub.Read(m.ReadRequest(key="recipe"), timeout=patience(10))
+        assert response.entry.value == b"43"
+        assert response.entry.address.revision > written.revision
         assert "details" not in members.cluster(1, "get", "*")
 
 
-def test_the_gateway_shows_how_it_is(site: tuple[Members, Storage]) -> None:
+def test_gateway_status_includes_the_storage_platform(site: tuple[Members, Storage]) -> None:
     _, storage = site
-    shown = until(lambda: storage.status() if storage.status().get("keys") else None, "keys in the status")
-    assert shown["address"] == storage.address
-    assert shown.get("trouble", "") == ""
+    status = until(lambda: storage.status() if storage.status().get("keys") else None, "keys in the status")
+    assert status["address"] == storage.address
+    assert status.get("trouble", "") == ""
 
 
-def test_the_member_and_the_parts_of_the_platform_are_healthy_components(
+def test_member_and_platform_components_are_healthy(
     site: tuple[Members, Storage],
 ) -> None:
     members, _ = site
@@ -69,7 +69,7 @@ def test_the_member_and_the_parts_of_the_platform_are_healthy_components(
     until(is_healthy, "healthy components")
 
 
-def test_objects_and_files_of_the_cluster_are_read_in_the_same_way(
+def test_objects_and_cluster_files_are_read_the_same_way(
     site: tuple[Members, Storage], tmp_path: Path
 ) -> None:
     members, storage = site
@@ -77,22 +77,22 @@ def test_objects_and_files_of_the_cluster_are_read_in_the_same_way(
     file.write_bytes(content)
     assert "put is done" in members.cluster(1, "put", "manual", "--file", str(file))
     asyncio.run(Uploader([storage.address], storage.metadata).upload("film", Content(1, 3_000_000)))
-    who = storage.metadata()
-    assert asyncio.run(digest_at(storage.address, "manual", who)) == hashlib.sha256(content).digest()
-    assert asyncio.run(digest_at(storage.address, "film", who)) == Content(1, 3_000_000).digest()
+    metadata = storage.metadata()
+    assert asyncio.run(digest_at(storage.address, "manual", metadata)) == hashlib.sha256(content).digest()
+    assert asyncio.run(digest_at(storage.address, "film", metadata)) == Content(1, 3_000_000).digest()
     with storage.channel() as channel:
         condition = m.LabelCondition(label="@size", comparison=m.COMPARISON_EQUAL)
         condition.value.integer = 3_000_000
         query = m.QueryRequest(filter=m.Filter(label=condition))
-        found = StorageServiceStub(channel).Query(query, timeout=patience(10)).entries
-        assert [(one.address.key, one.object.size) for one in found] == [
+        entries = StorageServiceStub(channel).Query(query, timeout=patience(10)).entries
+        assert [(entry.address.key, entry.object.size) for entry in entries] == [
             ("film", 3_000_000),
             ("manual", 3_000_000),
         ]
-        assert found[1].content_type == "application/pdf"
+        assert entries[1].content_type == "application/pdf"
 
 
-def test_it_goes_on_after_the_gateway_was_killed(site: tuple[Members, Storage]) -> None:
+def test_platform_recovers_after_the_gateway_is_killed(site: tuple[Members, Storage]) -> None:
     members, storage = site
     with storage.channel() as channel:
         stub = StorageServiceStub(channel)
@@ -104,22 +104,22 @@ def test_it_goes_on_after_the_gateway_was_killed(site: tuple[Members, Storage]) 
         members.gateways[1].start()
         members.leader()
 
-        refused: list[grpc.StatusCode] = []
+        error_codes: list[grpc.StatusCode] = []
 
         def write() -> bool:
             try:
                 stub.Write(m.WriteRequest(write=m.Write(key="after", value=b"2")), timeout=patience(10))
             except grpc.RpcError as error:
-                refused.append(error.code())  # type: ignore[attr-defined]  # every call has one
+                error_codes.append(error.code())  # type: ignore[attr-defined]  # every call has one
                 return False
             return True
 
         until(write, "a write after the gateway has come again")
-        assert set(refused) <= {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.UNKNOWN}
+        assert set(error_codes) <= {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.UNKNOWN}
         assert stub.Read(m.ReadRequest(key="after"), timeout=patience(10)).entry.value == b"2"
 
 
-def test_the_gateway_itself_loads_nothing_of_it(site: tuple[Members, Storage]) -> None:
+def test_gateway_process_does_not_load_grpc(site: tuple[Members, Storage]) -> None:
     members, storage = site
     gateway, process = members.gateways[1].running, storage.process
     assert process is not None
@@ -127,7 +127,7 @@ def test_the_gateway_itself_loads_nothing_of_it(site: tuple[Members, Storage]) -
     assert "cygrpc" not in Path(f"/proc/{gateway.pid}/maps").read_text()
 
 
-def test_it_ends_in_order(site: tuple[Members, Storage]) -> None:
+def test_platform_stops_cleanly_and_restarts(site: tuple[Members, Storage]) -> None:
     _, storage = site
     storage.metadata()
     assert storage.stop() == 0
@@ -135,11 +135,14 @@ def test_it_ends_in_order(site: tuple[Members, Storage]) -> None:
     storage.await_applications()
 
 
-def test_people_are_told_why_a_gateway_that_is_out_of_service_does_not_answer(
+def test_drained_gateway_explains_why_it_rejects_commands(
     site: tuple[Members, Storage],
 ) -> None:
     members, storage = site
     assert "this gateway" in members.cluster(1, "drain")
-    until(lambda: "it is taken out of service" in storage.app("list"), lambda: storage.app("list"))
-    assert "served here again" in members.cluster(1, "drain", "--undo")
+    until(
+        lambda: "out of service: run `gateway cluster drain --undo`" in storage.app("list"),
+        lambda: storage.app("list"),
+    )
+    assert "serves programs again" in members.cluster(1, "drain", "--undo")
     until(lambda: "everything" in storage.app("list"), lambda: storage.app("list"))

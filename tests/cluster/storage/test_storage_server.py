@@ -1,4 +1,4 @@
-"""Health, deadlines, a stop, and who may call: of the server itself."""
+"""The gRPC server itself: health checks, deadlines, shutdown, reflection and internal errors."""
 
 from __future__ import annotations
 
@@ -24,19 +24,19 @@ Status = h.HealthCheckResponse
 SERVICE = "edgegateway.v1.StorageService"
 
 
-def test_nobody_hears_healthy_while_writes_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As etcd-io/etcd#16337."""
+def test_health_is_not_serving_while_writes_fail(monkeypatch: pytest.MonkeyPatch) -> None:
+    """See etcd-io/etcd#16337."""
     monkeypatch.setattr(health, "PROBE_S", 0.0)
 
     async def run() -> None:
-        async with serving() as it:
-            stub = HealthStub(it.channel)
+        async with serving() as rig:
+            stub = HealthStub(rig.channel)
 
             async def status(name: str) -> int:
                 return int((await stub.Check(h.HealthCheckRequest(service=name))).status)
 
             assert {await status(name) for name in ("", "read", "write", SERVICE)} == {Status.SERVING}
-            it.engine.trouble = "the disks of a majority are full"
+            rig.engine.trouble = "the disks of a majority are full"
             assert [await status(name) for name in ("read", "write", "", SERVICE)] == [
                 Status.SERVING, Status.NOT_SERVING, Status.NOT_SERVING, Status.NOT_SERVING
             ]  # fmt: skip
@@ -44,45 +44,45 @@ def test_nobody_hears_healthy_while_writes_are_refused(monkeypatch: pytest.Monke
             assert (code, fault.field) == (grpc.StatusCode.NOT_FOUND, "service")
             watch = aiter(stub.Watch(h.HealthCheckRequest(service="write")))
             assert (await anext(watch)).status == Status.NOT_SERVING
-            it.engine.trouble = ""
+            rig.engine.trouble = ""
             assert (await anext(watch)).status == Status.SERVING
 
     asyncio.run(run())
 
 
-def test_a_watch_ends_where_its_member_hears_nothing_of_the_store(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As etcd-io/etcd#8980: a word from a member that stands still would let the client wait for ever."""
+def test_watch_ends_when_its_member_loses_contact_with_the_store(monkeypatch: pytest.MonkeyPatch) -> None:
+    """See etcd-io/etcd#8980: heartbeats from a stalled member would keep the client waiting forever."""
     monkeypatch.setattr("gateway.cluster.storage.copy.WORD_S", 0.05)
     monkeypatch.setattr(storage_service, "SILENT_S", 600)
 
     async def run() -> None:
-        async with serving() as it:
-            it.engine.is_silent = True
-            answers = aiter(it.storage.Watch(m.WatchRequest()))
-            await anext(answers)
-            assert (await anext(answers)).changes == []  # it goes on for a while
+        async with serving() as rig:
+            rig.engine.is_silent = True
+            responses = aiter(rig.storage.Watch(m.WatchRequest()))
+            await anext(responses)
+            assert (await anext(responses)).changes == []  # heartbeats continue for a while
             monkeypatch.setattr(storage_service, "SILENT_S", 0.3)
 
             async def to_the_end() -> None:
-                async for _ in answers:
+                async for _ in responses:
                     pass
 
             code, text, fault = await refusal(to_the_end())
             assert (code, fault.reason) == (grpc.StatusCode.UNAVAILABLE, errors.REASON_UNAVAILABLE)
-            assert "heard nothing" in text
+            assert "no contact with the store" in text
 
     asyncio.run(run())
 
 
 def test_a_deadline_ends_a_call_on_both_sides(monkeypatch: pytest.MonkeyPatch) -> None:
     async def run() -> None:
-        async with serving() as it:
+        async with serving() as rig:
             ended = asyncio.Event()
 
             async def confirm() -> int:
-                return 10**9  # the copy never gets there
+                return 10**9  # the copy never reaches this revision
 
-            real = it.copy.reach
+            real = rig.copy.reach
 
             waited: list[int] = []
 
@@ -93,77 +93,77 @@ def test_a_deadline_ends_a_call_on_both_sides(monkeypatch: pytest.MonkeyPatch) -
                 finally:
                     ended.set()
 
-            monkeypatch.setattr(it.engine, "confirm", confirm)
-            monkeypatch.setattr(it.copy, "reach", reach)
-            while not waited:  # on a busy machine the time may be over before that
-                call = it.storage.Read(m.ReadRequest(key="k"), timeout=0.2)
+            monkeypatch.setattr(rig.engine, "confirm", confirm)
+            monkeypatch.setattr(rig.copy, "reach", reach)
+            while not waited:  # on a busy machine, the deadline may pass before the handler runs
+                call = rig.storage.Read(m.ReadRequest(key="k"), timeout=0.2)
                 assert await call.code() is grpc.StatusCode.DEADLINE_EXCEEDED
             await ended.wait()
 
     asyncio.run(run())
 
 
-def test_a_stop_lets_calls_end_and_cuts_watches(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_shutdown_lets_calls_finish_and_cancels_watches(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.cluster.storage.server.STOP_S", 0.2)
 
     async def run() -> None:
-        async with serving() as it:
-            answers = aiter(it.storage.Watch(m.WatchRequest()))
-            await anext(answers)
-            await it.server.stop()
+        async with serving() as rig:
+            responses = aiter(rig.storage.Watch(m.WatchRequest()))
+            await anext(responses)
+            await rig.server.stop()
             with pytest.raises(grpc.aio.AioRpcError) as failed:
-                async for _ in answers:
+                async for _ in responses:
                     pass
             assert failed.value.code() in {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED}
 
     asyncio.run(run())
 
 
-def test_the_server_describes_itself() -> None:
+def test_server_supports_reflection() -> None:
     async def run() -> None:
-        async with serving() as it:
-            stub = ServerReflectionStub(it.channel)
-            asked = iter([r.ServerReflectionRequest(list_services="")])
-            async for answer in stub.ServerReflectionInfo(asked):
-                names = {one.name for one in answer.list_services_response.service}
+        async with serving() as rig:
+            stub = ServerReflectionStub(rig.channel)
+            requests = iter([r.ServerReflectionRequest(list_services="")])
+            async for response in stub.ServerReflectionInfo(requests):
+                names = {service.name for service in response.list_services_response.service}
                 assert {SERVICE, "grpc.health.v1.Health"} <= names
-            call = it.channel.stream_stream(
+            call = rig.channel.stream_stream(
                 "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
                 request_serializer=r.ServerReflectionRequest.SerializeToString,
                 response_deserializer=r.ServerReflectionResponse.FromString,
             )
-            async for answer in call(iter([r.ServerReflectionRequest(file_containing_symbol=SERVICE)])):
-                assert answer.file_descriptor_response.file_descriptor_proto
+            async for response in call(iter([r.ServerReflectionRequest(file_containing_symbol=SERVICE)])):
+                assert response.file_descriptor_response.file_descriptor_proto
 
     asyncio.run(run())
 
 
-def test_a_port_that_is_taken_is_told() -> None:
+def test_port_in_use_is_reported() -> None:
     async def run() -> None:
-        async with serving() as it:
+        async with serving() as rig:
             other = RpcServer([], judge=LocalJudge())
-            with pytest.raises(Exception, match=f"cannot listen on 127.0.0.1:{it.port}"):
-                await other.start(f"127.0.0.1:{it.port}")
+            with pytest.raises(Exception, match=f"cannot listen on 127.0.0.1:{rig.port}"):
+                await other.start(f"127.0.0.1:{rig.port}")
             await other.stop()
 
     asyncio.run(run())
 
 
-def test_a_fault_of_ours_tells_nothing_of_the_inside(
+def test_internal_error_leaks_no_details(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def run() -> None:
-        async with serving() as it:
+        async with serving() as rig:
 
             def get(_key: bytes) -> Any:
                 raise KeyError("secret")
 
-            monkeypatch.setattr(it.copy, "get", get)
+            monkeypatch.setattr(rig.copy, "get", get)
             async with asyncio.timeout(patience(10)):
                 with pytest.raises(grpc.aio.AioRpcError) as failed:
-                    await it.storage.Read(m.ReadRequest(key="k"))
+                    await rig.storage.Read(m.ReadRequest(key="k"))
             assert failed.value.code() is grpc.StatusCode.INTERNAL
             assert "secret" not in (failed.value.details() or "")
-            assert "a fault of ours" in caplog.text
+            assert "call failed with an internal error" in caplog.text
 
     asyncio.run(run())

@@ -1,4 +1,4 @@
-"""StorageService over gRPC: what is written is read, what cannot be is refused and says why."""
+"""StorageService over gRPC: reads, writes, watches, and the errors for invalid requests."""
 
 from __future__ import annotations
 
@@ -30,22 +30,22 @@ from tests.cluster.storage.serving import refusal, serving
 from tests.declared_limits import reaches
 
 
-def test_a_value_comes_back_with_everything_that_was_said_of_it() -> None:
+def test_value_round_trips_with_its_metadata() -> None:
     check_a_value_comes_back_with_everything_that_was_said_of_it()
 
 
-def test_what_people_write_without_this_interface_is_read_too() -> None:
+def test_values_written_outside_the_api_are_readable() -> None:
     async def run() -> None:
-        async with serving() as it:
-            await it.storage.Write(m.WriteRequest(write=write("k", labels={"a": e.LabelValue(integer=1)})))
-            await it.engine.change(Put(b"k", b"by hand"))
-            entry = (await it.storage.Read(m.ReadRequest(key="k"))).entry
+        async with serving() as rig:
+            await rig.storage.Write(m.WriteRequest(write=write("k", labels={"a": e.LabelValue(integer=1)})))
+            await rig.engine.change(Put(b"k", b"by hand"))
+            entry = (await rig.storage.Read(m.ReadRequest(key="k"))).entry
             assert entry.value == b"by hand"
             assert not entry.labels
             assert not entry.HasField("written_at")
             file = FileReference("ab" * 32, 7, "application/pdf")
-            await it.engine.change(Put(b"manual", file.line().encode()))
-            entry = (await it.storage.Read(m.ReadRequest(key="manual"))).entry
+            await rig.engine.change(Put(b"manual", file.line().encode()))
+            entry = (await rig.storage.Read(m.ReadRequest(key="manual"))).entry
             assert (entry.object.sha256, entry.object.size) == (b"\xab" * 32, 7)
             assert (entry.content_type, entry.HasField("value")) == ("application/pdf", False)
 
@@ -60,15 +60,15 @@ def test_as_many_conditions_as_writes_fit_a_call() -> None:
     check_as_many_conditions_as_writes_fit_a_call()
 
 
-def test_a_write_holds_to_its_condition() -> None:
+def test_conditional_write() -> None:
     check_a_write_holds_to_its_condition()
 
 
-def test_a_lock_that_the_copy_does_not_know_yet_stops_both_ways_of_a_transaction() -> None:
+def test_unseen_lock_aborts_either_transaction_branch() -> None:
     check_a_lock_that_the_copy_does_not_know_yet_stops_both_ways_of_a_transaction()
 
 
-def test_a_transaction_does_one_or_the_other() -> None:
+def test_transaction_runs_exactly_one_branch() -> None:
     check_a_transaction_does_one_or_the_other()
 
 
@@ -76,101 +76,101 @@ def test_pages_stay_valid_while_others_write() -> None:
     check_pages_stay_valid_while_others_write()
 
 
-def test_a_watch_tells_each_revision_once_and_whole() -> None:
+def test_watch_sends_each_revision_once_and_atomically() -> None:
     async def run() -> None:
-        async with serving() as it:
-            await it.storage.Write(m.WriteRequest(write=write("a/1")))
+        async with serving() as rig:
+            await rig.storage.Write(m.WriteRequest(write=write("a/1")))
             ranges = [m.KeyRange(prefix="a/"), m.KeyRange(prefix="c/")]
-            heard = it.storage.Watch(m.WatchRequest(ranges=ranges, from_revision=1))
-            answers = aiter(heard)
-            assert (await anext(answers)).revision == 0
-            assert [one.entry.address.key for one in (await anext(answers)).changes] == ["a/1"]
+            stream = rig.storage.Watch(m.WatchRequest(ranges=ranges, from_revision=1))
+            responses = aiter(stream)
+            assert (await anext(responses)).revision == 0
+            assert [change.entry.address.key for change in (await anext(responses)).changes] == ["a/1"]
             labels = {"line": e.LabelValue(integer=3)}
             writes = [write("a/2", labels=labels), write("b/1"), write("c/1")]
-            revision = (await it.storage.WriteMany(m.WriteManyRequest(writes=writes))).revision
-            answer = await anext(answers)
-            assert answer.revision == revision
-            assert [one.entry.address.key for one in answer.changes] == ["a/2", "c/1"]
-            assert answer.changes[0].entry.labels["line"].integer == 3
-            await it.storage.Delete(m.DeleteRequest(key="a/1"))
-            gone = (await anext(answers)).changes[0]
-            assert (gone.is_deleted, gone.entry.address.key) == (True, "a/1")
-            heard.cancel()
+            revision = (await rig.storage.WriteMany(m.WriteManyRequest(writes=writes))).revision
+            response = await anext(responses)
+            assert response.revision == revision
+            assert [change.entry.address.key for change in response.changes] == ["a/2", "c/1"]
+            assert response.changes[0].entry.labels["line"].integer == 3
+            await rig.storage.Delete(m.DeleteRequest(key="a/1"))
+            deletion = (await anext(responses)).changes[0]
+            assert (deletion.is_deleted, deletion.entry.address.key) == (True, "a/1")
+            stream.cancel()
 
     asyncio.run(run())
 
 
-def test_many_long_keys_that_go_at_once_come_in_parts() -> None:
+def test_bulk_deletion_of_long_keys_is_sent_in_parts() -> None:
     async def run() -> None:
-        async with serving() as it:
+        async with serving() as rig:
             keys = [b"long/%04d/" % number + b"x" * 980 for number in range(4500)]
             for at in range(0, len(keys), 500):
-                await it.engine.change(Transaction((), tuple(Put(key, b"") for key in keys[at : at + 500])))
-            revision = (await it.engine.change(Delete(b"long/", b"long0"))).revision
+                await rig.engine.change(Transaction((), tuple(Put(key, b"") for key in keys[at : at + 500])))
+            revision = (await rig.engine.change(Delete(b"long/", b"long0"))).revision
             parts = []
-            async for answer in it.storage.Watch(m.WatchRequest(from_revision=revision)):
-                parts.append(answer)
-                if answer.revision == revision:
+            async for response in rig.storage.Watch(m.WatchRequest(from_revision=revision)):
+                parts.append(response)
+                if response.revision == revision:
                     break
-            begun, *parts = parts
-            assert not begun.changes
-            assert [(one.revision, one.is_part) for one in parts] == [
+            initial, *parts = parts
+            assert not initial.changes
+            assert [(part.revision, part.is_part) for part in parts] == [
                 *[(revision - 1, True)] * (len(parts) - 1),
                 (revision, False),
             ]
-            assert [one.entry.address.key.encode() for part in parts for one in part.changes] == keys
+            assert [change.entry.address.key.encode() for part in parts for change in part.changes] == keys
             assert max(part.ByteSize() for part in parts) < MESSAGE_BYTES_MAX
 
     asyncio.run(run())
 
 
-def test_a_watch_of_another_store_is_told_so(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watch_from_a_revision_of_another_store_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.cluster.storage.storage_service.AHEAD_S", 0.05)
 
     async def run() -> None:
-        async with serving() as it:
-            watch = it.storage.Watch(m.WatchRequest(from_revision=1000))
+        async with serving() as rig:
+            watch = rig.storage.Watch(m.WatchRequest(from_revision=1000))
             code, _, fault = await refusal(anext(aiter(watch)))
             assert (code, fault.reason) == (grpc.StatusCode.OUT_OF_RANGE, errors.REASON_COMPACTED)
 
     asyncio.run(run())
 
 
-def test_a_repeated_write_is_done_once() -> None:
+def test_retried_write_is_applied_once() -> None:
     check_a_repeated_write_is_done_once()
 
 
-def test_each_of_many_writes_is_done_or_refused_by_itself() -> None:
+def test_write_each_applies_or_rejects_writes_independently() -> None:
     async def run() -> None:
-        async with serving() as it:
-            session = (await it.storage.OpenSession(m.OpenSessionRequest())).session
-            there = (await it.storage.Write(m.WriteRequest(write=write("there")))).revision
-            wishes = [
+        async with serving() as rig:
+            session = (await rig.storage.OpenSession(m.OpenSessionRequest())).session
+            existing_revision = (await rig.storage.Write(m.WriteRequest(write=write("there")))).revision
+            writes = [
                 write("a"), m.Write(key="there", value=b"2", if_revision=0), write(""), write("a", b"newer"),
                 m.Write(key="leased", value=b"", lease=99),
-                m.Write(key="there", value=b"3", if_revision=there),
+                m.Write(key="there", value=b"3", if_revision=existing_revision),
             ]  # fmt: skip
             request = m.WriteEachRequest()
-            for serial, wish in enumerate(wishes, 1):
+            for serial, item in enumerate(writes, 1):
                 identity = e.WriteIdentity(session=session, serial=serial)
-                request.writes.append(m.WriteRequest(write=wish, identity=identity))
+                request.writes.append(m.WriteRequest(write=item, identity=identity))
             request.writes.append(m.WriteRequest(write=write("nameless")))
-            results = (await it.storage.WriteEach(request)).results
-            faults = [fault_in(one.error) for one in results]
-            assert [(one.reason, one.field) for one in faults] == [
+            results = (await rig.storage.WriteEach(request)).results
+            details = [fault_in(result.error) for result in results]
+            assert [(detail.reason, detail.field) for detail in details] == [
                 (errors.REASON_UNSPECIFIED, ""), (errors.REASON_CHANGED, "write.if_revision"),
                 (errors.REASON_INVALID, "write.key"), (errors.REASON_UNSPECIFIED, ""),
                 (errors.REASON_NOT_FOUND, "lease"), (errors.REASON_UNSPECIFIED, ""),
                 (errors.REASON_INVALID, "identity.session"),
             ]  # fmt: skip
-            assert there < results[0].revision < results[3].revision < results[5].revision
-            await it.storage.Write(m.WriteRequest(write=write("a", b"newest")))
-            again = (await it.storage.WriteEach(request)).results  # the answers were lost
-            assert [one.revision for one in again] == [one.revision for one in results]
-            found = (await it.storage.ReadMany(m.ReadManyRequest(keys=["a", "there", "nameless"]))).entries
-            assert [one.value for one in found] == [b"newest", b"3", b""]
+            assert existing_revision < results[0].revision < results[3].revision < results[5].revision
+            await rig.storage.Write(m.WriteRequest(write=write("a", b"newest")))
+            retried = (await rig.storage.WriteEach(request)).results  # a retry, as if the response was lost
+            assert [result.revision for result in retried] == [result.revision for result in results]
+            entries = (await rig.storage.ReadMany(m.ReadManyRequest(keys=["a", "there", "nameless"]))).entries
+            assert [entry.value for entry in entries] == [b"newest", b"3", b""]
             request.writes.extend([request.writes[0]] * 100)
-            assert (await refusal(it.storage.WriteEach(request)))[2].field == "writes"
+            assert (await refusal(rig.storage.WriteEach(request)))[2].field == "writes"
 
     asyncio.run(run())
 
@@ -182,7 +182,7 @@ def fault_in(status: errors.ErrorStatus) -> errors.Fault:
     return fault
 
 
-def test_keys_go_with_their_lease() -> None:
+def test_keys_are_deleted_with_their_lease() -> None:
     check_keys_go_with_their_lease()
 
 
@@ -216,55 +216,55 @@ REFUSED: tuple[tuple[str, Any, str, str], ...] = (
     "gateway.cluster.storage.limits.PAGE_MAX",
     "gateway.cluster.storage.entries.VALUE_BYTES_MAX",
 )
-def test_what_cannot_be_is_refused_with_field_found_and_expected_and_nothing_is_written() -> None:
+def test_invalid_request_reports_field_found_and_expected_and_writes_nothing() -> None:
     async def run() -> None:
-        async with serving() as it:
-            for method, request, field, found in REFUSED:
-                code, text, fault = await refusal(getattr(it.storage, method)(request))
+        async with serving() as rig:
+            for method, request, field, found_text in REFUSED:
+                code, text, fault = await refusal(getattr(rig.storage, method)(request))
                 assert code is grpc.StatusCode.INVALID_ARGUMENT, method
                 assert (fault.reason, fault.field) == (errors.REASON_INVALID, field)
-                assert found in fault.found
+                assert found_text in fault.found
                 assert fault.expected
                 assert fault.expected in text
-            assert it.engine.store.revision == 0
+            assert rig.engine.store.revision == 0
 
     asyncio.run(run())
 
 
 @reaches("gateway.cluster.storage.copy.WATCHES_MAX")
-def test_too_much_at_once_is_refused_with_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_exceeding_a_limit_is_rejected_with_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.cluster.storage.copy.WATCHES_MAX", 0)
 
     async def run() -> None:
-        async with serving() as it:
-            answers = aiter(it.storage.Watch(m.WatchRequest()))
-            await anext(answers)
-            code, text, fault = await refusal(anext(answers))
+        async with serving() as rig:
+            responses = aiter(rig.storage.Watch(m.WatchRequest()))
+            await anext(responses)
+            code, text, fault = await refusal(anext(responses))
             assert (code, fault.reason) == (grpc.StatusCode.RESOURCE_EXHAUSTED, errors.REASON_FULL)
             assert "watches" in text
             request = m.WriteManyRequest(
                 writes=[write(f"k{number}", bytes(256 << 10)) for number in range(17)]
             )
             with pytest.raises(grpc.aio.AioRpcError) as failed:
-                await it.storage.WriteMany(request)
+                await rig.storage.WriteMany(request)
             assert failed.value.code() is grpc.StatusCode.INVALID_ARGUMENT
             assert "4194304" in (failed.value.details() or "")
-            assert it.engine.store.revision == 0
+            assert rig.engine.store.revision == 0
 
     asyncio.run(run())
 
 
-def test_while_the_store_does_not_answer_only_what_may_be_old_is_read() -> None:
+def test_only_stale_reads_work_while_the_store_is_unavailable() -> None:
     async def run() -> None:
-        async with serving() as it:
-            await it.storage.Write(m.WriteRequest(write=write("k")))
-            await it.copy.catch_up()
-            it.engine.trouble = "no majority"
+        async with serving() as rig:
+            await rig.storage.Write(m.WriteRequest(write=write("k")))
+            await rig.copy.catch_up()
+            rig.engine.trouble = "no majority"
             old = m.ReadRequest(key="k", freshness=m.FRESHNESS_MAY_BE_OLD)
-            assert (await it.storage.Read(old)).entry.value == b"1"
+            assert (await rig.storage.Read(old)).entry.value == b"1"
             for call in (
-                it.storage.Read(m.ReadRequest(key="k")),
-                it.storage.Write(m.WriteRequest(write=write("k"))),
+                rig.storage.Read(m.ReadRequest(key="k")),
+                rig.storage.Write(m.WriteRequest(write=write("k"))),
             ):
                 code, text, fault = await refusal(call)
                 assert (code, fault.reason) == (grpc.StatusCode.UNAVAILABLE, errors.REASON_UNAVAILABLE)

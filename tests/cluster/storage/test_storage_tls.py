@@ -1,4 +1,4 @@
-"""TLS of the storage platform: made by itself, or the site's own; another one after a reload."""
+"""TLS on the storage platform: a generated certificate, replaced by the site's own after a reload."""
 
 from __future__ import annotations
 
@@ -31,34 +31,35 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Members, St
 
 
 def channel_to(storage: Storage, authority: bytes, name: str) -> grpc.Channel:
-    """As a program that trusts this authority, and knows the platform by this name."""
+    """Return a channel that trusts `authority` and expects the server name `name`."""
     options = (("grpc.ssl_target_name_override", name), ("grpc.use_local_subchannel_pool", 1))
     port = storage.address.rpartition(":")[2]
     return grpc.secure_channel(f"127.0.0.1:{port}", grpc.ssl_channel_credentials(authority), options)
 
 
 def is_served(channel: grpc.Channel) -> bool:
-    """A handshake that fails ends the call at once, as UNAVAILABLE."""
+    """Return whether the TLS handshake succeeds. A failed one ends the call immediately with UNAVAILABLE."""
     try:
         StorageServiceStub(channel).List(m.ListRequest(), timeout=patience(10))
     except grpc.RpcError as error:
-        return error.code() is grpc.StatusCode.UNAUTHENTICATED  # type: ignore[attr-defined]  # every call has one
+        # every call has one
+        return error.code() is grpc.StatusCode.UNAUTHENTICATED  # type: ignore[attr-defined]
     return True
 
 
-def test_it_makes_a_certificate_and_takes_that_of_the_site(site: tuple[Members, Storage]) -> None:
+def test_generated_certificate_is_replaced_by_the_configured_one(site: tuple[Members, Storage]) -> None:
     members, storage = site
-    own = (members.gateways[1].state / "storage-files/authority.pem").read_bytes()
+    generated = (members.gateways[1].state / "storage-files/authority.pem").read_bytes()
     foreign = members.authority.file.read_bytes()
     with (
-        channel_to(storage, own, "localhost") as before,
+        channel_to(storage, generated, "localhost") as before,
         channel_to(storage, foreign, "store.plant.example") as after,
     ):
         assert is_served(before)
         configure_certificate(members)
         until(lambda: is_served(after), lambda: storage.log)
-        assert is_served(before)  # connections stay
-        with channel_to(storage, own, "localhost") as late:
+        assert is_served(before)  # existing connections stay open
+        with channel_to(storage, generated, "localhost") as late:
             assert not is_served(late)
     assert storage.log.count("storage platform listens") == 1
 

@@ -1,4 +1,4 @@
-"""The copy of the store in memory: the same as the store, and what changes is told once and whole."""
+"""The in-memory copy matches the store, and publishes each revision once and atomically."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def following(engine: StoreEngine) -> AsyncIterator[StoreCopy]:
         task.cancel()
 
 
-def test_it_holds_what_the_store_holds_whoever_writes_while_it_loads(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_copy_matches_the_store_despite_writes_while_loading(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.cluster.queries.FOUND_MAX", 7)  # many pages
 
     async def run() -> None:
@@ -52,59 +52,59 @@ def test_it_holds_what_the_store_holds_whoever_writes_while_it_loads(monkeypatch
     asyncio.run(run())
 
 
-def test_a_subscriber_hears_each_revision_once_and_whole_and_only_of_its_keys() -> None:
+def test_subscriber_gets_each_revision_of_its_keys_once_and_atomically() -> None:
     async def run() -> None:
         engine = StoreEngine()
         async with following(engine) as copy:
-            heard = copy.subscribe(b"a", b"b", from_revision=1)
+            subscription = copy.subscribe(b"a", b"b", from_revision=1)
             await engine.change(Put(b"a1", b"1"))
             await engine.change(Put(b"b1", b"1"))
             await engine.change(
                 Transaction((), (Put(b"a1", b"2"), Put(b"b1", b"2"), Delete(b"a0"), Put(b"a2", b"")))
             )
-            first, second = await anext(heard), await anext(heard)
-            assert [(first.revision, [one.key for one in first.changes])] == [(1, [b"a1"])]
-            assert [(second.revision, [one.key for one in second.changes])] == [(3, [b"a1", b"a2"])]
+            first, second = await anext(subscription), await anext(subscription)
+            assert [(first.revision, [change.key for change in first.changes])] == [(1, [b"a1"])]
+            assert [(second.revision, [change.key for change in second.changes])] == [(3, [b"a1", b"a2"])]
 
     asyncio.run(run())
 
 
-def test_who_hears_nothing_gets_a_word(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_idle_subscriber_gets_heartbeats(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store_copy, "WORD_S", 0.01)
 
     async def run() -> None:
         engine = StoreEngine()
         async with following(engine) as copy:
-            heard = copy.subscribe(b"a", b"b")
+            subscription = copy.subscribe(b"a", b"b")
             await engine.change(Put(b"z", b"1"))
             await copy.catch_up()
-            while (word := await anext(heard)).revision < 1:
+            while (heartbeat := await anext(subscription)).revision < 1:
                 pass
-            assert word.changes == ()
+            assert heartbeat.changes == ()
 
     asyncio.run(run())
 
 
 @reaches("gateway.cluster.storage.copy.CHANGES_MAX")
-def test_who_stands_still_for_long_is_told_that_it_missed_something(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stalled_subscriber_gets_a_compacted_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store_copy, "CHANGES_MAX", 5)
 
     async def run() -> None:
         engine = StoreEngine()
         async with following(engine) as copy:
-            heard = copy.subscribe(from_revision=1)
+            subscription = copy.subscribe(from_revision=1)
             for number in range(10):
                 await engine.change(Put(b"k", b"%d" % number))
                 await copy.catch_up()
-            with pytest.raises(Compacted) as told:
-                await anext(heard)
-            assert told.value.oldest == copy.oldest == 6
+            with pytest.raises(Compacted) as raised:
+                await anext(subscription)
+            assert raised.value.oldest == copy.oldest == 6
             assert [(await anext(copy.subscribe(from_revision=6))).revision] == [6]
 
     asyncio.run(run())
 
 
-def test_who_watched_before_a_restart_goes_on_as_far_as_members_remember(
+def test_watch_resumes_after_a_restart_within_retained_history(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("gateway.cluster.store.CHANGES_MAX", 4)
@@ -115,8 +115,8 @@ def test_who_watched_before_a_restart_goes_on_as_far_as_members_remember(
             await engine.change(Put(b"k", b"%d" % number))
         async with following(engine) as copy:
             assert (copy.revision, copy.oldest) == (10, 7)
-            heard = copy.subscribe(from_revision=8)
-            assert [(await anext(heard)).revision for _ in range(3)] == [8, 9, 10]
+            subscription = copy.subscribe(from_revision=8)
+            assert [(await anext(subscription)).revision for _ in range(3)] == [8, 9, 10]
             item = copy.get(b"k")
             assert item is not None
             assert (item.value, item.changed) == (b"9", 10)
@@ -124,7 +124,7 @@ def test_who_watched_before_a_restart_goes_on_as_far_as_members_remember(
     asyncio.run(run())
 
 
-def test_any_number_of_reads_share_few_questions() -> None:
+def test_concurrent_reads_share_confirmation_requests() -> None:
     async def run() -> None:
         engine = StoreEngine()
         async with following(engine) as copy:
@@ -135,7 +135,7 @@ def test_any_number_of_reads_share_few_questions() -> None:
     asyncio.run(run())
 
 
-def test_a_store_that_was_replaced_by_an_older_one_is_read_anew() -> None:
+def test_store_replaced_by_an_older_one_is_reloaded() -> None:
     async def run() -> None:
         engine = StoreEngine()
         for number in range(5):
@@ -144,35 +144,35 @@ def test_a_store_that_was_replaced_by_an_older_one_is_read_anew() -> None:
         task = asyncio.create_task(copy.run())
         await copy.catch_up()
         task.cancel()
-        heard = asyncio.create_task(anext(copy.subscribe()))
+        next_update = asyncio.create_task(anext(copy.subscribe()))
         await asyncio.sleep(0)
         engine.store = StoreEngine().store
         await engine.change(Put(b"new", b"1"))
         task = asyncio.create_task(copy.run())
         async with asyncio.timeout(patience(10)):
             with pytest.raises(Compacted):
-                await heard
+                await next_update
         assert [key for key, _ in copy.range(b"", LAST)] == [b"new"]
         task.cancel()
 
     asyncio.run(run())
 
 
-def test_changes_gather_after_others_unless_somebody_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_changes_are_batched_unless_a_reader_waits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store_copy, "GATHER_S", 3600.0)
 
     async def run() -> None:
         engine = StoreEngine()
         async with following(engine) as copy:
             first = (await engine.change(Put(b"a", b"1"))).revision
-            await copy.reach(first)  # from here on it gathers
+            await copy.reach(first)  # batching starts here
             await engine.change(Put(b"a", b"2"))
             await asyncio.sleep(0.05)
             assert copy.revision == first
             async with asyncio.timeout(patience(10)):
                 await copy.catch_up()
-            held = copy.get(b"a")
-            assert held is not None
-            assert held.value == b"2"
+            item = copy.get(b"a")
+            assert item is not None
+            assert item.value == b"2"
 
     asyncio.run(run())

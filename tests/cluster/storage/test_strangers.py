@@ -1,4 +1,4 @@
-"""Clients that nobody here wrote use each storage operation: with the schema alone, or with none."""
+"""Third-party gRPC clients perform every storage operation, using only the schema or reflection."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def storage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Storage]:
     members.stop()
 
 
-def test_a_client_made_from_the_schema_alone_does_each_operation(storage: Storage, tmp_path: Path) -> None:
+def test_client_generated_from_the_schema_does_each_operation(storage: Storage, tmp_path: Path) -> None:
     outputs = [f"--python_out={tmp_path}", f"--grpc_python_out={tmp_path}"]
     assert not protoc.main(["protoc", f"-I{SCHEMA}", f"-I{WELL_KNOWN}", *outputs, *SOURCES])
     program = STRANGERS / "stranger.py"
@@ -82,19 +82,19 @@ STEPS: tuple[tuple[str, dict[str, Any], dict[str, Any]], ...] = (
 )  # fmt: skip
 
 
-def fits(answer: Any, expected: Any) -> bool:
-    """Whether it has at least that."""
+def fits(response: Any, expected: Any) -> bool:
+    """Return whether `response` contains at least the fields of `expected`."""
     if isinstance(expected, dict):
-        return all(name in answer and fits(answer[name], value) for name, value in expected.items())
-    return bool(answer == expected)
+        return all(name in response and fits(response[name], value) for name, value in expected.items())
+    return bool(response == expected)
 
 
-def check(said: str) -> None:
-    """A list in JSON for each call: the method, and the answer."""
-    answers = [json.loads(line) for line in said.splitlines()]
-    assert [method for method, _ in answers] == [*(method for method, _, _ in STEPS), "Watch"]
-    for (method, answer), (_, _, expected) in zip(answers, STEPS, strict=False):
-        assert fits(answer, expected), (method, answer)
+def check(output: str) -> None:
+    """Check a client's output, which has one JSON list of method and response per call."""
+    responses = [json.loads(line) for line in output.splitlines()]
+    assert [method for method, _ in responses] == [*(method for method, _, _ in STEPS), "Watch"]
+    for (method, response), (_, _, expected) in zip(responses, STEPS, strict=False):
+        assert fits(response, expected), (method, response)
 
 
 @pytest.fixture
@@ -107,8 +107,8 @@ def steps(tmp_path: Path) -> Path:
 @pytest.mark.long
 def test_grpc_js_does_each_operation(storage: Storage, steps: Path) -> None:
     modules = CLIENTS / "javascript/package.json"
-    where = storage.address, *storage.credentials()
-    check(run(node(), STRANGERS / "stranger.mjs", modules, SCHEMA, steps, *where))
+    target = storage.address, *storage.credentials()
+    check(run(node(), STRANGERS / "stranger.mjs", modules, SCHEMA, steps, *target))
 
 
 @pytest.mark.long
@@ -122,41 +122,55 @@ def test_grpc_go_does_each_operation(storage: Storage, steps: Path, tmp_path: Pa
 @pytest.mark.long
 @pytest.mark.timeout(1800)
 def test_grpc_java_does_each_operation(storage: Storage, steps: Path, tmp_path: Path) -> None:
-    made = tmp_path / "java"
-    shutil.copytree(STRANGERS / "java", made)
-    goals = "compile", "dependency:copy-dependencies", f"-DoutputDirectory={made}/lib", f"-Dschema={SCHEMA}"
-    build("mvn", "-q", "-B", *goals, cwd=made)
-    command = "java", "-cp", f"{made}/target/classes:{made}/lib/*", "Stranger"
+    project = tmp_path / "java"
+    shutil.copytree(STRANGERS / "java", project)
+    goals = (
+        "compile",
+        "dependency:copy-dependencies",
+        f"-DoutputDirectory={project}/lib",
+        f"-Dschema={SCHEMA}",
+    )
+    build("mvn", "-q", "-B", *goals, cwd=project)
+    command = "java", "-cp", f"{project}/target/classes:{project}/lib/*", "Stranger"
     check(run(*command, steps, storage.address, *storage.credentials()))
 
 
 @pytest.mark.long
 @pytest.mark.timeout(3600)
 def test_tonic_does_each_operation(storage: Storage, steps: Path, tmp_path: Path) -> None:
-    made = tmp_path / "tonic"
-    shutil.copytree(STRANGERS / "tonic", made)
+    project = tmp_path / "tonic"
+    shutil.copytree(STRANGERS / "tonic", project)
     compiler = Path(sys.executable).with_name("python-grpc-tools-protoc")
     settings = f'env.SCHEMA="{SCHEMA}"', f'env.PROTOC="{compiler}"'
-    program = cargo("build", *(f"--config={setting}" for setting in settings), cwd=made) / "stranger"
+    program = cargo("build", *(f"--config={setting}" for setting in settings), cwd=project) / "stranger"
     check(run(program, steps, storage.address, *storage.credentials()))
 
 
 @pytest.mark.long
-def test_grpcurl_does_each_operation_with_what_the_server_says_of_itself(storage: Storage) -> None:
+def test_grpcurl_does_each_operation_using_reflection(storage: Storage) -> None:
     program = require("grpcurl")
     [(name, text)] = storage.metadata()
-    who = ["-H", f"{name}: {text}"]
+    headers = ["-H", f"{name}: {text}"]
 
     def call(method: str, request: dict[str, Any], *options: str) -> str:
         name = f"{SERVICE.full_name}/{method}"
-        command = [program, "-plaintext", *who, *options, "-d", json.dumps(request), storage.address, name]
+        command = [
+            program,
+            "-plaintext",
+            *headers,
+            *options,
+            "-d",
+            json.dumps(request),
+            storage.address,
+            name,
+        ]
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=patience(30))
         assert done.returncode == 0 or options, done.stderr
         return done.stdout
 
     for method, request, expected in STEPS:
-        found = json.loads(call(method, request))
-        assert fits(found, expected), (method, found)
-    heard = call("Watch", {"from_revision": "1"}, "-max-time", "2")
-    assert '"key": "c/1"' in heard
+        response = json.loads(call(method, request))
+        assert fits(response, expected), (method, response)
+    output = call("Watch", {"from_revision": "1"}, "-max-time", "2")
+    assert '"key": "c/1"' in output
     assert {method for method, _, _ in STEPS} | {"Watch"} == OPERATIONS

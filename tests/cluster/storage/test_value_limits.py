@@ -1,4 +1,4 @@
-"""A request above a limit on labels, values or concurrent calls is refused."""
+"""A request above a limit on labels, values or concurrent calls is rejected."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.declared_limits import reaches
     "gateway.cluster.storage.limits.LABEL_TEXT_BYTES_MAX",
     "gateway.cluster.storage.limits.WRITE_BYTES_MAX",
 )
-def test_writes_above_a_limit_are_refused() -> None:
+def test_writes_above_a_limit_are_rejected() -> None:
     many = {f"label{number}": e.LabelValue(integer=1) for number in range(limits.LABELS_MAX + 1)}
     long = {"label": e.LabelValue(text="x" * (limits.LABEL_TEXT_BYTES_MAX + 1))}
     cases = (
@@ -43,7 +43,7 @@ def test_writes_above_a_limit_are_refused() -> None:
 
 
 @reaches("gateway.cluster.storage.server.CALLS_MAX")
-def test_calls_above_the_limit_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_calls_above_the_limit_are_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.cluster.storage.server.CALLS_MAX", 2)
 
     async def run() -> None:
@@ -51,9 +51,9 @@ def test_calls_above_the_limit_are_refused(monkeypatch: pytest.MonkeyPatch) -> N
             watches = [server.storage.Watch(m.WatchRequest()) for _ in range(2)]
             for watch in watches:
                 await watch.read()
-            with pytest.raises(grpc.aio.AioRpcError) as refused:
+            with pytest.raises(grpc.aio.AioRpcError) as raised:
                 await server.storage.Read(m.ReadRequest(key="key"))
-            assert refused.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
+            assert raised.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
             for watch in watches:
                 watch.cancel()
 

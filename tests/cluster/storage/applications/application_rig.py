@@ -33,27 +33,27 @@ def in_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., Non
 
 @asynccontextmanager
 async def site() -> AsyncIterator[SimpleNamespace]:
-    """`serving` with applications; `log_in(id, *rights)` makes one and gives the metadata of its calls."""
+    """Like `serving`, with applications. `log_in(id, *rights)` creates one and returns its call metadata."""
     directory, clock = Directory(), SystemClock()
-    judge = ApplicationJudge(directory, clock, audience="plant")
-    async with serving(judge) as it:
-        keys = SigningKeys(it.engine, clock, published=directory.take)
-        issuer = TokenIssuer(directory, keys, it.engine, clock, audience="plant")
-        it.administration = Administration(it.engine, directory, clock)
-        following = asyncio.create_task(follow(it.copy, directory))
+    authorizer = ApplicationJudge(directory, clock, audience="plant")
+    async with serving(authorizer) as rig:
+        keys = SigningKeys(rig.engine, clock, published=directory.take)
+        issuer = TokenIssuer(directory, keys, rig.engine, clock, audience="plant")
+        rig.administration = Administration(rig.engine, directory, clock)
+        following = asyncio.create_task(follow(rig.copy, directory))
 
         async def log_in(id_: str, *may: str, **more: Any) -> tuple[tuple[str, str], ...]:
-            secret = await Member.add(it, id_, *may, **more)
+            secret = await Member.add(rig, id_, *may, **more)
             return (("authorization", f"Bearer {(await issuer.issue(id_, secret, '')).token}"),)
 
-        async def ask(*what: Any) -> Any:
-            answer = await Member.ask(it, *what)
-            await it.copy.catch_up()
-            return answer
+        async def admin_request(*arguments: Any) -> Any:
+            response = await Member.ask(rig, *arguments)
+            await rig.copy.catch_up()
+            return response
 
-        it.log_in, it.ask, it.judge, it.directory = log_in, ask, judge, directory
+        rig.log_in, rig.ask, rig.judge, rig.directory = log_in, admin_request, authorizer, directory
         try:
-            yield it
+            yield rig
         finally:
             following.cancel()
 

@@ -1,4 +1,4 @@
-"""One member's part that knows applications, on a store without members."""
+"""The application-related components of one member, on a store without a cluster."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.hand_clock import HandClock
 
 
 class Member:
-    """`engine`: of another one, for a second member of the same store."""
+    """One member's application components. Pass another member's `engine` to share its store."""
 
     def __init__(self, clock: Any = None, engine: ToldEngine | None = None) -> None:
         self.clock = clock or HandClock()
@@ -35,17 +35,17 @@ class Member:
         self.administration = Administration(self.engine, self.directory, self.clock)
 
     async def ask(self, method: str, path: str = "", body: Any = None) -> tuple[int, Any]:
-        """As an administrator."""
+        """Send a management request as an administrator, and return the status code and the parsed body."""
         data = b"" if body is None else json.dumps(body).encode()
-        answer = await self.administration.answer(method, PATH + path, data, "user:anna")
-        return answer.code, json.loads(answer.body) if answer.body else None
+        response = await self.administration.answer(method, PATH + path, data, "user:anna")
+        return response.code, json.loads(response.body) if response.body else None
 
     async def add(self, id_: str, *may: str, **more: Any) -> str:
-        """Its secret."""
+        """Add an application and return its secret."""
         code, view = await self.ask("POST", "", {"id": id_, "may": may, **more})
         assert code == 201, view
         return view["secret"]
 
     def caller(self, token: str) -> Caller:
-        """Who it is. Raises `Failure`."""
+        """Return the caller that a token identifies. Raises `Failure`."""
         return self.judge.caller(token, self.clock.wall_ns() // 1_000_000, "")

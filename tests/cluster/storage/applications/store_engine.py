@@ -1,4 +1,4 @@
-"""The store that every member has, and directories that hear of each change at once; a clock to be set."""
+"""An in-memory store engine that notifies application directories of each change immediately."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.cluster.storage.store_engine import StoreEngine
 
 
 class ToldEngine(StoreEngine):
-    """`feeds`: the directories."""
+    """An engine that passes each change to the directories in `feeds`."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""What the audit hears of applications: each kind once a minute, whoever tries."""
+"""Audit records for applications: each kind at most once a minute, regardless of the caller."""
 
 from __future__ import annotations
 
@@ -15,54 +15,54 @@ from gateway.cluster.storage.errors import Failure
 from tests.cluster.storage.applications.site import Member
 
 
-def test_each_kind_has_a_line_a_minute_and_the_next_one_counts_the_others() -> None:
+def test_each_kind_is_audited_once_a_minute_with_a_skipped_count() -> None:
     async def run() -> None:
-        member, told = Member(), []
-        member.notes.send = told.append
+        member, audited = Member(), []
+        member.notes.send = audited.append
         secret = await member.add("mes", "read recipes/*")
         for _ in range(3):
             token = (await member.issuer.issue("mes", secret, "ipv4:10.0.0.5:40000")).token
-            for id_, wrong in (("mes", "x"), ("nobody", secret), ("no one", secret)):
+            for id_, attempt in (("mes", "x"), ("nobody", secret), ("no one", secret)):
                 with pytest.raises(WrongSecret):
-                    await member.issuer.issue(id_, wrong, "10.0.0.6")
+                    await member.issuer.issue(id_, attempt, "10.0.0.6")
             with pytest.raises(Failure):
                 member.judge.caller(token[:-9], 0, "")
-        assert told == [
+        assert audited == [
             AccessNote("mes", "10.0.0.5", "log-in"),
-            AccessNote("mes", "10.0.0.6", "log-in", "", "its secret is wrong"),
-            AccessNote("nobody", "10.0.0.6", "log-in", "", "there is no such application"),
-            AccessNote("", "", "use-token", "", told[3].why_not),
+            AccessNote("mes", "10.0.0.6", "log-in", "", "wrong secret"),
+            AccessNote("nobody", "10.0.0.6", "log-in", "", "unknown application"),
+            AccessNote("", "", "use-token", "", audited[3].why_not),
         ]
         member.clock.go_on(61)
         await member.issuer.issue("mes", secret, "10.0.0.5")
-        assert told[4:] == [AccessNote("mes", "10.0.0.5", "log-in", skipped=2)]
+        assert audited[4:] == [AccessNote("mes", "10.0.0.5", "log-in", skipped=2)]
 
     asyncio.run(run())
 
 
-def test_what_happened_while_the_gateway_was_away_is_told_once_it_is_back(tmp_path: Path) -> None:
+def test_records_are_buffered_until_the_gateway_is_reachable(tmp_path: Path) -> None:
     async def run() -> None:
-        heard: list[object] = []
+        received: list[object] = []
         has_gone = asyncio.Event()
 
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             frames = FrameReader()
             writer.write(frame_of(Welcome(VERSION, "gw1")))
-            while len(heard) < len(notes):
-                heard.extend(frames.receive(await reader.read(1000)))
+            while len(received) < len(notes):
+                received.extend(frames.receive(await reader.read(1000)))
             writer.close()
 
         def ignore(*_: object) -> None:
-            """Nothing else is told."""
+            """Ignore all other callbacks."""
 
         link = GatewayLink(tmp_path / "socket", tags=ignore, changed=ignore, alarms=ignore, lost=has_gone.set)
         notes = [AccessNote(name, "10.0.0.5", "log-in") for name in ("mes", "press")]
-        for note in notes:
-            link.note(note)
+        for access_note in notes:
+            link.note(access_note)
         server = await asyncio.start_unix_server(serve, tmp_path / "socket")
         running = asyncio.create_task(link.run())
         await has_gone.wait()
-        assert heard == notes
+        assert received == notes
         running.cancel()
         server.close()
 
@@ -79,5 +79,5 @@ def test_what_happened_while_the_gateway_was_away_is_told_once_it_is_back(tmp_pa
         ("", ""),
     ],
 )
-def test_the_address_of_a_client_is_plain(peer: str, address: str) -> None:
+def test_client_address_is_extracted_from_the_peer_string(peer: str, address: str) -> None:
     assert address_of(peer) == address

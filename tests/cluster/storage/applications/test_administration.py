@@ -1,4 +1,4 @@
-"""Applications are added, changed, revoked and removed, and every member hears of it."""
+"""Adding, changing, revoking and removing applications takes effect at every member."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.cluster.storage.applications.site import Member
 
 
 @in_loop
-async def test_an_application_gets_in_with_its_secret() -> None:
+async def test_application_authenticates_with_its_secret() -> None:
     member = Member()
     secret = await member.add("mes", "read,write recipes/*", "command press/sp")
     assert secret.startswith("gws_")
@@ -27,23 +27,24 @@ async def test_an_application_gets_in_with_its_secret() -> None:
     assert caller.may_read("recipes/7")
     code, listed = await member.ask("GET")
     assert code == 200
-    assert [(one["id"], one["may"], one["state"], one["made_by"]) for one in listed] == [
-        ("mes", ["read,write recipes/*", "command press/sp"], "active", "user:anna")
-    ]
+    assert [
+        (application["id"], application["may"], application["state"], application["made_by"])
+        for application in listed
+    ] == [("mes", ["read,write recipes/*", "command press/sp"], "active", "user:anna")]
     assert "secret" not in listed[0]
 
 
 @in_loop
 async def test_every_member_accepts_every_members_tokens() -> None:
-    """One that has not heard of an application yet asks the store."""
+    """A member that does not know an application yet queries the store."""
     first = Member()
     second = Member(first.clock, first.engine)
-    first.engine.feeds = (first.directory,)  # the other one's copy is behind
+    first.engine.feeds = (first.directory,)  # the second member's copy lags
     secret = await first.add("mes", "read *")
     token = (await first.issuer.issue("mes", secret, "")).token
     first.clock.go_on(1)
     assert (await second.issuer.issue("mes", secret, "")).expires_in_s == 600
-    with pytest.raises(Failure):  # its key is not known here yet
+    with pytest.raises(Failure):  # the signing key is not known here yet
         second.caller(token)
     for key, value in first.engine.everything_ours().items():
         second.directory.take(key, value)
@@ -51,7 +52,7 @@ async def test_every_member_accepts_every_members_tokens() -> None:
 
 
 @in_loop
-async def test_a_revoked_application_is_out_everywhere_until_it_has_a_new_secret() -> None:
+async def test_revoked_application_is_rejected_until_it_has_a_new_secret() -> None:
     member = Member()
     secret = await member.add("mes", "read *")
     token = (await member.issuer.issue("mes", secret, "")).token
@@ -71,7 +72,7 @@ async def test_a_revoked_application_is_out_everywhere_until_it_has_a_new_secret
 
 
 @in_loop
-async def test_an_old_secret_holds_for_a_while() -> None:
+async def test_old_secret_stays_valid_for_the_grace_period() -> None:
     member = Member()
     old = await member.add("mes", "read *")
     _, view = await member.ask("POST", "/mes/secret", {"keep_old_s": 60})
@@ -82,13 +83,13 @@ async def test_an_old_secret_holds_for_a_while() -> None:
     with pytest.raises(WrongSecret):
         await member.issuer.issue("mes", old, "")
     _, newest = await member.ask("POST", "/mes/secret", {"keep_old_s": 0})
-    with pytest.raises(Failure):  # tokens that somebody got with the old one end with it
+    with pytest.raises(Failure):  # tokens issued for the old secret expire with it
         member.caller(token)
     assert (await member.issuer.issue("mes", newest["secret"], "")).token
 
 
 @in_loop
-async def test_a_contract_ends() -> None:
+async def test_application_expires_at_its_end_date() -> None:
     member = Member()
     until_ms = member.clock.wall_ns() // 1_000_000 + 100_000
     secret = await member.add("ward", "read *", until_ms=until_ms)
@@ -104,7 +105,7 @@ async def test_a_contract_ends() -> None:
 
 
 @in_loop
-async def test_one_of_the_same_name_is_another_application() -> None:
+async def test_recreated_application_does_not_accept_old_tokens() -> None:
     member = Member()
     token = (await member.issuer.issue("mes", await member.add("mes", "read *"), "")).token
     assert await member.ask("DELETE", "/mes") == (204, None)
@@ -115,7 +116,7 @@ async def test_one_of_the_same_name_is_another_application() -> None:
 
 
 @in_loop
-async def test_keys_are_renewed_before_they_end_and_cleared_after() -> None:
+async def test_signing_keys_are_rotated_before_expiry_and_removed_after() -> None:
     member = Member()
     secret = await member.add("mes", "read *")
     first = await member.keys.current()
@@ -125,17 +126,17 @@ async def test_keys_are_renewed_before_they_end_and_cleared_after() -> None:
     assert len(member.directory.keys()) == 1
     member.clock.go_on(1)
     member.engine.trouble = (
-        "nobody was reached"  # a store without a majority takes no new key: the old one goes on
+        "no member is reachable"  # a new key cannot be stored, so the old one stays in use
     )
     assert (await member.keys.current()).id == first.id
     member.engine.trouble = ""
     assert (await member.keys.current()).id == first.id
-    assert member.issuer.key_set().count(b'"kid"') == 2  # others hear of the new one before it signs
+    assert member.issuer.key_set().count(b'"kid"') == 2  # the new key is published before it signs
     member.clock.go_on(10)
     second = await member.keys.current()
     assert set(member.directory.keys()) == {first.id, second.id}
     with pytest.raises(Failure):
-        member.caller(token)  # that one has ended for long
+        member.caller(token)  # that token expired long ago
     member.clock.go_on(24 * 3600)
     third = await member.keys.current()
     assert set(member.directory.keys()) == {second.id, third.id}
@@ -144,58 +145,58 @@ async def test_keys_are_renewed_before_they_end_and_cleared_after() -> None:
 @pytest.mark.parametrize(
     ("ask", "code", "says"),
     [
-        (("POST", "", {"id": "a b", "may": ["read *"]}), 400, "found 'a b' as a name"),
-        (("POST", "", {"id": "mes", "may": []}), 400, "found no right"),
+        (("POST", "", {"id": "a b", "may": ["read *"]}), 400, "invalid name 'a b'"),
+        (("POST", "", {"id": "mes", "may": []}), 400, "found no rights"),
         (("POST", "", {"id": "mes", "may": ["rea *"]}), 400, "found the verb 'rea'"),
-        (("POST", "", {"id": "mes", "may": ["read *"], "until_ms": 5}), 400, "a time that is over"),
-        (("POST", "", {"id": "there", "may": ["read *"]}), 409, "there is an application there already"),
+        (("POST", "", {"id": "mes", "may": ["read *"], "until_ms": 5}), 400, "a time in the past"),
+        (("POST", "", {"id": "there", "may": ["read *"]}), 409, "application there already exists"),
         (("POST", "", {"id": "mes", "may": ["read *"], "keys": 5}), 400, "keys"),
-        (("PATCH", "/there", {}), 400, "found no change"),
-        (("PATCH", "/nobody", {"keys_max": 5}), 404, "there is no application nobody"),
-        (("DELETE", "/nobody"), 404, "there is no application nobody"),
-        (("DELETE", "/nobody/secret"), 404, "there is no application nobody"),
-        (("PUT", "/there"), 404, "nothing at PUT"),
+        (("PATCH", "/there", {}), 400, "found no changes"),
+        (("PATCH", "/nobody", {"keys_max": 5}), 404, "application nobody not found"),
+        (("DELETE", "/nobody"), 404, "application nobody not found"),
+        (("DELETE", "/nobody/secret"), 404, "application nobody not found"),
+        (("PUT", "/there"), 404, "no route for PUT"),
     ],
 )
 @in_loop
-async def test_what_cannot_be_is_told(ask: tuple[Any, ...], code: int, says: str) -> None:
+async def test_invalid_request_is_rejected_with_a_reason(ask: tuple[Any, ...], code: int, says: str) -> None:
     member = Member()
     await member.add("there", "read *")
     before = member.engine.store.revision
-    found, problem = await member.ask(*ask)
-    assert found == code
+    status, problem = await member.ask(*ask)
+    assert status == code
     assert says in problem["detail"]
     assert member.engine.store.revision == before
 
 
 @in_loop
-async def test_a_store_without_a_majority_is_named() -> None:
+async def test_unavailable_store_is_reported() -> None:
     member = Member()
-    member.engine.trouble = "nobody was reached"
+    member.engine.trouble = "no member is reachable"
     code, problem = await member.ask("GET")
     assert code == 503
-    assert problem["detail"] == "the site's store does not answer: nobody was reached"
+    assert problem["detail"] == "the site's store is not responding: no member is reachable"
 
 
 @in_loop
-async def test_changes_at_the_same_time_are_all_there() -> None:
+async def test_concurrent_changes_are_all_applied() -> None:
     member = Member()
     await member.add("mes", "read *")
     changes = ({"keys_max": 5}, {"calls_per_s": 7}, {"may": ["read a/*"]})
-    answers = await asyncio.gather(*(member.ask("PATCH", "/mes", change) for change in changes))
-    assert [code for code, _ in answers] == [200] * 3
+    responses = await asyncio.gather(*(member.ask("PATCH", "/mes", change) for change in changes))
+    assert [code for code, _ in responses] == [200] * 3
     view = (await member.ask("GET"))[1][0]
     assert (view["keys_max"], view["calls_per_s"], view["may"]) == (5, 7, ["read a/*"])
 
 
 @in_loop
-async def test_before_the_store_has_answered_nobody_is_wrong() -> None:
-    """A program that is told to come again does; one that is told its token is wrong may give up."""
+async def test_callers_get_unavailable_until_applications_are_loaded() -> None:
+    """A client retries on UNAVAILABLE, but may stop if it is told that its token is invalid."""
     member = Member()
     token = (await member.issuer.issue("mes", await member.add("mes", "read *"), "")).token
     member.directory._loaded.clear()
-    with pytest.raises(Failure, match="does not know the applications yet") as failure:
+    with pytest.raises(Failure, match="has not loaded the applications yet") as failure:
         member.caller(token)
     assert failure.value.code is grpc.StatusCode.UNAVAILABLE
-    with pytest.raises(Failure, match="does not know the applications yet"):
+    with pytest.raises(Failure, match="has not loaded the applications yet"):
         await member.issuer.issue("mes", "wrong", "")

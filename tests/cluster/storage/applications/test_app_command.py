@@ -1,4 +1,4 @@
-"""`gateway app`, a running gateway and its storage process: from the terminal to a program's call."""
+"""`gateway app` end to end, with a running gateway, its storage process and a client."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def storage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Storage]:
     members = Members(tmp_path_factory.mktemp("site"), 1, site=section)
     members.begin()
     storage = Storage(members.gateways[1])
-    assert "its process does not run" in storage.app("list")
+    assert "its process is not running" in storage.app("list")
     storage.start()
     yield storage
     storage.kill()
@@ -37,7 +37,7 @@ def storage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Storage]:
 
 
 def code_of(call: Callable[[], None]) -> grpc.StatusCode | None:
-    """None where it is carried out."""
+    """Return the error code of a call, or None if it succeeds."""
     try:
         call()
     except grpc.RpcError as error:
@@ -45,8 +45,10 @@ def code_of(call: Callable[[], None]) -> grpc.StatusCode | None:
     return None
 
 
-def test_an_application_lives_from_add_to_remove(storage: Storage) -> None:
-    assert storage.app("list") == 'no applications: gateway app add NAME --may "read recipes/*"\n'
+def test_application_life_cycle_from_add_to_remove(storage: Storage) -> None:
+    assert (
+        storage.app("list") == 'no applications: add one with gateway app add NAME --may "read recipes/*"\n'
+    )
     token = storage.log_in("mes", "read,write recipes/*", "command press/sp")
     with grpc.insecure_channel(storage.address) as channel:
         stub = StorageServiceStub(channel)
@@ -59,33 +61,35 @@ def test_an_application_lives_from_add_to_remove(storage: Storage) -> None:
         assert code_of(lambda: write("results/7")) == grpc.StatusCode.PERMISSION_DENIED
         assert "mes may read,write re*" in storage.app("change", "mes", "--may", "read,write re*")
         until(lambda: code_of(lambda: write("results/7")) is None, "the new right", within_s=2)
-        [shown] = [json.loads(line) for line in storage.app("list", "--json").splitlines()]
-        assert (shown["id"], shown["state"], shown["denied"] >= 1) == ("mes", "active", True)
+        [listed] = [json.loads(line) for line in storage.app("list", "--json").splitlines()]
+        assert (listed["id"], listed["state"], listed["denied"] >= 1) == ("mes", "active", True)
         sample = 'gateway_storage_denied_calls_total{application="mes"} 1.0'
         until(lambda: sample in storage.gateway.get("/metrics").body.decode(), "its metrics")
-        assert "mes gets in no more" in storage.app("revoke", "mes")
-        until(lambda: code_of(lambda: write("recipes/7")), "the end of its token", within_s=2)
+        assert "mes is revoked" in storage.app("revoke", "mes")
+        until(lambda: code_of(lambda: write("recipes/7")), "its token to be rejected", within_s=2)
         assert code_of(lambda: write("recipes/7")) == grpc.StatusCode.UNAUTHENTICATED
         assert "secret: gws_" in storage.app("rotate", "mes")
-        assert storage.app("remove", "mes") == "mes is removed\n"
-        assert "there is no application mes" in storage.app("rotate", "mes")
+        assert storage.app("remove", "mes") == "mes was removed\n"
+        assert "application mes not found" in storage.app("rotate", "mes")
     audit = storage.gateway.audit("access-terminal")
     assert [(line["did"], line["whom"]) for line in audit][:2] == [
         ("add-application", "mes: read,write recipes/*; command press/sp"),
         ("change-application", "mes: may=read,write re*"),
     ]
     lines = until(lambda: storage.gateway.audit("applications"), "its log-in in the audit")
-    assert [(one["by"], one["did"], one.get("whom"), one.get("why_not")) for one in lines][:2] == [
+    assert [(record["by"], record["did"], record.get("whom"), record.get("why_not")) for record in lines][
+        :2
+    ] == [
         ("application:mes", "log-in", None, None),
         ("application:mes", "call", "StorageService/Write", "may not write results/7"),
     ]
 
 
-def test_tokens_by_http_are_those_of_grpc(storage: Storage) -> None:
+def test_token_from_http_is_valid_for_grpc(storage: Storage) -> None:
     address = until(lambda: re.search(r"address=\"?(http://[^\s\"]+)", storage.log), "an address")[1]
-    said = storage.app("add", "reporting", "--may", "read reports/*", "--until", "2100-01-01")
-    secret = re.search(r"secret: (\S+)", said)
-    assert secret is not None, said
+    output = storage.app("add", "reporting", "--may", "read reports/*", "--until", "2100-01-01")
+    secret = re.search(r"secret: (\S+)", output)
+    assert secret is not None, output
     form = {"grant_type": "client_credentials", "client_id": "reporting", "client_secret": secret[1]}
     request = urllib.request.Request(f"{address}/oauth2/token", urllib.parse.urlencode(form).encode())
     with urllib.request.urlopen(request, timeout=patience(10)) as response:
@@ -100,16 +104,16 @@ def test_tokens_by_http_are_those_of_grpc(storage: Storage) -> None:
         assert not listed.entries
 
 
-def test_a_gateway_without_the_section_says_so(tmp_path: Path) -> None:
+def test_missing_storage_section_is_reported(tmp_path: Path) -> None:
     site = {"version": 1, "gateway": {"name": "gw1"}, "http": {"listen": "127.0.0.1:0"}}
     gateway = Gateway(tmp_path, site)
     gateway.start()
     try:
-        for words in (("list",), ("add", "mes", "--may", "read *"), ("revoke", "mes")):
-            assert "there is no section `storage`" in Storage(gateway).app(*words)
+        for arguments in (("list",), ("add", "mes", "--may", "read *"), ("revoke", "mes")):
+            assert "has no `storage` section" in Storage(gateway).app(*arguments)
     finally:
         gateway.kill()
-    assert "no gateway answers" in Storage(gateway).app("list")
+    assert "no gateway is responding" in Storage(gateway).app("list")
 
 
 @pytest.mark.parametrize(
@@ -118,10 +122,12 @@ def test_a_gateway_without_the_section_says_so(tmp_path: Path) -> None:
         (("add", "a", "--may", "reed *"), "found the verb 'reed'"),
         (("add", "a", "--may", "read *", "--until", "soon"), "--until: found 'soon', expected a time"),
         (("add", "a", "--may", "read *", "--storage", "5"), "--storage: found '5', expected a size"),
-        (("add", "a", "--may", "read *", "--keys", "-5"), "--keys: found '-5', expected a whole number"),
-        (("change", "reporting"), "found no change"),
+        (("add", "a", "--may", "read *", "--keys", "-5"), "--keys: found '-5', expected an integer"),
+        (("change", "reporting"), "found no changes"),
         (("rotate", "a", "--keep-old", "x"), "--keep-old: found 'x', expected a duration"),
     ],
 )
-def test_what_cannot_be_is_told(storage: Storage, words: tuple[str, ...], says: str) -> None:
+def test_invalid_option_is_rejected_with_a_reason(
+    storage: Storage, words: tuple[str, ...], says: str
+) -> None:
     assert says in storage.app(*words)

@@ -1,4 +1,4 @@
-"""Each right and each call: what a right names is allowed, and nothing else."""
+"""Every right against every call: a right allows what it names, and nothing else."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ CALLS: dict[str, list[tuple[dict[str, Any] | None, set[str]]]] = {
     "ReadMany": [({"keys": ["a/1", "b/1"]}, {"read a/*", "read b/*"})],
     "Write": [({"write": A}, {"write a/*"})],
     "WriteMany": [({"writes": [A, B]}, {"write a/*", "write b/*"})],
-    "WriteEach": [({"writes": [{"write": A}]}, {"write a/*"})],  # which keys is judged for each
+    "WriteEach": [({"writes": [{"write": A}]}, {"write a/*"})],  # keys are authorised per write
     "Delete": [(A, {"write a/*"})],
     "DeleteMany": [({"keys": ["a/1", "b/1"]}, {"write a/*", "write b/*"})],
     "List": [
@@ -80,8 +80,8 @@ def calls() -> Iterator[Any]:
             yield pytest.param(name, request, needed, id=name.rpartition(".")[2])
 
 
-def test_the_schema_is_judged_as_a_whole() -> None:
-    """Whoever adds a method to `proto/` decides here who may call it."""
+def test_every_method_in_the_schema_has_an_access_rule() -> None:
+    """A method added to `proto/` needs an entry here that says who may call it."""
     assert len(METHODS) > 20
     assert METHODS.keys() == RULES.keys()
     assert RULES.keys() > CHANGING
@@ -89,12 +89,12 @@ def test_the_schema_is_judged_as_a_whole() -> None:
 
 
 @pytest.mark.parametrize(("name", "request_", "needed"), list(calls()))
-def test_each_right_and_each_call(name: str, request_: Any, needed: set[str]) -> None:
+def test_each_call_requires_exactly_its_rights(name: str, request_: Any, needed: set[str]) -> None:
     rule = RULES[name]
     assert rule(request_, Rights(needed)) == ""
     for right in needed:
         without = ALL - {right}
         if name.rpartition("/")[2] in TOUCHES_NO_KEY:
-            without = {one for one in ALL if one.partition(" ")[0] != right.partition(" ")[0]}
+            without = {other for other in ALL if other.partition(" ")[0] != right.partition(" ")[0]}
         assert rule(request_, Rights(without)) != "", f"{name} needs {right}"
     assert rule(request_, Rights(())) != ""

@@ -1,4 +1,4 @@
-"""Calls over gRPC, and streams: without a good token nobody gets in, without a right nothing is told."""
+"""gRPC calls and streams require a valid token, and return no data without the matching right."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ PATIENCE_S = 60
 
 
 class Echo:
-    """Says who asks, and watches until it is told to go on."""
+    """A service that returns the caller's name. Watches and slow reads block until `go_on` is set."""
 
     descriptor = storage.DESCRIPTOR.services_by_name["StorageService"]
 
@@ -58,23 +58,23 @@ class Site(Member):
         self.echo = Echo()
 
     async def log_in(self, id_: str, secret: str) -> tuple[tuple[str, str], ...]:
-        found = await self.applications.GetToken(applications.GetTokenRequest(id=id_, secret=secret))
-        assert found.expires_in.seconds == 600
-        return (("authorization", f"Bearer {found.token}"),)
+        response = await self.applications.GetToken(applications.GetTokenRequest(id=id_, secret=secret))
+        assert response.expires_in.seconds == 600
+        return (("authorization", f"Bearer {response.token}"),)
 
 
 @asynccontextmanager
 async def site() -> AsyncIterator[Site]:
-    found = Site()
-    server = RpcServer([found.echo], judge=found.judge, open_services=[ApplicationService(found.issuer)])
+    member = Site()
+    server = RpcServer([member.echo], judge=member.judge, open_services=[ApplicationService(member.issuer)])
     port = await server.start("127.0.0.1:0")
     async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
-        found.storage = StorageServiceStub(channel)
-        found.applications = ApplicationServiceStub(channel)
+        member.storage = StorageServiceStub(channel)
+        member.applications = ApplicationServiceStub(channel)
         try:
-            yield found
+            yield member
         finally:
-            found.echo.go_on.set()
+            member.echo.go_on.set()
             await server.stop()
 
 
@@ -95,10 +95,10 @@ async def refused(call: Any) -> tuple[grpc.StatusCode, str, int]:
 
 
 @in_loop
-async def test_who_calls_and_what_they_may(caplog: Any) -> None:
-    async with site() as one:
-        read = one.storage.Read
-        token = await one.log_in("mes", await one.add("mes", "read recipes/*"))
+async def test_calls_are_authenticated_and_authorised(caplog: Any) -> None:
+    async with site() as member:
+        read = member.storage.Read
+        token = await member.log_in("mes", await member.add("mes", "read recipes/*"))
         assert (await read(storage.ReadRequest(key="recipes/7"), metadata=token)).entry.value == b"mes"
         assert await refused(read(storage.ReadRequest(key="results/7"), metadata=token)) == (
             grpc.StatusCode.PERMISSION_DENIED,
@@ -113,63 +113,66 @@ async def test_who_calls_and_what_they_may(caplog: Any) -> None:
         )
         with caplog.at_level(logging.WARNING):
             for _ in range(3):
-                wrong = (("authorization", token[0][1][:-8] + "AAAAAAAA"),)
-                code, text, _ = await refused(read(storage.ReadRequest(key="recipes/7"), metadata=wrong))
-                assert (code, text) == (unauthenticated, "the token does not hold: ask for a new one")
-        told = [record.reason for record in caplog.records if record.message == "a token is refused"]
-        assert told == ["its signature is wrong"]
-        asked = applications.GetTokenRequest(id="mes", secret="wrong")
-        assert (await refused(one.applications.GetToken(asked)))[0] == unauthenticated
-        assert b"Ed25519" in (await one.applications.GetKeys(applications.GetKeysRequest())).jwks.encode()
+                forged = (("authorization", token[0][1][:-8] + "AAAAAAAA"),)
+                code, text, _ = await refused(read(storage.ReadRequest(key="recipes/7"), metadata=forged))
+                assert (code, text) == (unauthenticated, "invalid or expired token: request a new one")
+        reasons = [record.reason for record in caplog.records if record.message == "token rejected"]
+        assert reasons == ["invalid signature"]
+        request = applications.GetTokenRequest(id="mes", secret="wrong")
+        assert (await refused(member.applications.GetToken(request)))[0] == unauthenticated
+        assert b"Ed25519" in (await member.applications.GetKeys(applications.GetKeysRequest())).jwks.encode()
 
 
 @in_loop
-async def test_a_token_revoked_during_a_read_is_denied_and_no_empty_answer() -> None:
-    """As in hashicorp/consul#20790."""
-    async with site() as one:
-        token = await one.log_in("mes", await one.add("mes", "read *"))
-        call = one.storage.Read(storage.ReadRequest(key="slow"), metadata=token)
-        asked = asyncio.ensure_future(refused(call))
-        await one.echo.begun.wait()
-        await one.ask("DELETE", "/mes/secret")
-        one.echo.go_on.set()
-        assert (await asked)[0] == grpc.StatusCode.UNAUTHENTICATED
+async def test_token_revoked_during_a_read_gives_an_error_not_an_empty_response() -> None:
+    """See hashicorp/consul#20790."""
+    async with site() as member:
+        token = await member.log_in("mes", await member.add("mes", "read *"))
+        call = member.storage.Read(storage.ReadRequest(key="slow"), metadata=token)
+        pending = asyncio.ensure_future(refused(call))
+        await member.echo.begun.wait()
+        await member.ask("DELETE", "/mes/secret")
+        member.echo.go_on.set()
+        assert (await pending)[0] == grpc.StatusCode.UNAUTHENTICATED
 
 
 @pytest.mark.parametrize(
     ("change", "code"),
     [
-        (lambda one: one.ask("DELETE", "/mes/secret"), grpc.StatusCode.UNAUTHENTICATED),
-        (lambda one: one.ask("DELETE", "/mes"), grpc.StatusCode.UNAUTHENTICATED),
-        (lambda one: one.ask("PATCH", "/mes", {"may": ["read b/*"]}), grpc.StatusCode.PERMISSION_DENIED),
-        (lambda one: asyncio.sleep(0, one.clock.go_on(600)), grpc.StatusCode.UNAUTHENTICATED),
+        (lambda member: member.ask("DELETE", "/mes/secret"), grpc.StatusCode.UNAUTHENTICATED),
+        (lambda member: member.ask("DELETE", "/mes"), grpc.StatusCode.UNAUTHENTICATED),
+        (
+            lambda member: member.ask("PATCH", "/mes", {"may": ["read b/*"]}),
+            grpc.StatusCode.PERMISSION_DENIED,
+        ),
+        (lambda member: asyncio.sleep(0, member.clock.go_on(600)), grpc.StatusCode.UNAUTHENTICATED),
     ],
     ids=["revoked", "removed", "other rights", "token ended"],
 )
 @in_loop
-async def test_a_stream_ends_with_the_right_to_it(change: Any, code: grpc.StatusCode) -> None:
-    async with site() as one:
-        token = await one.log_in("mes", await one.add("mes", "read a/*"))
-        call = one.storage.Watch(storage.WatchRequest(ranges=[{"prefix": "a/"}]), metadata=token)
+async def test_stream_ends_when_access_is_lost(change: Any, code: grpc.StatusCode) -> None:
+    async with site() as member:
+        token = await member.log_in("mes", await member.add("mes", "read a/*"))
+        call = member.storage.Watch(storage.WatchRequest(ranges=[{"prefix": "a/"}]), metadata=token)
         updates = aiter(call)
         assert (await anext(updates)).revision == 1
-        await one.echo.begun.wait()
-        await change(one)
-        one.echo.go_on.set()
+        await member.echo.begun.wait()
+        await change(member)
+        member.echo.go_on.set()
         assert (await refused(updates))[0] == code
 
 
 @in_loop
-async def test_too_many_calls_are_refused_until_there_is_room() -> None:
-    async with site() as one:
-        token = await one.log_in("mes", await one.add("mes", "read *", calls_per_s=5))
-        asked = storage.ReadRequest(key="a")
+async def test_calls_are_rate_limited() -> None:
+    async with site() as member:
+        token = await member.log_in("mes", await member.add("mes", "read *", calls_per_s=5))
+        request = storage.ReadRequest(key="a")
         for _ in range(5):
-            await one.storage.Read(asked, metadata=token)
-        assert await refused(one.storage.Read(asked, metadata=token)) == (
+            await member.storage.Read(request, metadata=token)
+        assert await refused(member.storage.Read(request, metadata=token)) == (
             grpc.StatusCode.RESOURCE_EXHAUSTED,
-            "mes is too fast: try again in 0.2 s",
+            "mes exceeded its rate limit: try again in 0.2 s",
             REASON_FULL,
         )
-        one.clock.go_on(0.25)
-        await one.storage.Read(asked, metadata=token)
+        member.clock.go_on(0.25)
+        await member.storage.Read(request, metadata=token)

@@ -1,4 +1,4 @@
-"""The services over HTTP in MessagePack: read and written by `msgpack`, which knows nothing of the schema."""
+"""The services over HTTP in MessagePack, read and written with the schema-unaware `msgpack` library."""
 
 from __future__ import annotations
 
@@ -37,41 +37,43 @@ ENTRIES = st.builds(
 
 
 @given(st.builds(m.ReadManyResponse, entries=st.lists(ENTRIES, max_size=3), revision=st.integers(0, 9)))
-def test_a_message_comes_back(message: Any) -> None:
+def test_message_round_trips(message: Any) -> None:
     assert decode(encode(message), message.DESCRIPTOR) == message
 
 
-def test_plain_libraries_read_it_and_what_they_write_is_read() -> None:
+def test_encoding_interoperates_with_a_generic_library() -> None:
     message = e.Entry(address=e.StorageAddress(key="a", revision=7), value=b"\xff")
-    found = msgpack.unpackb(encode(message), strict_map_key=False)
-    assert found == {1: msgpack.ExtType(1, msgpack.packb({1: "a", 2: 7})), 2: b"\xff"}
-    assert decode(msgpack.packb({**found, 99: ["unknown"], "x": 1, 4: None}), e.Entry.DESCRIPTOR) == message
+    unpacked = msgpack.unpackb(encode(message), strict_map_key=False)
+    assert unpacked == {1: msgpack.ExtType(1, msgpack.packb({1: "a", 2: 7})), 2: b"\xff"}
+    assert (
+        decode(msgpack.packb({**unpacked, 99: ["unknown"], "x": 1, 4: None}), e.Entry.DESCRIPTOR) == message
+    )
     assert decode(b"\x80", e.Entry.DESCRIPTOR) == e.Entry()
 
 
 @pytest.mark.parametrize(
     ("found", "says"),
     [
-        ({1: {1: 5}}, "write.key: found a whole number, expected a text"),
-        ({1: {2: "text"}}, "write.value: found a text, expected bytes"),
-        ({1: {5: 1.5}}, "write.if_revision: found a number, expected a whole number"),
-        ({1: {5: 1 << 63}}, "write.if_revision: found 9223372036854775808, expected a whole number from"),
+        ({1: {1: 5}}, "write.key: found an integer, expected a string"),
+        ({1: {2: "text"}}, "write.value: found a string, expected bytes"),
+        ({1: {5: 1.5}}, "write.if_revision: found a number, expected an integer"),
+        ({1: {5: 1 << 63}}, "write.if_revision: found 9223372036854775808, expected an integer from"),
         (
             {1: {4: {"line": {4: 1}}}},
-            "write.labels[line].truth: found a whole number, expected true",
+            "write.labels[line].truth: found an integer, expected true",
         ),
         ({1: [1]}, "write: found a list, expected a map of field numbers"),
-        ("text", "found a text, expected a map of field numbers"),
+        ("text", "found a string, expected a map of field numbers"),
     ],
 )
-def test_what_is_no_such_message_is_told_where(found: Any, says: str) -> None:
-    with pytest.raises(WrongMessage) as wrong:
+def test_invalid_message_error_names_the_field(found: Any, says: str) -> None:
+    with pytest.raises(WrongMessage) as raised:
         decode(msgpack.packb(found), m.WriteRequest.DESCRIPTOR)
-    assert str(wrong.value).startswith(says)
+    assert str(raised.value).startswith(says)
 
 
 @given(st.binary(max_size=60))
-def test_any_bytes_give_a_message_or_a_reason(data: bytes) -> None:
+def test_arbitrary_bytes_decode_or_raise_the_expected_error(data: bytes) -> None:
     try:
         decode(data, m.QueryRequest.DESCRIPTOR)
     except WrongMessage:
@@ -79,26 +81,26 @@ def test_any_bytes_give_a_message_or_a_reason(data: bytes) -> None:
 
 
 @in_loop
-async def test_a_small_device_uses_the_store_with_its_rights() -> None:
-    async with site() as it:
-        mine = dict(await it.log_in("sensor", "read,write sensor/*"))
-        app = HttpServer(RpcEndpoint([it.service], it.judge).routes()).app
+async def test_small_device_uses_the_store_within_its_rights() -> None:
+    async with site() as rig:
+        auth_headers = dict(await rig.log_in("sensor", "read,write sensor/*"))
+        app = HttpServer(RpcEndpoint([rig.service], rig.judge).routes()).app
         async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://gateway") as client:
 
-            async def ask(method: str, body: Any, headers: Any = mine) -> tuple[int, Any]:
+            async def post(method: str, body: Any, headers: Any = auth_headers) -> tuple[int, Any]:
                 data = body if isinstance(body, bytes) else msgpack.packb(body)
-                answer = await client.post(f"/v1/StorageService/{method}", content=data, headers=headers)
-                return answer.status_code, msgpack.unpackb(answer.content, strict_map_key=False)
+                response = await client.post(f"/v1/StorageService/{method}", content=data, headers=headers)
+                return response.status_code, msgpack.unpackb(response.content, strict_map_key=False)
 
-            status, written = await ask("Write", {1: {1: "sensor/7", 2: b"21.5"}})
+            status, written = await post("Write", {1: {1: "sensor/7", 2: b"21.5"}})
             assert status == 200
-            status, found = await ask("Read", {1: "sensor/7"})
-            assert (status, found[1][2], found[2]) == (200, b"21.5", written[1])
-            assert (await ask("Read", {1: "recipes/7"}))[0] == 403
-            assert (await ask("Read", {1: "sensor/7"}, {}))[0] == 401
-            assert (await ask("Read", {1: "sensor/8"}))[0] == 404
-            status, refused = await ask("Read", {1: 5})
-            assert (status, refused[1]) == (400, "key: found a whole number, expected a text")
-            assert refused[2] == {1: 1, 2: "key", 3: "a whole number", 4: "a text"}
-            assert (await ask("Read", b"\xc1"))[0] == 400
-            assert (await ask("Read", b"x" * 5_000_000))[0] == 400
+            status, read_result = await post("Read", {1: "sensor/7"})
+            assert (status, read_result[1][2], read_result[2]) == (200, b"21.5", written[1])
+            assert (await post("Read", {1: "recipes/7"}))[0] == 403
+            assert (await post("Read", {1: "sensor/7"}, {}))[0] == 401
+            assert (await post("Read", {1: "sensor/8"}))[0] == 404
+            status, error = await post("Read", {1: 5})
+            assert (status, error[1]) == (400, "key: found an integer, expected a string")
+            assert error[2] == {1: 1, 2: "key", 3: "an integer", 4: "a string"}
+            assert (await post("Read", b"\xc1"))[0] == 400
+            assert (await post("Read", b"x" * 5_000_000))[0] == 400

@@ -1,4 +1,4 @@
-"""Rights allow what they say and nothing else."""
+"""Rights allow exactly what they specify."""
 
 import re
 
@@ -13,18 +13,20 @@ NAMES = st.text("ab/*", max_size=8)
 
 
 @given(NAMES, st.text("ab/", max_size=12))
-def test_a_star_stands_for_any_text(pattern: str, name: str) -> None:
-    plain = ".*".join(map(re.escape, pattern.split("*")))
-    assert Pattern(pattern).matches(name) == (re.fullmatch(plain, name, re.DOTALL) is not None)
+def test_star_matches_any_text(pattern: str, name: str) -> None:
+    regex = ".*".join(map(re.escape, pattern.split("*")))
+    assert Pattern(pattern).matches(name) == (re.fullmatch(regex, name, re.DOTALL) is not None)
 
 
 @given(NAMES, st.text("ab/", max_size=6), st.text("ab/", max_size=3), st.text("ab/", max_size=3))
-def test_a_range_that_holds_a_match_is_reached(pattern: str, name: str, first: str, end: str) -> None:
+def test_pattern_overlaps_any_range_that_contains_a_match(
+    pattern: str, name: str, first: str, end: str
+) -> None:
     if first <= name and (not end or name < end) and Pattern(pattern).matches(name):
         assert Pattern(pattern).reaches(first, end)
 
 
-def test_ranges_beside_a_pattern_are_not_reached() -> None:
+def test_pattern_does_not_overlap_adjacent_ranges() -> None:
     pattern = Pattern("recipes/*")
     assert pattern.reaches("recipes/a", "recipes/b")
     assert pattern.reaches("", "")
@@ -33,11 +35,11 @@ def test_ranges_beside_a_pattern_are_not_reached() -> None:
     assert not Pattern("recipes").reaches("recipes/", "")
 
 
-def test_a_long_name_and_many_stars_take_no_time() -> None:
+def test_long_name_and_many_stars_match_quickly() -> None:
     assert not Pattern("*a" * 100 + "b").matches("a" * 100_000)
 
 
-def test_verbs_are_apart() -> None:
+def test_verbs_are_independent() -> None:
     rights = Rights(["read,write recipes/*", "read results/*", "command press/sp"])
     assert rights.may("read", "recipes/7")
     assert rights.may("write", "recipes/7")
@@ -62,16 +64,16 @@ def test_verbs_are_apart() -> None:
         ("", "found '', expected verbs and a pattern"),
         (", x", "expected verbs and a pattern"),
         ("read a\x00b", "expected a pattern without control characters"),
-        ("read " + "a" * 2000, "found a right of 2005 characters, expected 1100 at most"),
+        ("read " + "a" * 2000, "found a right of 2005 characters, expected at most 1100"),
     ],
 )
-def test_wrong_rights_are_told(text: str, reason: str) -> None:
+def test_invalid_right_is_rejected_with_a_reason(text: str, reason: str) -> None:
     with pytest.raises(WrongRight, match=re.escape(reason)):
         checked([text])
 
 
 @reaches("gateway.cluster.storage.applications.rights.RIGHTS_MAX")
-def test_rights_are_kept_once_and_as_they_are_meant() -> None:
+def test_rights_are_normalised_deduplicated_and_limited() -> None:
     assert checked(["read,,write,read  recipes/* ", "read,write recipes/*"]) == ("read,write recipes/*",)
-    with pytest.raises(WrongRight, match="found 101 rights, expected 100 at most"):
+    with pytest.raises(WrongRight, match="found 101 rights, expected at most 100"):
         checked([f"read {number}" for number in range(RIGHTS_MAX + 1)])

@@ -1,4 +1,4 @@
-"""Applications on the real store service: each sees and changes what is its own, and no more than it may."""
+"""On the real storage service, each application can read and change only what its rights allow."""
 
 from __future__ import annotations
 
@@ -20,57 +20,59 @@ from tests.cluster.storage.applications.application_rig import in_loop, site
 from tests.cluster.storage.serving import refusal
 
 
-async def fill(it: SimpleNamespace) -> tuple[tuple[str, str], ...]:
-    everything = await it.log_in("engineer", "read,write *")
+async def fill(rig: SimpleNamespace) -> tuple[tuple[str, str], ...]:
+    everything = await rig.log_in("engineer", "read,write *")
     writes = [m.Write(key=key, value=b"1") for key in ("a/1", "a/2", "b/1", "c/1", "c/2")]
-    await it.storage.WriteMany(m.WriteManyRequest(writes=writes), metadata=everything)
+    await rig.storage.WriteMany(m.WriteManyRequest(writes=writes), metadata=everything)
     return everything
 
 
 @in_loop
 async def test_lists_show_what_the_application_may_read() -> None:
-    async with site() as it:
-        everything = await fill(it)
-        some = await it.log_in("mes", "read a/*", "read c/2", "write b/*")
+    async with site() as rig:
+        everything = await fill(rig)
+        restricted = await rig.log_in("mes", "read a/*", "read c/2", "write b/*")
 
-        async def keys(who: Any, **asked: Any) -> tuple[list[str], str]:
-            found = await it.storage.List(m.ListRequest(**asked), metadata=who)
-            return [entry.address.key for entry in found.entries], found.next_page_token
+        async def keys(metadata: Any, **fields: Any) -> tuple[list[str], str]:
+            response = await rig.storage.List(m.ListRequest(**fields), metadata=metadata)
+            return [entry.address.key for entry in response.entries], response.next_page_token
 
         assert await keys(everything) == (["a/1", "a/2", "b/1", "c/1", "c/2"], "")
-        assert await keys(some) == (["a/1", "a/2", "c/2"], "")
-        first, token = await keys(some, page_size=2)
+        assert await keys(restricted) == (["a/1", "a/2", "c/2"], "")
+        first, token = await keys(restricted, page_size=2)
         assert first == ["a/1", "a/2"]
-        assert await keys(some, page_size=2, page_token=token) == (["c/2"], "")
+        assert await keys(restricted, page_size=2, page_token=token) == (["c/2"], "")
         assert b"b/1" not in token.encode()
-        code, text, _ = await refusal(it.storage.List(m.ListRequest(range={"prefix": "b/"}), metadata=some))
+        code, text, _ = await refusal(
+            rig.storage.List(m.ListRequest(range={"prefix": "b/"}), metadata=restricted)
+        )
         assert (code, text) == (grpc.StatusCode.PERMISSION_DENIED, "mes may not read b/")
 
 
 @in_loop
-async def test_many_hidden_keys_do_not_hold_others_up() -> None:
-    async with site() as it:
-        everything = await it.log_in("engineer", "read,write *")
+async def test_listing_skips_many_hidden_keys() -> None:
+    async with site() as rig:
+        everything = await rig.log_in("engineer", "read,write *")
         for number in range(25):
-            writes = [m.Write(key=f"k{number:02}/{one:02}", value=b"") for one in range(100)]
-            await it.storage.WriteMany(m.WriteManyRequest(writes=writes), metadata=everything)
-        last = await it.log_in("mes", "read *24/99")
-        found = await it.storage.List(m.ListRequest(), metadata=last)
-        assert [entry.address.key for entry in found.entries] == ["k24/99"]
+            writes = [m.Write(key=f"k{number:02}/{item:02}", value=b"") for item in range(100)]
+            await rig.storage.WriteMany(m.WriteManyRequest(writes=writes), metadata=everything)
+        last = await rig.log_in("mes", "read *24/99")
+        response = await rig.storage.List(m.ListRequest(), metadata=last)
+        assert [entry.address.key for entry in response.entries] == ["k24/99"]
 
 
 @in_loop
-async def test_a_watch_tells_what_the_application_may_read_and_ends_when_it_is_revoked() -> None:
-    async with site() as it:
-        everything = await fill(it)
-        some = await it.log_in("mes", "read a/*")
-        updates = aiter(it.storage.Watch(m.WatchRequest(), metadata=some))
+async def test_watch_sends_only_readable_keys_and_ends_on_revocation() -> None:
+    async with site() as rig:
+        everything = await fill(rig)
+        restricted = await rig.log_in("mes", "read a/*")
+        updates = aiter(rig.storage.Watch(m.WatchRequest(), metadata=restricted))
         await anext(updates)
         for key in ("b/1", "a/1"):
-            await it.storage.Write(m.WriteRequest(write={"key": key, "value": b"2"}), metadata=everything)
-        told = [change async for update in _until_change(updates) for change in update.changes]
-        assert [change.entry.address.key for change in told] == ["a/1"]
-        await it.ask("DELETE", "/mes/secret")
+            await rig.storage.Write(m.WriteRequest(write={"key": key, "value": b"2"}), metadata=everything)
+        changes = [change async for update in _until_change(updates) for change in update.changes]
+        assert [change.entry.address.key for change in changes] == ["a/1"]
+        await rig.ask("DELETE", "/mes/secret")
         began_s = asyncio.get_running_loop().time()
 
         async def rest() -> None:
@@ -78,7 +80,7 @@ async def test_a_watch_tells_what_the_application_may_read_and_ends_when_it_is_r
                 assert not update.changes
 
         assert (await refusal(rest()))[0] == grpc.StatusCode.UNAUTHENTICATED
-        assert asyncio.get_running_loop().time() - began_s < 20  # each watch has a word every 2 s
+        assert asyncio.get_running_loop().time() - began_s < 20  # each watch has a heartbeat every 2 s
 
 
 async def _until_change(updates: Any) -> AsyncIterator[Any]:
@@ -89,78 +91,80 @@ async def _until_change(updates: Any) -> AsyncIterator[Any]:
 
 
 @in_loop
-async def test_a_lease_belongs_to_who_got_it() -> None:
-    """Ending it deletes its keys: nobody else can do that, or let keys go with it."""
-    async with site() as it:
-        mine = await it.log_in("mes", "read,write a/*")
-        other = await it.log_in("other", "write b/*")
+async def test_lease_belongs_to_the_application_that_created_it() -> None:
+    """Revoking a lease deletes its keys, so no other application may revoke it or attach keys to it."""
+    async with site() as rig:
+        owner = await rig.log_in("mes", "read,write a/*")
+        other = await rig.log_in("other", "write b/*")
         lease = (
-            await it.storage.GrantLease(m.GrantLeaseRequest(ttl=Duration(seconds=60)), metadata=mine)
+            await rig.storage.GrantLease(m.GrantLeaseRequest(ttl=Duration(seconds=60)), metadata=owner)
         ).lease
-        await it.storage.Write(
-            m.WriteRequest(write={"key": "a/1", "value": b"1", "lease": lease}), metadata=mine
+        await rig.storage.Write(
+            m.WriteRequest(write={"key": "a/1", "value": b"1", "lease": lease}), metadata=owner
         )
-        await it.storage.RevokeLeases(m.RevokeLeasesRequest(leases=[lease]), metadata=other)
-        renewed = await it.storage.RenewLeases(m.RenewLeasesRequest(leases=[lease]), metadata=other)
+        await rig.storage.RevokeLeases(m.RevokeLeasesRequest(leases=[lease]), metadata=other)
+        renewed = await rig.storage.RenewLeases(m.RenewLeasesRequest(leases=[lease]), metadata=other)
         assert list(renewed.ended) == [lease]
-        theirs = m.WriteRequest(write={"key": "b/1", "value": b"1", "lease": lease})
-        assert (await refusal(it.storage.Write(theirs, metadata=other)))[2].reason == errors.REASON_NOT_FOUND
-        assert (await it.storage.Read(m.ReadRequest(key="a/1"), metadata=mine)).entry.value == b"1"
-        await it.storage.RevokeLeases(m.RevokeLeasesRequest(leases=[lease]), metadata=mine)
-        assert (await refusal(it.storage.Read(m.ReadRequest(key="a/1"), metadata=mine)))[2].reason == (
+        foreign_write = m.WriteRequest(write={"key": "b/1", "value": b"1", "lease": lease})
+        assert (await refusal(rig.storage.Write(foreign_write, metadata=other)))[
+            2
+        ].reason == errors.REASON_NOT_FOUND
+        assert (await rig.storage.Read(m.ReadRequest(key="a/1"), metadata=owner)).entry.value == b"1"
+        await rig.storage.RevokeLeases(m.RevokeLeasesRequest(leases=[lease]), metadata=owner)
+        assert (await refusal(rig.storage.Read(m.ReadRequest(key="a/1"), metadata=owner)))[2].reason == (
             errors.REASON_NOT_FOUND
         )
 
 
 @pytest.mark.parametrize("counted", [0, 1], ids=["the count lacks it", "the count has it"])
 @in_loop
-async def test_what_is_let_through_during_a_count_counts_once(counted: int) -> None:
+async def test_write_admitted_during_a_usage_count_is_counted_once(counted: int) -> None:
     written, is_counted = asyncio.Event(), asyncio.Event()
 
     async def count() -> dict[str, tuple[int, int, int]]:
-        if is_counted.is_set():  # the recount before the refusal
+        if is_counted.is_set():  # the recount before the rejection
             return {"mes": (2, 4, 2)}
         await written.wait()
         is_counted.set()
         return {"mes": (counted, counted, counted)}
 
-    async with site() as it:
-        it.judge._quotas = quotas = Quotas(it.directory, it.copy, count)
-        mes = await it.log_in("mes", "read,write *", keys_max=2)
+    async with site() as rig:
+        rig.judge._quotas = quotas = Quotas(rig.directory, rig.copy, count)
+        mes = await rig.log_in("mes", "read,write *", keys_max=2)
         a, b, c = (m.WriteRequest(write={"key": key, "value": b"x"}) for key in "abc")
         counting = asyncio.create_task(quotas.run())
-        await it.storage.Write(a, metadata=mes)
+        await rig.storage.Write(a, metadata=mes)
         written.set()
         await is_counted.wait()
         counting.cancel()
-        await it.storage.Write(b, metadata=mes)
-        assert "may keep 2 keys" in (await refusal(it.storage.Write(c, metadata=mes)))[1]
+        await rig.storage.Write(b, metadata=mes)
+        assert "may store 2 keys" in (await refusal(rig.storage.Write(c, metadata=mes)))[1]
 
 
 @in_loop
-async def test_quotas_count_what_is_there_and_let_it_be_replaced(tmp_path: Path) -> None:
-    async with site() as it:
-        indexer = Indexer(tmp_path / "labels", it.copy)
+async def test_quotas_count_stored_data_and_allow_overwrites(tmp_path: Path) -> None:
+    async with site() as rig:
+        indexer = Indexer(tmp_path / "labels", rig.copy)
         indexing = asyncio.create_task(indexer.run())
-        quotas = Quotas(it.directory, it.copy, indexer.usages)
-        it.judge._quotas = quotas
-        mes = await it.log_in("mes", "read,write *", keys_max=3, stored_bytes_max=43)
+        quotas = Quotas(rig.directory, rig.copy, indexer.usages)
+        rig.judge._quotas = quotas
+        mes = await rig.log_in("mes", "read,write *", keys_max=3, stored_bytes_max=43)
 
         async def write(key: str, size: int) -> None:
             request = m.WriteRequest(write={"key": key, "value": b"x" * size})
-            revision = (await it.storage.Write(request, metadata=mes)).revision
-            await it.copy.reach(revision)
+            revision = (await rig.storage.Write(request, metadata=mes)).revision
+            await rig.copy.reach(revision)
 
         await write("a", 10)
         await write("b", 10)
         assert (await indexer.usages())["mes"][:2] == (2, 22)
-        counting = asyncio.create_task(quotas.run())  # the same: what was let through is counted once
+        counting = asyncio.create_task(quotas.run())  # a recount must not count admitted writes twice
         await write("c", 10)
         for _ in range(5):
             await write("c", 20)
         code, text, fault = await refusal(write("d", 0))
         assert (code, fault.reason) == (grpc.StatusCode.RESOURCE_EXHAUSTED, errors.REASON_FULL)
-        assert text == "mes may keep 3 keys, and has or would have 4"
+        assert text == "mes may store 3 keys, and has or would have 4"
         assert (await refusal(write("a", 11)))[1] == "mes may store 43 bytes, and has or would have 44"
         await write("a", 1)
         for task in (counting, indexing):

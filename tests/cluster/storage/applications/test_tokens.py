@@ -1,4 +1,4 @@
-"""Tokens made and checked by PyJWT and by `jose`: the good ones hold, forged ones do not."""
+"""Token interoperability with PyJWT and `jose`: valid tokens are accepted and forged ones are rejected."""
 
 import base64
 import hashlib
@@ -35,12 +35,12 @@ def by_pyjwt(key: Any, alg: str, kid: str | None, claims: dict[str, Any], **head
     return jwt.encode(claims, key, algorithm=alg, headers={**({} if kid is None else {"kid": kid}), **header})
 
 
-def by_jose(ask: dict[str, Any]) -> dict[str, Any]:
+def by_jose(request: dict[str, Any]) -> dict[str, Any]:
     require("jose")
     ran = subprocess.run(
         ["node", "tokens.mjs"],
         cwd=PEER,
-        input=json.dumps({"keys": {"keys": []}, **ask}),
+        input=json.dumps({"keys": {"keys": []}, **request}),
         capture_output=True,
         text=True,
         timeout=60,
@@ -49,32 +49,32 @@ def by_jose(ask: dict[str, Any]) -> dict[str, Any]:
     return json.loads(ran.stdout)
 
 
-def test_pyjwt_checks_ours() -> None:
+def test_pyjwt_verifies_gateway_tokens() -> None:
     token = sign(Claims(**CLAIMS), KEY, "k1")
-    found = jwt.decode(
+    decoded = jwt.decode(
         token,
         KEY.public_key(),
         algorithms=["EdDSA"],
         audience="plant",
         options={"verify_exp": False, "verify_iat": False},
     )
-    assert found == CLAIMS
+    assert decoded == CLAIMS
     assert checked(token) == Claims(**CLAIMS)
 
 
 FORGED = {
-    "its signature is wrong": [(STRANGER, "EdDSA", "k1", CLAIMS)],
-    "its key is not known": [(KEY, "EdDSA", "k2", CLAIMS), (KEY, "EdDSA", None, CLAIMS)],
-    "it is not signed": [(None, "none", "k1", CLAIMS)],
-    "it is signed with another algorithm": [("a secret of thirty-two characters", "HS256", "k1", CLAIMS)],
-    "it is for somebody else": [(KEY, "EdDSA", "k1", CLAIMS | {"aud": "elsewhere"})],
-    "it has ended": [(KEY, "EdDSA", "k1", CLAIMS | {"iat": NOW_S - 700, "exp": NOW_S})],
-    "it is from the future": [
+    "invalid signature": [(STRANGER, "EdDSA", "k1", CLAIMS)],
+    "unknown signing key": [(KEY, "EdDSA", "k2", CLAIMS), (KEY, "EdDSA", None, CLAIMS)],
+    "token is not signed": [(None, "none", "k1", CLAIMS)],
+    "unsupported signature algorithm": [("a secret of thirty-two characters", "HS256", "k1", CLAIMS)],
+    "wrong audience": [(KEY, "EdDSA", "k1", CLAIMS | {"aud": "elsewhere"})],
+    "token has expired": [(KEY, "EdDSA", "k1", CLAIMS | {"iat": NOW_S - 700, "exp": NOW_S})],
+    "token is not valid yet": [
         (KEY, "EdDSA", "k1", CLAIMS | {"iat": NOW_S + 31, "exp": NOW_S + 100}),
         (KEY, "EdDSA", "k1", CLAIMS | {"nbf": NOW_S + 31}),
     ],
-    "it holds longer than 600 s": [(KEY, "EdDSA", "k1", CLAIMS | {"exp": NOW_S + 601})],
-    "it lacks what our tokens say": [
+    "token lifetime exceeds 600 s": [(KEY, "EdDSA", "k1", CLAIMS | {"exp": NOW_S + 601})],
+    "missing or invalid claims": [
         (KEY, "EdDSA", "k1", {name: value for name, value in CLAIMS.items() if name != "exp"}),
         (KEY, "EdDSA", "k1", CLAIMS | {"gen": "7"}),
     ],
@@ -82,47 +82,47 @@ FORGED = {
 
 
 @pytest.mark.parametrize("reason", FORGED)
-def test_forged_by_pyjwt(reason: str) -> None:
+def test_tokens_forged_with_pyjwt_are_rejected(reason: str) -> None:
     for key, alg, kid, claims in FORGED[reason]:
         with pytest.raises(WrongToken, match=reason):
             checked(by_pyjwt(key, alg, kid, claims))
 
 
-def test_good_ones_by_pyjwt() -> None:
+def test_valid_tokens_from_pyjwt_are_accepted() -> None:
     assert checked(by_pyjwt(KEY, "EdDSA", "k1", CLAIMS | {"aud": ["other", "plant"]})).sub == "mes"
     assert checked(by_pyjwt(KEY, "EdDSA", "k1", CLAIMS), now_s=NOW_S + 599).gen == 7
 
 
-def test_other_kinds_do_not_hold() -> None:
-    """The public key as secret of an HMAC; headers that want to be understood."""
+def test_algorithm_confusion_and_critical_headers_are_rejected() -> None:
+    """Covers the public key used as an HMAC secret, and the `crit` header."""
     public = KEY.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
     head = base64url(json.dumps({"alg": "HS256", "kid": "k1"}).encode())
     body = base64url(json.dumps(CLAIMS).encode())
     mac = base64url(hmac.digest(public, f"{head}.{body}".encode(), hashlib.sha256))
-    with pytest.raises(WrongToken, match="another algorithm"):
+    with pytest.raises(WrongToken, match="unsupported signature algorithm"):
         checked(f"{head}.{body}.{mac}")
-    with pytest.raises(WrongToken, match="of another kind"):
+    with pytest.raises(WrongToken, match="unsupported token type or critical header"):
         checked(by_pyjwt(KEY, "EdDSA", "k1", CLAIMS, crit=["b64"]))
 
 
 @pytest.mark.interop
-def test_jose_checks_ours_and_makes_good_and_forged_ones() -> None:
-    """With the key set that the gateway publishes."""
+def test_valid_and_forged_tokens_interoperate_with_jose() -> None:
+    """Uses the key set that the gateway publishes."""
     now_s = int(time.time())
     fresh = CLAIMS | {"iat": now_s, "exp": now_s + 600}
     public = PublishedKey(base64url(KEY.public_key().public_bytes_raw()), (now_s + 900) * 1000)
     good = sign(Claims(**fresh), KEY, "k1")
     head, body, signature = good.split(".")
-    header, stranger = {"alg": "EdDSA", "kid": "k1"}, jwk_of(STRANGER)
+    header, foreign_jwk = {"alg": "EdDSA", "kid": "k1"}, jwk_of(STRANGER)
     secret = {"kty": "oct", "k": base64url(b"a secret of thirty-two characters")}
-    said = by_jose(
+    output = by_jose(
         {
             "keys": json.loads(key_set({"k1": public}, now_s * 1000)),
             "audience": "plant",
             "check": [good, f"{head}.{body}.{signature[::-1]}", sign(Claims(**fresh), STRANGER, "k1")],
             "sign": [
                 {"key": jwk_of(KEY), "header": header, "claims": fresh},
-                {"key": stranger, "header": header, "claims": fresh},
+                {"key": foreign_jwk, "header": header, "claims": fresh},
                 {"key": jwk_of(KEY), "header": {**header, "kid": "k9"}, "claims": fresh},
                 {"key": secret, "header": {"alg": "HS256", "kid": "k1"}, "claims": fresh},
                 {"key": None, "header": {"alg": "none"}, "claims": fresh},
@@ -131,27 +131,29 @@ def test_jose_checks_ours_and_makes_good_and_forged_ones() -> None:
             ],
         }
     )
-    assert said["checked"][0] == {"claims": fresh}
-    assert [one["error"] for one in said["checked"][1:]] == ["ERR_JWS_SIGNATURE_VERIFICATION_FAILED"] * 2
+    assert output["checked"][0] == {"claims": fresh}
+    assert [result["error"] for result in output["checked"][1:]] == [
+        "ERR_JWS_SIGNATURE_VERIFICATION_FAILED"
+    ] * 2
     reasons = []
-    for token in said["signed"]:
+    for token in output["signed"]:
         try:
             reasons.append(checked(token, now_s=now_s).sub)
-        except WrongToken as wrong:
-            reasons.append(str(wrong))
+        except WrongToken as error:
+            reasons.append(str(error))
     assert reasons == [
         "mes",
-        "its signature is wrong",
-        "its key is not known",
-        "it is signed with another algorithm",
-        "it is not signed",
-        "it is for somebody else",
-        "it is from the future",
+        "invalid signature",
+        "unknown signing key",
+        "unsupported signature algorithm",
+        "token is not signed",
+        "wrong audience",
+        "token is not valid yet",
     ]
 
 
 @given(st.one_of(st.text(max_size=40), st.lists(st.binary(max_size=30), min_size=3, max_size=3)))
-def test_any_text_is_refused_and_nothing_else(parts: Any) -> None:
+def test_arbitrary_text_raises_only_the_token_error(parts: Any) -> None:
     text = (
         parts
         if isinstance(parts, str)

@@ -1,4 +1,4 @@
-"""Real etcd members on loopback, to be killed, stopped and started again."""
+"""Real etcd members on loopback that tests can kill, suspend and restart."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ HOST: Final = "127.0.0.1"
 
 
 class EtcdMembers:
-    """`with` them. `authority`: they speak TLS, and want a certificate too."""
+    """A context manager for an etcd cluster.
+
+    With `authority`, it uses TLS and requires client certificates.
+    """
 
     def __init__(
         self,
@@ -30,7 +33,7 @@ class EtcdMembers:
         **options: Any,
     ) -> None:
         self._program: Final = require("etcd")
-        self._before: Final = before  # words in front of its command
+        self._before: Final = before  # command prefix
         self._folder: Final = folder
         self._authority: Final = authority
         self._options: Final = options
@@ -48,7 +51,7 @@ class EtcdMembers:
             self.kill(number)
 
     def start(self, number: int) -> None:
-        """One of them, with what it kept."""
+        """Start one member with its existing data."""
         client, peer = self._ports[number]
         scheme = "http" if self._authority is None else "https"
         options = {
@@ -68,12 +71,12 @@ class EtcdMembers:
             cert, key = self._files
             options |= {"cert-file": cert, "key-file": key, "client-cert-auth": "true"}
             options["trusted-ca-file"] = self._authority.file
-        words = [*self._before, self._program, *(f"--{name}={value}" for name, value in options.items())]
+        command = [*self._before, self._program, *(f"--{name}={value}" for name, value in options.items())]
         with (self._folder / f"etcd{number}.log").open("ab") as log:
-            self._processes[number] = subprocess.Popen(words, stdout=log, stderr=log)
+            self._processes[number] = subprocess.Popen(command, stdout=log, stderr=log)
 
     def kill(self, number: int) -> None:
-        """SIGKILL."""
+        """Kill a member with SIGKILL."""
         process = self._processes.pop(number)
         process.kill()
         process.wait(patience(10))
@@ -82,25 +85,25 @@ class EtcdMembers:
         """Return a member's data directory."""
         return self._folder / f"etcd{number}"
 
-    def control(self, *words: str) -> None:
+    def control(self, *arguments: str) -> None:
         """Run `etcdctl` against the first member, without TLS."""
         client, peer = self._ports[0]
-        if words[:2] == ("snapshot", "restore"):  # with the same identity, so the cluster ID stays
+        if arguments[:2] == ("snapshot", "restore"):  # with the same identity, so the cluster ID stays
             url = f"http://{HOST}:{peer}"
-            words += ("--name=m0", f"--initial-cluster=m0={url}", f"--initial-advertise-peer-urls={url}")
-        command = [shutil.which("etcdctl") or "etcdctl", f"--endpoints={HOST}:{client}", *words]
+            arguments += ("--name=m0", f"--initial-cluster=m0={url}", f"--initial-advertise-peer-urls={url}")
+        command = [shutil.which("etcdctl") or "etcdctl", f"--endpoints={HOST}:{client}", *arguments]
         subprocess.run(command, check=True, capture_output=True, timeout=patience(30))
 
     def stand_still(self, number: int) -> None:
-        """As a machine that hangs: connections stay."""
+        """Suspend a member, like a hung machine whose connections stay open."""
         self._processes[number].send_signal(signal.SIGSTOP)
 
     def go_on(self, number: int) -> None:
-        """After `stand_still`."""
+        """Resume a member after `stand_still`."""
         self._processes[number].send_signal(signal.SIGCONT)
 
     def settings(self, **more: Any) -> EtcdSettings:
-        """For an engine."""
+        """Return the settings for an engine that uses these members."""
         addresses = tuple(f"{HOST}:{client}" for client, _ in self._ports)
         if self._authority is not None:
             cert, key = self._authority.issue("gateway")

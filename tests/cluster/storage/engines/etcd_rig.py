@@ -30,7 +30,7 @@ async def opened(etcd: EtcdMembers, name: str = "", **settings: Any) -> AsyncIte
 
 
 class Request:
-    """A message that only this test needs: text, bytes and numbers by their fields."""
+    """A minimal protobuf message of strings, bytes and integers, in fields numbered from 1."""
 
     def __init__(self, *fields: str | bytes | int) -> None:
         self.data = b"".join(_field(number, value) for number, value in enumerate(fields, 1))
@@ -47,9 +47,9 @@ def _field(number: int, value: str | bytes | int) -> bytes:
 
 
 async def add_users(etcd: EtcdMembers) -> None:
-    """root, and `gateway` with the rights that docs/storage.md names."""
+    """Add the users root and `gateway`, the latter with the rights listed in docs/storage.md."""
     client = EtcdClient(etcd.settings())
-    keys = Request(2, b"edge-gateway/plant/", b"edge-gateway/plant0").data  # reading and writing
+    keys = Request(2, b"edge-gateway/plant/", b"edge-gateway/plant0").data  # 2 is read and write permission
     try:
         for method, request in (
             ("UserAdd", Request("root", "secret")),

@@ -1,4 +1,4 @@
-"""Real NATS servers on loopback, to be killed, stopped and started again."""
+"""Real NATS servers on loopback that tests can kill, suspend and restart."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ HOST: Final = "127.0.0.1"
 
 
 class NatsServers:
-    """`with` them. `authority`: they speak TLS and want a certificate. `more`: of their configuration."""
+    """A context manager for NATS servers.
+
+    With `authority`, they use TLS and require client certificates. `more` is added to their configuration.
+    """
 
     def __init__(
         self,
@@ -51,7 +54,7 @@ class NatsServers:
             self.kill(number)
 
     def start(self, number: int) -> None:
-        """One of them, with what it kept."""
+        """Start one server with its existing data."""
         file = self._folder / f"nats{number}.conf"
         file.write_text(self._configuration(number))
         with (self._folder / f"nats{number}.log").open("ab") as log:
@@ -76,21 +79,21 @@ class NatsServers:
         return "\n".join(lines)
 
     def kill(self, number: int) -> None:
-        """SIGKILL."""
+        """Kill a server with SIGKILL."""
         process = self._processes.pop(number)
         process.kill()
         process.wait(patience(10))
 
     def stand_still(self, number: int) -> None:
-        """As a machine that hangs: connections stay."""
+        """Suspend a server, like a hung machine whose connections stay open."""
         self._processes[number].send_signal(signal.SIGSTOP)
 
     def go_on(self, number: int) -> None:
-        """After `stand_still`."""
+        """Resume a server after `stand_still`."""
         self._processes[number].send_signal(signal.SIGCONT)
 
     def settings(self, **more: Any) -> NatsSettings:
-        """For an engine."""
+        """Return the settings for an engine that uses these servers."""
         addresses = tuple(f"{HOST}:{ports[0]}" for ports in self._ports)
         monitoring = tuple(f"http://{HOST}:{ports[1]}" for ports in self._ports)
         if self._authority is not None:

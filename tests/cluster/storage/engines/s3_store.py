@@ -28,7 +28,7 @@ PORTS: Final = (
 
 @contextmanager
 def seaweedfs(folder: Path) -> Iterator[S3Settings]:
-    """With one key and one bucket."""
+    """Run SeaweedFS with one access key and one bucket."""
     program, port = require("seaweedfs"), free_port()
     settings = S3Settings(f"http://{HOST}:{port}", "plant", "us-east-1", "gateway", "s3cret/with+signs=")
     keys = [{"accessKey": settings.access_key, "secretKey": settings.secret}]
@@ -39,20 +39,20 @@ def seaweedfs(folder: Path) -> Iterator[S3Settings]:
         "s3.config": folder / "s3.json", "master.volumeSizeLimitMB": 64,
         **{name: free_port() for name in PORTS},
     }  # fmt: skip
-    words = [program, "server", "-filer", "-s3", *(f"-{name}={value}" for name, value in options.items())]
+    command = [program, "server", "-filer", "-s3", *(f"-{name}={value}" for name, value in options.items())]
 
-    def begin(bucket: S3Bucket) -> None:
-        bucket.put("", b"")  # the bucket itself
-        bucket.put("begin", bytes(1 << 20))  # its first volume takes a while
+    def initialise(bucket: S3Bucket) -> None:
+        bucket.put("", b"")  # creates the bucket
+        bucket.put("begin", bytes(1 << 20))  # creating the first volume takes a while
 
-    with _running(words, folder):
-        _await(settings, begin, folder)
+    with _running(command, folder):
+        _await(settings, initialise, folder)
         yield settings
 
 
 @contextmanager
 def garage(folder: Path) -> Iterator[S3Settings]:
-    """As `seaweedfs`."""
+    """Run Garage with one access key and one bucket."""
     program, port = require("garage"), free_port()
     settings = S3Settings(f"http://{HOST}:{port}", "plant", "garage", f"GK{'1a' * 12}", "2b" * 32)
     rpc = f"{HOST}:{free_port()}"
@@ -68,17 +68,19 @@ def garage(folder: Path) -> Iterator[S3Settings]:
         "GARAGE_DEFAULT_SECRET_KEY": settings.secret,
         "GARAGE_DEFAULT_BUCKET": settings.bucket,
     }
-    words = [program, "-c", folder / "garage.toml", "server", "--single-node", "--default-bucket"]
-    with _running(words, folder, default):
+    command = [program, "-c", folder / "garage.toml", "server", "--single-node", "--default-bucket"]
+    with _running(command, folder, default):
         _await(settings, lambda bucket: bucket.put("begin", b"1"), folder)
         yield settings
 
 
 @contextmanager
-def _running(words: Sequence[object], folder: Path, more: Mapping[str, str] | None = None) -> Iterator[None]:
+def _running(
+    command: Sequence[object], folder: Path, more: Mapping[str, str] | None = None
+) -> Iterator[None]:
     with (folder / "store.log").open("wb") as log:
         process = subprocess.Popen(
-            [*map(str, words)], stdout=log, stderr=log, cwd=folder, env={**os.environ, **(more or {})}
+            [*map(str, command)], stdout=log, stderr=log, cwd=folder, env={**os.environ, **(more or {})}
         )
     try:
         yield
@@ -87,13 +89,13 @@ def _running(words: Sequence[object], folder: Path, more: Mapping[str, str] | No
         process.wait(patience(10))
 
 
-def _await(settings: S3Settings, begin: Any, folder: Path) -> None:
-    """Until it takes chunks."""
+def _await(settings: S3Settings, initialise: Any, folder: Path) -> None:
+    """Wait until the store accepts writes."""
     bucket = S3Bucket(settings, SystemClock())
 
     def is_ready() -> bool:
         try:
-            begin(bucket)
+            initialise(bucket)
         except GatewayError:
             return False
         return True
@@ -103,8 +105,8 @@ def _await(settings: S3Settings, begin: Any, folder: Path) -> None:
 
 
 def storage_section(store: S3Settings, secret: Path) -> dict[str, Any]:
-    """What a configuration says of it in `storage`. `secret`: a file, which is written."""
+    """Return the `storage` configuration for an S3 store, and write its secret to the file `secret`."""
     secret.touch(0o600)
     secret.write_text(f"{store.secret}\n")
-    place = {"url": store.url, "bucket": store.bucket, "region": store.region}
-    return {"objects": "s3", "s3": {**place, "access_key": store.access_key, "secret_file": str(secret)}}
+    location = {"url": store.url, "bucket": store.bucket, "region": store.region}
+    return {"objects": "s3", "s3": {**location, "access_key": store.access_key, "secret_file": str(secret)}}

@@ -1,4 +1,4 @@
-"""Three servers of an engine that are killed and stand still, while clients write and somebody watches."""
+"""Three engine servers are killed and suspended in turn while clients write and a copy watches."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ Make = Callable[[], Any]
 
 
 class Client:
-    """An engine, as `Users` use a client of the cluster."""
+    """Adapts an engine to the cluster client interface that `Users` expects."""
 
     def __init__(self, make: Make) -> None:
         self._make = make
@@ -41,8 +41,8 @@ class Client:
         await self._engine.close()
 
     async def get(self, key: bytes) -> Held | None:
-        held = (await self._engine.look(key)).held
-        return held[0] if held else None
+        items = (await self._engine.look(key)).held
+        return items[0] if items else None
 
     async def put(self, key: bytes, value: bytes) -> None:
         await self.change(Put(key, value))
@@ -53,7 +53,7 @@ class Client:
 
 
 async def follow(make: Make, stopped: asyncio.Event) -> tuple[dict[bytes, Any], dict[bytes, Any]]:
-    """What a copy has at the end, and what the store has."""
+    """Follow the store until `stopped` is set, then return the contents of the copy and of the store."""
     engine = make()
     copy = StoreCopy(engine)
     following = asyncio.create_task(copy.run())
@@ -61,8 +61,8 @@ async def follow(make: Make, stopped: asyncio.Event) -> tuple[dict[bytes, Any], 
         await stopped.wait()
         async with asyncio.timeout(patience(30)):
             await copy.catch_up()
-        held = (await engine.look(b"\x00", b"\xff")).held
-        return {key: item.value for key, item in copy.range(b"")}, {one.key: one.value for one in held}
+        items = (await engine.look(b"\x00", b"\xff")).held
+        return {key: item.value for key, item in copy.range(b"")}, {entry.key: entry.value for entry in items}
     finally:
         following.cancel()
         await engine.close()
@@ -73,9 +73,7 @@ async def follow(make: Make, stopped: asyncio.Event) -> tuple[dict[bytes, Any], 
     [(EtcdMembers, EtcdEngine), (NatsServers, partial(NatsEngine, log_bytes=100_000))],
     ids=["etcd", "nats"],
 )
-def test_what_clients_see_could_have_happened_one_after_the_other(
-    new_servers: Any, new_engine: Any, tmp_path: Path
-) -> None:
+def test_client_histories_are_linearizable(new_servers: Any, new_engine: Any, tmp_path: Path) -> None:
     background = Background()
     with new_servers(tmp_path, 3) as servers:
 
@@ -84,12 +82,13 @@ def test_what_clients_see_could_have_happened_one_after_the_other(
 
         stopped = asyncio.Event()
         copying = background.launch(follow(make, stopped))
-        users = Users(background, lambda: Client(make), seed=7)  # type: ignore[arg-type, return-value]  # has what they use
+        # has what they use
+        users = Users(background, lambda: Client(make), seed=7)  # type: ignore[arg-type, return-value]
         try:
             users.await_progress(within_s=60)
-            for turn in range(6):
-                member = turn % 3
-                if turn % 2:
+            for round_number in range(6):
+                member = round_number % 3
+                if round_number % 2:
                     servers.kill(member)
                     users.await_progress(within_s=60)
                     servers.start(member)
@@ -97,15 +96,15 @@ def test_what_clients_see_could_have_happened_one_after_the_other(
                     servers.stand_still(member)
                     users.await_progress(within_s=60)
                     servers.go_on(member)
-                wanted = users.answered + 300
-                until(lambda: users.answered >= wanted, "300 more answers", within_s=60)  # noqa: B023
+                target = users.answered + 300
+                until(lambda: users.answered >= target, "300 more answers", within_s=60)  # noqa: B023
                 users.judge()
             users.end()
             background.do(stopped.set)
-            copied, held = copying.result(patience(60))
+            copied, stored = copying.result(patience(60))
         finally:
             background.close()
     print(users.line())
     assert not users.faults
     assert users.answered > 1800
-    assert copied == held
+    assert copied == stored

@@ -67,7 +67,7 @@ async def watch_up_to(engine: Engine, first: int, last: int) -> None:
             return
 
 
-def test_a_restored_etcd_is_noticed_although_its_revision_has_passed_the_old_one(tmp_path: Path) -> None:
+def test_restored_etcd_is_detected_although_its_revision_passed_the_old_one(tmp_path: Path) -> None:
     async def run(etcd: EtcdMembers) -> None:
         async with etcd_rig.opened(etcd, "plant") as engine, etcd_rig.opened(etcd, "plant") as other:
             await write(other, b"saved", 1)
@@ -80,7 +80,7 @@ def test_a_restored_etcd_is_noticed_although_its_revision_has_passed_the_old_one
                 await watch_up_to(engine, reached + 1, newest)
 
             await watch_up_to(engine, 1, newest)
-            etcd.kill(0)  # a plain restart is no restore
+            etcd.kill(0)  # a plain restart does not count as a restore
             etcd.start(0)
             await watch_up_to(engine, newest + 1, await write(other, b"new", 1))
 
@@ -121,7 +121,7 @@ def test_a_copy_follows_a_restored_nats(tmp_path: Path, writes: int) -> None:
         asyncio.run(run(nats))
 
 
-def test_changes_of_users_need_a_new_login_and_a_revoked_permission_shows_in_health(
+def test_user_changes_trigger_a_login_and_revoked_permission_shows_in_health(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(monitor, "MONITOR_S", 0.05)

@@ -1,4 +1,4 @@
-"""What every engine keeps to, over real servers."""
+"""The contract that every engine must fulfil, tested against real servers."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _names = (f"plant-{number}" for number in itertools.count())
 
 @pytest.fixture(scope="module", params=["etcd", pytest.param("nats", marks=pytest.mark.long)])
 def make(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Make]:
-    """An engine over an empty store."""
+    """A factory for engines, each on an empty store unless a name is given."""
     folder = tmp_path_factory.mktemp(request.param)
     if request.param == "etcd":
         with EtcdMembers(folder, max_txn_ops=1024) as members:
@@ -64,14 +64,14 @@ async def opened(make: Make, name: str = "") -> AsyncIterator[Any]:
     ],
     ids=lambda story: story.__name__.removeprefix("check_"),
 )
-def test_programs_see_the_same_as_over_the_cluster(
+def test_engine_behaves_like_the_built_in_cluster(
     story: Callable[[], None], make: Make, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("tests.cluster.storage.serving.StoreEngine", make)
     story()
 
 
-def test_guarded_keys_are_changed_by_who_checks_the_guard(make: Make) -> None:
+def test_guarded_keys_change_only_in_transactions_that_check_the_guard(make: Make) -> None:
     async def run() -> None:
         guard, prefix = guard_of(b"k"), guard_of_prefix(b"led/")
         async with opened(make, "guarded") as engine, opened(make, "guarded") as other:
@@ -79,7 +79,7 @@ def test_guarded_keys_are_changed_by_who_checks_the_guard(make: Make) -> None:
             locked = await engine.change(
                 Transaction((), (Put(guard, b"promised"), Put(prefix, b"south leads")))
             )
-            for refused, reason in (
+            for operation, reason in (
                 (Put(b"k", b"2"), "k is locked: promised"),
                 (Delete(b"j", b"kz"), "k is locked: promised"),
                 (Put(b"led/1", b""), "led/1 is locked: south leads"),
@@ -87,7 +87,7 @@ def test_guarded_keys_are_changed_by_who_checks_the_guard(make: Make) -> None:
             ):
                 for member in (other, engine):
                     with pytest.raises(GatewayError, match=reason):
-                        await member.change(refused)
+                        await member.change(operation)
             assert not (
                 await other.change(Transaction((Check(b"k", revision=1),), (Put(b"k", b"2"),)))
             ).is_done
@@ -100,7 +100,7 @@ def test_guarded_keys_are_changed_by_who_checks_the_guard(make: Make) -> None:
     asyncio.run(run())
 
 
-def test_a_change_is_made_once_however_often_it_comes(make: Make) -> None:
+def test_retried_change_is_applied_once(make: Make) -> None:
     async def run() -> None:
         async with opened(make) as engine:
             session = await engine.open_session()
@@ -109,22 +109,22 @@ def test_a_change_is_made_once_however_often_it_comes(make: Make) -> None:
             assert await engine.change(Put(b"k", b"1"), WriteIdentity(session, 1)) == first
             assert (await engine.look(b"k")).held[0].value == b"2"
 
-            both = Transaction((), (Delete(b"k"), Delete(b"never"), Put(b"l", b"1")))
-            done = await engine.change(both, WriteIdentity(session, 3))
+            transaction = Transaction((), (Delete(b"k"), Delete(b"never"), Put(b"l", b"1")))
+            done = await engine.change(transaction, WriteIdentity(session, 3))
             assert done.count == 2
-            assert await engine.change(both, WriteIdentity(session, 3)) == done
+            assert await engine.change(transaction, WriteIdentity(session, 3)) == done
 
             failing = Transaction((Check(b"l", value=b"2"),), (Delete(b"l"),), (Put(b"other", b"1"),))
-            refused = await engine.change(failing, WriteIdentity(session, 4))
-            assert (refused.is_done, refused.count) == (False, 1)
+            failed = await engine.change(failing, WriteIdentity(session, 4))
+            assert (failed.is_done, failed.count) == (False, 1)
             await engine.change(Put(b"l", b"2"), WriteIdentity(session, 5))
-            assert await engine.change(failing, WriteIdentity(session, 4)) == refused
+            assert await engine.change(failing, WriteIdentity(session, 4)) == failed
             assert (await engine.look(b"l")).held[0].value == b"2"
 
     asyncio.run(run())
 
 
-def test_what_was_settled_is_never_made_again(make: Make) -> None:
+def test_acknowledged_serial_is_never_applied_again(make: Make) -> None:
     async def run() -> None:
         async with opened(make) as engine:
             session = await engine.open_session()
@@ -140,7 +140,7 @@ def test_what_was_settled_is_never_made_again(make: Make) -> None:
     asyncio.run(run())
 
 
-def test_keys_go_with_their_lease_and_a_grant_that_is_repeated_gives_the_same(
+def test_keys_are_deleted_with_their_lease_and_grants_are_idempotent(
     make: Make,
 ) -> None:
     async def run() -> None:
@@ -159,8 +159,8 @@ def test_keys_go_with_their_lease_and_a_grant_that_is_repeated_gives_the_same(
                     await engine.change(operation)
 
             short = (await engine.change(Grant(1_000))).revision
-            begun = (await engine.change(Put(b"short", b"1", short))).revision
-            async for update in engine.watch(b"short", b"", from_revision=begun + 1):
+            start_revision = (await engine.change(Put(b"short", b"1", short))).revision
+            async for update in engine.watch(b"short", b"", from_revision=start_revision + 1):
                 if update.changes:
                     assert update.changes[0].item is None
                     break
@@ -169,24 +169,24 @@ def test_keys_go_with_their_lease_and_a_grant_that_is_repeated_gives_the_same(
     asyncio.run(run())
 
 
-def test_a_watch_tells_each_revision_once_and_whole_also_many_large_ones(make: Make) -> None:
+def test_watch_sends_each_revision_once_and_atomically_even_if_large(make: Make) -> None:
     async def run() -> None:
         async with opened(make) as engine:
             value = b"x" * 100_000
-            begun = (await engine.change(Put(b"first", b"1"))).revision
+            start_revision = (await engine.change(Put(b"first", b"1"))).revision
             written = []
             for n in range(20):
-                both = Transaction((), (Put(b"a%d" % n, value), Put(b"b%d" % n, value)))
-                written.append((await engine.change(both)).revision)
-            told = []
-            async for update in engine.watch(FIRST, LAST, from_revision=begun + 1):
+                transaction = Transaction((), (Put(b"a%d" % n, value), Put(b"b%d" % n, value)))
+                written.append((await engine.change(transaction)).revision)
+            received = []
+            async for update in engine.watch(FIRST, LAST, from_revision=start_revision + 1):
                 if update.changes:
-                    told.append((update.revision, [one.key for one in update.changes]))
+                    received.append((update.revision, [change.key for change in update.changes]))
                 if update.revision == written[-1]:
                     break
-            assert told == [(revision, [b"a%d" % n, b"b%d" % n]) for n, revision in enumerate(written)]
+            assert received == [(revision, [b"a%d" % n, b"b%d" % n]) for n, revision in enumerate(written)]
             page = await engine.look(FIRST, LAST, limit=5)
-            assert [one.key for one in page.held] == [b"a0", b"a1", b"a10", b"a11", b"a12"]
+            assert [entry.key for entry in page.held] == [b"a0", b"a1", b"a10", b"a11", b"a12"]
             assert not page.is_all
 
     asyncio.run(run())

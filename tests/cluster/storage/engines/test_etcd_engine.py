@@ -1,4 +1,4 @@
-"""The storage platform over a real etcd."""
+"""The storage platform on a real etcd."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdMembers]:
         yield members
 
 
-def test_what_was_settled_is_forgotten_and_never_made_again(etcd: EtcdMembers) -> None:
+def test_acknowledged_results_are_deleted_and_never_applied_again(etcd: EtcdMembers) -> None:
     async def run() -> None:
         name = next(_names)
         async with opened(etcd, name) as engine:
@@ -61,7 +61,7 @@ async def count_keys(etcd: EtcdMembers, prefix: str) -> int:
         await client.close()
 
 
-def test_a_copy_follows_while_others_use_the_same_etcd_and_after_it_forgot(etcd: EtcdMembers) -> None:
+def test_copy_follows_a_shared_etcd_after_compaction(etcd: EtcdMembers) -> None:
     async def run() -> None:
         async with opened(etcd) as engine, opened(etcd) as others:
             for number in range(30):
@@ -90,7 +90,7 @@ def test_a_copy_follows_while_others_use_the_same_etcd_and_after_it_forgot(etcd:
 
 
 async def compact(etcd: EtcdMembers, revision: int) -> None:
-    """CompactionRequest has the revision in field 1, as LeaseRequest has the lease."""
+    """Compact etcd's history. LeaseRequest stands in for CompactionRequest, since both use field 1."""
     client = EtcdClient(etcd.settings())
     try:
         compaction = Method[m.LeaseRequest, m.LeaseResponse]("/etcdserverpb.KV/Compact", m.LeaseResponse)
@@ -99,7 +99,7 @@ async def compact(etcd: EtcdMembers, revision: int) -> None:
         await client.close()
 
 
-def test_what_its_settings_do_not_take_and_a_full_etcd_are_refused_by_name(
+def test_transaction_limit_and_full_etcd_give_specific_errors(
     tmp_path: Path,
 ) -> None:
     async def run(etcd: EtcdMembers) -> None:
@@ -125,7 +125,7 @@ async def fill(engine: EtcdEngine) -> None:
         await engine.change(Put(b"k", b"x" * 1_000_000))
 
 
-def test_with_tls_and_a_user_that_may_use_only_the_keys_of_the_gateways(tmp_path: Path) -> None:
+def test_tls_and_a_user_restricted_to_the_gateway_keys(tmp_path: Path) -> None:
     async def run(etcd: EtcdMembers) -> None:
         await add_users(etcd)
         async with opened(etcd, "plant", username="gateway", password="wrong") as engine:
@@ -142,7 +142,7 @@ def test_with_tls_and_a_user_that_may_use_only_the_keys_of_the_gateways(tmp_path
             await engine.change(Put(b"leased", b"1", lease))
             await engine.change(Revoke(lease))
             await engine.probe()
-            etcd.kill(0)  # it forgets who has logged in
+            etcd.kill(0)  # a restart invalidates all logins
             etcd.start(0)
             assert (await engine.look(b"k")).held[0].value == b"1"
             await engine.change(Put(b"k", b"2"))
@@ -156,7 +156,7 @@ def test_with_tls_and_a_user_that_may_use_only_the_keys_of_the_gateways(tmp_path
 
 
 @pytest.mark.kills
-def test_a_site_keeps_its_keys_in_etcd_as_configured(etcd: EtcdMembers, tmp_path: Path) -> None:
+def test_site_stores_its_keys_in_etcd_as_configured(etcd: EtcdMembers, tmp_path: Path) -> None:
     section = {"engine": "etcd", "etcd": {"addresses": list(etcd.settings().addresses)}}
     members = Members(tmp_path, 1, site={"storage": {"listen": "127.0.0.1:0", **section}})
     storage = Storage(members.gateways[1])
@@ -164,12 +164,13 @@ def test_a_site_keeps_its_keys_in_etcd_as_configured(etcd: EtcdMembers, tmp_path
         members.begin()
         storage.start()
         asyncio.run(Uploader([storage.address], storage.metadata).upload("film", Content(1, 3_000_000)))
-        who = storage.metadata()
-        assert asyncio.run(digest_at(storage.address, "film", who)) == Content(1, 3_000_000).digest()
+        metadata = storage.metadata()
+        assert asyncio.run(digest_at(storage.address, "film", metadata)) == Content(1, 3_000_000).digest()
         assert "film" not in members.cluster(1, "get", "*")
         chunks = [path for path in tmp_path.glob("**/objects/*/*") if path.is_file()]
         assert len(chunks) == 3
-        assert all("etcd" in path.parts for path in chunks)  # else they are unused for the other store
+        # otherwise they would look unused to the other store
+        assert all("etcd" in path.parts for path in chunks)
         assert "film" in [key.decode() for key in asyncio.run(keys_of(etcd, "plant"))]
     finally:
         storage.kill()
@@ -178,4 +179,4 @@ def test_a_site_keeps_its_keys_in_etcd_as_configured(etcd: EtcdMembers, tmp_path
 
 async def keys_of(etcd: EtcdMembers, name: str) -> list[bytes]:
     async with opened(etcd, name) as engine:
-        return [one.key for one in (await engine.look(b"a", LAST)).held]
+        return [entry.key for entry in (await engine.look(b"a", LAST)).held]

@@ -1,4 +1,4 @@
-"""What is special of NATS: its log, snapshots, settings that lose writes, TLS and users."""
+"""NATS-specific behaviour: the log, snapshots, settings that lose writes, TLS and users."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def nats(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NatsServers]:
 
 
 async def messages(nats: NatsServers, stream: str, **settings: Any) -> tuple[int, int]:
-    """The first and the last one."""
+    """Return the first and last sequence numbers of a stream."""
     state = (await ask(nats, f"$JS.API.STREAM.INFO.{stream}", **settings))["state"]
     return state["first_seq"], state["last_seq"]
 
@@ -48,25 +48,25 @@ async def ask(nats: NatsServers, subject: str, request: object = None, **setting
         await link.close()
 
 
-def test_the_log_is_cut_and_who_comes_later_has_everything(nats: NatsServers) -> None:
+def test_log_is_compacted_and_late_engines_get_the_full_state(nats: NatsServers) -> None:
     async def run() -> None:
         name = next(_names)
-        async with opened(nats, name, log_bytes=50_000) as engine, opened(nats, name) as behind:
-            await behind.probe()
+        async with opened(nats, name, log_bytes=50_000) as engine, opened(nats, name) as lagging:
+            await lagging.probe()
             session = await engine.open_session()
             lease = (await engine.change(Grant(60_000))).revision
             await engine.change(Put(b"leased", b"1", lease))
-            answer = await engine.change(Put(b"once", b"1"), WriteIdentity(session, 1))
+            outcome = await engine.change(Put(b"once", b"1"), WriteIdentity(session, 1))
             for number in range(300):
                 await engine.change(Put(b"k%d" % (number % 50), b"%d" % number + bytes(1000)))
             first, last = await messages(nats, f"edge-gateway-{name}")
             assert first > 1
             assert last - first < 250
-            assert len((await behind.look(b"k", b"l")).held) == 50
+            assert len((await lagging.look(b"k", b"l")).held) == 50
 
             async with opened(nats, name) as later:
                 assert (await later.look(b"k", b"l")) == (await engine.look(b"k", b"l"))
-                assert await later.change(Put(b"once", b"1"), WriteIdentity(session, 1)) == answer
+                assert await later.change(Put(b"once", b"1"), WriteIdentity(session, 1)) == outcome
                 assert (await later.look(b"leased")).held[0].lease == lease
                 copy = StoreCopy(later)
                 following = asyncio.create_task(copy.run())
@@ -77,16 +77,16 @@ def test_the_log_is_cut_and_who_comes_later_has_everything(nats: NatsServers) ->
     asyncio.run(run())
 
 
-def test_who_heard_nothing_while_the_log_was_cut_begins_anew(nats: NatsServers) -> None:
+def test_engine_disconnected_during_compaction_reloads_the_state(nats: NatsServers) -> None:
     async def run() -> None:
         name = next(_names)
         settings = nats.settings()
         async with cable_to(int(settings.addresses[0].rpartition(":")[2])) as cable:
             settings = msgspec.structs.replace(settings, addresses=(cable.url.rpartition("/")[2],))
-            behind = NatsEngine(settings, cluster=name)
-            copy = StoreCopy(behind)
+            lagging = NatsEngine(settings, cluster=name)
+            copy = StoreCopy(lagging)
             following = asyncio.create_task(copy.run())
-            await behind.change(Put(b"old", b"1"))
+            await lagging.change(Put(b"old", b"1"))
             await copy.catch_up()
             cable.swallows = True
             async with opened(nats, name, log_bytes=20_000) as engine:
@@ -98,18 +98,18 @@ def test_who_heard_nothing_while_the_log_was_cut_begins_anew(nats: NatsServers) 
             await copy.catch_up()
             assert len(copy) == 51
             following.cancel()
-            await behind.close()
+            await lagging.close()
 
     asyncio.run(run())
 
 
-def test_servers_that_may_forget_what_they_confirmed_are_refused(tmp_path: Path) -> None:
-    """As nats-io/nats-server#7564."""
+def test_servers_that_can_lose_acknowledged_writes_are_rejected(tmp_path: Path) -> None:
+    """See nats-io/nats-server#7564."""
 
     async def run(nats: NatsServers) -> None:
         async with opened(nats, "plant") as engine:
             with pytest.raises(
-                GatewayError, match=r"n0 .* power cut undoes: expected .*sync_interval: always"
+                GatewayError, match=r"n0 .* can be lost in a power cut: expected .*sync_interval: always"
             ):
                 await engine.change(Put(b"k", b"1"))
             with pytest.raises(GatewayError, match="power cut"):
@@ -142,7 +142,7 @@ async def until_written(engine: NatsEngine) -> None:
             await asyncio.sleep(0.1)
 
 
-def test_a_stream_that_forgets_by_itself_or_was_deleted_is_refused(nats: NatsServers) -> None:
+def test_self_discarding_or_deleted_stream_is_rejected(nats: NatsServers) -> None:
     async def run() -> None:
         name = next(_names)
         stream = f"edge-gateway-{name}"
@@ -163,7 +163,7 @@ def test_a_stream_that_forgets_by_itself_or_was_deleted_is_refused(nats: NatsSer
     asyncio.run(run())
 
 
-def test_what_is_too_large_and_a_full_server_are_refused_by_name(tmp_path: Path) -> None:
+def test_oversized_write_and_full_server_give_specific_errors(tmp_path: Path) -> None:
     async def run(nats: NatsServers) -> None:
         async with opened(nats) as engine:
             value = bytes(250_000)
@@ -179,7 +179,7 @@ def test_what_is_too_large_and_a_full_server_are_refused_by_name(tmp_path: Path)
         asyncio.run(run(nats))
 
 
-def test_with_tls_and_a_user_that_may_use_only_what_the_documentation_names(tmp_path: Path) -> None:
+def test_tls_and_a_user_with_only_the_documented_permissions(tmp_path: Path) -> None:
     async def run(nats: NatsServers) -> None:
         async with opened(nats, username="gateway", password="wrong") as engine:
             with pytest.raises(GatewayError, match="Authorization Violation"):
@@ -202,7 +202,7 @@ def test_with_tls_and_a_user_that_may_use_only_what_the_documentation_names(tmp_
 
 
 @pytest.mark.kills
-def test_a_site_keeps_its_keys_in_nats_as_configured(nats: NatsServers, tmp_path: Path) -> None:
+def test_site_stores_its_keys_in_nats_as_configured(nats: NatsServers, tmp_path: Path) -> None:
     settings = nats.settings()
     section = {"addresses": list(settings.addresses), "monitoring": list(settings.monitoring)}
     storage_section = {"listen": "127.0.0.1:0", "engine": "nats", "nats": section}
@@ -212,8 +212,8 @@ def test_a_site_keeps_its_keys_in_nats_as_configured(nats: NatsServers, tmp_path
         members.begin()
         storage.start()
         asyncio.run(Uploader([storage.address], storage.metadata).upload("film", Content(1, 3_000_000)))
-        who = storage.metadata()
-        assert asyncio.run(digest_at(storage.address, "film", who)) == Content(1, 3_000_000).digest()
+        metadata = storage.metadata()
+        assert asyncio.run(digest_at(storage.address, "film", metadata)) == Content(1, 3_000_000).digest()
         assert "film" not in members.cluster(1, "get", "*")
         assert "film" in [key.decode() for key in asyncio.run(keys_of(nats, "plant"))]
     finally:
@@ -223,4 +223,4 @@ def test_a_site_keeps_its_keys_in_nats_as_configured(nats: NatsServers, tmp_path
 
 async def keys_of(nats: NatsServers, name: str) -> list[bytes]:
     async with opened(nats, name) as engine:
-        return [one.key for one in (await engine.look(b"a", b"z")).held]
+        return [entry.key for entry in (await engine.look(b"a", b"z")).held]

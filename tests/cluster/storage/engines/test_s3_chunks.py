@@ -37,23 +37,23 @@ def store(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
 
 @pytest.fixture
 def gateway(store: S3Settings, tmp_path: Path) -> Iterator[Callable[..., S3Chunks]]:
-    """One more: `days` ahead."""
-    made = []
+    """A factory for the chunk store of another gateway, whose clock is `days` ahead."""
+    created = []
 
     def make(days: float = 0.0, **settings: str) -> S3Chunks:
         clock = MovedClock()
         clock.days = days
         bucket = S3Bucket(msgspec.structs.replace(store, **settings), MovedClock())
         files = ChunkFiles(tmp_path / "chunks", RealFileSystem())
-        made.append(S3Chunks(bucket, cluster=tmp_path.name, before=files, clock=clock))
-        return made[-1]
+        created.append(S3Chunks(bucket, cluster=tmp_path.name, before=files, clock=clock))
+        return created[-1]
 
     yield make
-    for one in made:
-        one.close()
+    for chunks in created:
+        chunks.close()
 
 
-def test_chunks_are_kept_found_and_removed(gateway: Callable[..., S3Chunks]) -> None:
+def test_chunks_are_stored_found_and_removed(gateway: Callable[..., S3Chunks]) -> None:
     chunks, data = gateway(), random.Random(1).randbytes(1 << 20)
     digest = digest_of(data)
     assert (chunks.read(digest), chunks.has(digest), chunks.touch(digest)) == (None, False, False)
@@ -61,36 +61,36 @@ def test_chunks_are_kept_found_and_removed(gateway: Callable[..., S3Chunks]) -> 
     chunks.keep(digest, data)
     assert (chunks.read(digest), chunks.has(digest), chunks.touch(digest)) == (data, True, True)
     assert chunks.digests(ALL) == {digest}
-    chunks.remove(digest)  # of today: somebody else may just have kept it
+    chunks.remove(digest)  # not removed: another gateway may have just stored today's chunk
     assert chunks.read(digest) == data
     gateway(days=3).remove(digest)
     assert (chunks.read(digest), chunks.digests(ALL)) == (None, set())
 
 
-def test_who_counts_on_an_old_chunk_keeps_it_from_being_removed(gateway: Callable[..., S3Chunks]) -> None:
-    old, one, other = gateway(), gateway(days=5), gateway(days=5)
+def test_touching_an_old_chunk_prevents_its_removal(gateway: Callable[..., S3Chunks]) -> None:
+    old, first, other = gateway(), gateway(days=5), gateway(days=5)
     digest = digest_of(b"chunk")
     old.keep(digest, b"chunk")
-    now_ns = one._clock.wall_ns()
-    assert one.age_s(digest, now_ns=now_ns) > 3 * 86_400
-    assert other.touch(digest)  # between the two looks of the first one
-    one.remove(digest)
-    assert one.read(digest) == b"chunk"
-    assert one.age_s(digest, now_ns=now_ns) == 0
-    assert len(one._names(digest)) == 1
+    now_ns = first._clock.wall_ns()
+    assert first.age_s(digest, now_ns=now_ns) > 3 * 86_400
+    assert other.touch(digest)  # between the first gateway's two checks
+    first.remove(digest)
+    assert first.read(digest) == b"chunk"
+    assert first.age_s(digest, now_ns=now_ns) == 0
+    assert len(first._names(digest)) == 1
 
 
-def test_damage_a_wrong_secret_and_a_store_that_is_away_are_told(gateway: Callable[..., S3Chunks]) -> None:
+def test_corruption_wrong_secret_and_unreachable_store_are_reported(gateway: Callable[..., S3Chunks]) -> None:
     chunks, digest = gateway(), digest_of(b"chunk")
     chunks.keep(digest, b"other bytes")
     with pytest.raises(DamagedChunk):
         chunks.read(digest)
-    for settings, said in (
+    for settings, message in (
         ({"secret": "wrong"}, "SignatureDoesNotMatch|Invalid signature"),
         ({"bucket": "nowhere"}, "nowhere|NoSuchBucket"),
-        ({"url": "http://127.0.0.1:1"}, "does not answer"),
+        ({"url": "http://127.0.0.1:1"}, "no response from"),
     ):
-        with pytest.raises(StorageError, match=said):
+        with pytest.raises(StorageError, match=message):
             gateway(**settings).digests(range(1))
 
 
@@ -104,7 +104,7 @@ def test_damage_a_wrong_secret_and_a_store_that_is_away_are_told(gateway: Callab
     ],
     ids=lambda story: story.__name__.removeprefix("check_"),
 )
-def test_programs_see_the_same_as_over_the_members_disks(
+def test_objects_in_s3_behave_like_objects_on_member_disks(
     story: Callable[[Path], None], store: S3Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shared = partial(site.ObjectSettings, s3=store, cluster=tmp_path.name)
@@ -113,34 +113,34 @@ def test_programs_see_the_same_as_over_the_members_disks(
     assert not list(tmp_path.glob("**/chunks/*/*"))
 
 
-def test_two_gateways_share_them_and_what_was_on_a_disk_is_moved(store: S3Settings, tmp_path: Path) -> None:
+def test_gateways_share_chunks_and_local_chunks_are_migrated(store: S3Settings, tmp_path: Path) -> None:
     content = random.Random(2).randbytes(3_500_000)
 
     async def run() -> None:
         async with members(tmp_path, 1) as (alone,):
             await alone.upload("film", content)
             assert len(alone.chunk_files()) == 4
-            kept = alone.copy._engine
+            engine = alone.copy._engine
         shared = {"s3": store, "cluster": tmp_path.name}
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(site, "StoreEngine", lambda: kept)
-            bucket = partial(S3Bucket, store, MovedClock())  # whose clock stays right
+            patch.setattr(site, "StoreEngine", lambda: engine)
+            bucket = partial(S3Bucket, store, MovedClock())  # its clock is not moved
             patch.setattr("gateway.cluster.storage.objects.object_storage.S3Bucket", lambda *_: bucket())
-            async with members(tmp_path, 2, **shared) as (one, two):
-                await until(lambda: not one.chunk_files())
-                for member in (one, two):
+            async with members(tmp_path, 2, **shared) as (first, two):
+                await until(lambda: not first.chunk_files())
+                for member in (first, two):
                     _, data = await member.download("film")
                     assert hashlib.sha256(data).digest() == hashlib.sha256(content).digest()
-                one.clock.days = two.clock.days = 3
-                await one.objects.upkeep.sweep()
-                assert (one.objects.upkeep.chunks, one.objects.upkeep.lost) == (4, 0)
+                first.clock.days = two.clock.days = 3
+                await first.objects.upkeep.sweep()
+                assert (first.objects.upkeep.chunks, first.objects.upkeep.lost) == (4, 0)
                 assert (await two.download("film"))[1] == content
 
     asyncio.run(run())
 
 
 @pytest.mark.kills
-def test_a_site_keeps_its_objects_there_as_configured(store: S3Settings, tmp_path: Path) -> None:
+def test_site_stores_its_objects_in_s3_as_configured(store: S3Settings, tmp_path: Path) -> None:
     storage = {"listen": "127.0.0.1:0", **storage_section(store, tmp_path / "secret")}
     site = Members(tmp_path, 1, site={"storage": storage})
     platform = Storage(site.gateways[1])
@@ -148,8 +148,8 @@ def test_a_site_keeps_its_objects_there_as_configured(store: S3Settings, tmp_pat
         site.begin()
         platform.start()
         asyncio.run(Uploader([platform.address], platform.metadata).upload("film", Content(1, 3_000_000)))
-        who = platform.metadata()
-        assert asyncio.run(digest_at(platform.address, "film", who)) == Content(1, 3_000_000).digest()
+        metadata = platform.metadata()
+        assert asyncio.run(digest_at(platform.address, "film", metadata)) == Content(1, 3_000_000).digest()
         assert not [path for path in tmp_path.glob("**/objects/*/*") if path.is_file()]
     finally:
         platform.kill()
