@@ -51,7 +51,7 @@ def test_a_management_frame_with_invalid_utf8_is_a_protocol_error() -> None:
 
 
 def test_signed_claims_with_invalid_utf8_are_an_invalid_token() -> None:
-    with pytest.raises(WrongToken, match="lacks"):
+    with pytest.raises(WrongToken, match="missing or invalid claims"):
         payloads.signed_token(joined([b'{"alg":"EdDSA","typ":"JWT","kid":"k1"}', b'{"iss":"\xff"}']))
 
 

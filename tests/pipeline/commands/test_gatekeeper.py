@@ -64,7 +64,7 @@ def test_writing_zero_and_false_works() -> None:
     ("tag", "value", "reason"),
     [
         ("nope", 1, "there is no point p1/nope"),
-        ("pv", 1, "p1/pv is read-only: it has no write: in the configuration"),
+        ("pv", 1, "p1/pv is read-only: it has no `write:` in the configuration"),
         ("on", 1, "p1/on: found 1, expected a value of type bool"),
         ("level", True, "p1/level: found True, expected a value of type int"),
         ("level", 1.5, "p1/level: found 1.5, expected a value of type int"),

@@ -168,7 +168,7 @@ def test_a_full_disk_changes_nothing() -> None:
 
 
 @pytest.mark.parametrize(
-    ("data", "found"), [(b"", "damaged"), (b"12345678\n[]", "damaged"), (b"00000002\n{}", "damaged")]
+    ("data", "found"), [(b"", "corrupt"), (b"12345678\n[]", "corrupt"), (b"00000002\n{}", "corrupt")]
 )
 def test_damaged_file_raises_instead_of_reading_as_empty(tmp_path: Path, data: bytes, found: str) -> None:
     (tmp_path / FILE).write_bytes(data)

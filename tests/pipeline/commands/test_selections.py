@@ -127,8 +127,8 @@ def test_selection_is_validated_like_a_command_and_its_rejection_is_audited() ->
     async def script(plant: Plant) -> None:
         assert (
             await plant.select("pv", 1)
-        ).reason == "p1/pv is read-only: it has no write: in the configuration"
-        assert "above 2000" in (await plant.select(value=2500.0)).reason
+        ).reason == "p1/pv is read-only: it has no `write:` in the configuration"
+        assert "above the maximum of 2000" in (await plant.select(value=2500.0)).reason
         plant.offline = "no answer"
         assert (await plant.select()).reason == "p1 is offline: no answer"
         assert not plant.route.selected
