@@ -44,7 +44,7 @@ def members(view: ClusterView) -> Plant:
 def test_a_link_with_one_dead_device_is_degraded() -> None:
     plant = link(devices=(DeviceReport(name="a", state="ok"), DeviceReport(name="b", state="demoted")))
     assert plant.after(0) == {"link/plc": "degraded"}
-    assert plant.last.warnings == ("link plc: device b does not respond",)
+    assert plant.last.warnings == ("link plc: device b is not responding",)
 
 
 def test_a_warning_of_a_driver_is_shown_but_is_no_finding() -> None:
@@ -68,7 +68,7 @@ def test_unreachable_member_is_blamed_and_the_released_warning_is_shown_once() -
     assert members(cluster()).after(0) == {}
     plant = members(cluster(3))
     assert plant.after(0) == {"member/3": "down"}
-    assert plant.last.warnings == ("cluster: no other member may fail now: member 3 is not reached",)
+    assert plant.last.warnings == ("cluster: no other member may fail now: member 3 is unreachable",)
 
 
 def test_a_missing_majority_is_blamed_on_the_unreachable_members() -> None:

@@ -157,7 +157,7 @@ def test_service_that_cannot_start_is_reported_and_started_by_a_later_reload(
             assert (health().ok, health().reasons) == (False, (reason,))
             assert status.status().health.reasons == (reason,)
             assert reason in status.line()
-            (line,) = [record for record in caplog.records if record.message == "a service cannot start"]
+            (line,) = [record for record in caplog.records if record.message == "service cannot start"]
             assert vars(line)["service"] == "echo"
             assert vars(line)["reason"] == "/dev/echo: no such device"
             site.echo.trouble.clear()
@@ -242,7 +242,7 @@ def test_service_that_does_not_stop_does_not_block_shutdown(
             site.echo.gate.clear()
 
     asyncio.run(main())
-    (line,) = [record for record in caplog.records if record.message == "a service did not stop cleanly"]
+    (line,) = [record for record in caplog.records if record.message == "service did not stop cleanly"]
     assert (vars(line)["service"], vars(line)["reason"]) == ("echo", "timed out after 0.05 s")
 
 

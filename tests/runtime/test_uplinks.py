@@ -88,7 +88,7 @@ def test_an_uplink_that_delivers_nothing_is_reported_with_its_reason(site: Site)
     assert warning.startswith(
         "no uplink is delivering, values are buffered on disk: uplink one has been disconnected"
     )
-    assert warning.endswith("uplink two is refused: not authorized")
+    assert warning.endswith("uplink two is rejected: not authorized")
     two.refusal, first.is_connected = "", True
     assert site.after(1) == ()
 

@@ -132,7 +132,7 @@ def test_the_command_lists_dropped_field_paths_without_their_values(tmp_path: Pa
     code, output = run(tmp_path, own_map(tmp_path), file)
     assert code == 1
     assert "dropped  OBX-4 OBX-5.2 OBX-5[2] OBX-14\n" in output
-    assert "document 2: refused: OBX-11" in output
+    assert "document 2: rejected: OBX-11" in output
     assert "document 3: the map does not apply" in output
     assert "secret" not in output
     file.write_text(f"{HEADER}\rOBX|2|CE|b||x^y\r")

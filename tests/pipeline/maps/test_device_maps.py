@@ -76,7 +76,7 @@ TYPE = '"hr:1020", type: '
         "map defines"),
         (POWER, '"hr:1020": "0001"', "found power with some of its input data missing"),
         (POWER, '"hr:1020": "000181"', "found 3 bytes at hr:1020, expected two for each register"),
-        (POWER, '"hr:1018": "0001 8165"', "again, expected it once"),
+        (POWER, '"hr:1018": "0001 8165"', "'hr:1018', expected each key only once"),
         (POWER, '41019: "0001 8165"', "found hr:1018 twice, expected it once"),
         ("06 138C 1F40", "06 138C 1F41", "found 06 13 8C 1F 40, expected 06 13 8C 1F 41"),
         (CURRENT, "tag: set-current, value: 80", "found a rejection: found 80, expected 6"),

@@ -86,7 +86,7 @@ def test_documented_site_cases_pass_for_the_demo(tmp_path: Path) -> None:
     shutil.copytree(ROOT / "configs" / "demo", tmp_path / "demo")
     (tmp_path / "demo" / "cases" / "plant.yaml").write_text(cases)
     done = CliRunner().invoke(cli, ["test-maps", str(tmp_path / "demo")])
-    assert (done.exit_code, "4 cases, none wrong" in done.output) == (0, True), done.output
+    assert (done.exit_code, "4 cases, none failed" in done.output) == (0, True), done.output
 
 
 def test_several_devices_are_in_one_message(tmp_path: Path) -> None:
@@ -107,7 +107,7 @@ def test_documented_document_map_passes_its_case(kind: str, tmp_path: Path) -> N
     (map_text,) = blocks("documents.md", f"yaml {kind}")
     (tmp_path / "own.yaml").write_text(map_text)
     done = CliRunner().invoke(cli, ["test-maps", str(tmp_path / "own.yaml")])
-    assert (done.exit_code, done.output) == (0, "own: 1 case, none wrong\n"), done.output
+    assert (done.exit_code, done.output) == (0, "own: 1 case, none failed\n"), done.output
 
 
 def test_documented_device_values_become_fhir_resources(tmp_path: Path) -> None:

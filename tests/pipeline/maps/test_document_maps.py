@@ -26,7 +26,7 @@ ORU = MAPS / "hl7" / "oru-r01-to-observation.yaml"
 def test_map_cases_pass(file: Path) -> None:
     done = CliRunner().invoke(cli, ["test-maps", file.stem])
     assert done.exit_code == 0, done.output
-    assert re.fullmatch(rf"{file.stem}: [1-9]\d* cases?, none wrong\n", done.output)
+    assert re.fullmatch(rf"{file.stem}: [1-9]\d* cases?, none failed\n", done.output)
 
 
 def test_result_survives_a_round_trip_through_fhir() -> None:
@@ -78,7 +78,7 @@ def test_custom_maps_are_tested_with_their_site(tmp_path: Path) -> None:
     (tmp_path / "cases").mkdir()
     (tmp_path / "cases" / "none.yaml").write_text("cases: []\n")
     done = CliRunner().invoke(cli, ["test-maps", str(tmp_path)])
-    assert (done.exit_code, "ours: 6 cases, none wrong" in done.output) == (0, True), done.output
+    assert (done.exit_code, "ours: 6 cases, none failed" in done.output) == (0, True), done.output
 
 
 def test_a_site_shares_shapes_between_its_maps(tmp_path: Path) -> None:
@@ -97,7 +97,7 @@ def test_a_site_shares_shapes_between_its_maps(tmp_path: Path) -> None:
         "  routes: [{to: out, map: named}]\n"
     )
     done = CliRunner().invoke(cli, ["test-maps", str(maps_dir / "named.yaml")])
-    assert done.output == "named: 1 case, none wrong\n"
+    assert done.output == "named: 1 case, none failed\n"
     assert shared in read_inventory(tmp_path, kinds()).files  # for backups
     first = compile_site(load(tmp_path / "gateway.yaml", kinds())).files
     shared.write_text('shapes:\n  Name: {text: "{XPN.2}"}\n')

@@ -72,7 +72,7 @@ def test_sample_site_cases_pass_and_cover_every_rule(site: Path) -> None:
         "message: {topic: a/pump/mode/set, payload: auto}, refused: not JSON",
         "message: {topic: a/pump/mode/set, payload: {v: auto}}, written: {pump/mode: 1}",
         "message: {topic: c/pump/flow/set, payload: {v: 60}}, written: {pump/flow: 1}",
-        "SET: '601'}, refused: is above 600",
+        "SET: '601'}, refused: is above the maximum of 600",
         "message: {topic: a/pump/speed/set, payload: '6'}, refused: read-only",
         "message: {topic: d/pump/speed/set, payload: '6'}, refused: no device of this gateway",
     ],
@@ -80,7 +80,7 @@ def test_sample_site_cases_pass_and_cover_every_rule(site: Path) -> None:
 def test_case_that_matches_the_site_passes(case: str, tmp_path: Path) -> None:
     done = run(tmp_path, case)
     assert done.exit_code == 0, done.output
-    assert "1 case, none wrong" in done.output
+    assert "1 case, none failed" in done.output
 
 
 @pytest.mark.parametrize(
@@ -94,12 +94,12 @@ def test_case_that_matches_the_site_passes(case: str, tmp_path: Path) -> None:
         ("given: {pump/flaw: 2}, expect: {}", ["+ no tag pump/flaw", "did you mean 'flow'"]),
         ("given: {pomp/flow: 2}, expect: {}", ["+ no device pomp", "- pump"]),
         ('given: {pump: {"hr:0": "4366"}}, '
-        'expect: {}', ["+ hr:0 alone", "- all the data needed for at least one tag"]),
+        'expect: {}', ["+ only hr:0", "- all the data needed for at least one tag"]),
         ("given: {pump/flow: {value: 2, quality: god}}, expect: {}", ["+ 'god'", "- good, uncertain, bad"]),
         ("SET: '60'}, written: {pump/flow: 2}", ["- pump/flow: 2", "+ pump/flow: 1"]),
         ("SET: '60'}, sent: ['06 0002 0002']", ["- 06 00 02 00 02", "+ 06 00 02 00 01"]),
         ("SET: '60'}, refused: too much", ["- refused: too much", "+ pump/flow: 1"]),
-        ("SET: '601'}, refused: read-only", ["- refused: read-only", "is above 600"]),
+        ("SET: '601'}, refused: read-only", ["- refused: read-only", "is above the maximum of 600"]),
         ("SET: '601'}, written: {pump/flow: 10}", ["- pump/flow: 10", "+ refused: "]),
     ],
 )  # fmt: skip
@@ -114,13 +114,13 @@ def test_failing_case_is_shown_as_a_diff(case: str, said: list[str], tmp_path: P
 @pytest.mark.parametrize(
     ("case", "said"),
     [
-        ("expect: {}", "found neither given nor message, expected one of them"),
+        ("expect: {}", "found neither given nor message, expected exactly one of them"),
         (
             "given: {a/b: 1}",
-            "found given without expect or written, expected expect: the messages, {} for none",
+            "found given without expect or written, expected expect: the messages ({} for none)",
         ),
         ("given: {a/b: 1}, expect: {}, refused: x", "expected message: {topic, payload}"),
-        ("message: {topic: a, payload: 1}", "found a message, expected written or sent, or refused"),
+        ("message: {topic: a, payload: 1}", "conflicting expected result, expected either written or sent"),
         ("given: {a: 1}, expect: {}", "found a: the number 1, expected a: {address: bytes}, or a/TAG: VALUE"),
         ("given: {a/b: 1}, expekt: {}", "unknown key 'expekt'"),
     ],
@@ -138,7 +138,7 @@ def test_single_case_file_can_be_run_and_a_site_without_cases_is_an_error(tmp_pa
         "cases: [{name: y, given: {pump/flow: 2}, expect: {a/pump/flow: {v: 120}}}]"
     )
     alone = CliRunner().invoke(cli, ["test-maps", str(tmp_path / "cases" / "good.yaml")])
-    assert (alone.exit_code, alone.output.count("none wrong")) == (0, 1), alone.output
+    assert (alone.exit_code, alone.output.count("none failed")) == (0, 1), alone.output
     for file in (tmp_path / "cases").iterdir():
         file.unlink()
     done = CliRunner().invoke(cli, ["test-maps", str(tmp_path)])
@@ -167,7 +167,7 @@ cases:
     )
     done = CliRunner().invoke(cli, ["test-maps", str(tmp_path)])
     assert done.exit_code == 1
-    assert "2 cases, 1 wrong" in done.output
+    assert "2 cases, 1 failed" in done.output
     for line in ("- 1", "+ 2", "- 5", "+ 3"):
         assert line in done.output, done.output
     assert "all 1 rules covered" in done.output
@@ -193,9 +193,9 @@ commands: [{uplink: cloud, topic: "a/{device}/{tag}/set"}]
     cases = (
         "given: {pump/voltage: 110.5}, expect: {a/pump/voltage: {v: 110.5}}",
         "message: {topic: a/pump/setpoint/set, payload: '20'}, written: {pump/setpoint: 20}",
-        "message: {topic: a/pump/setpoint/set, payload: '51'}, refused: above 50",
+        "message: {topic: a/pump/setpoint/set, payload: '51'}, refused: above the maximum of 50",
         "given: {pump: {1301: [1]}}, expect: {}",
     )
     done = run(tmp_path, *cases, site=site)
-    assert "4 cases, 1 wrong" in done.output, done.output
+    assert "4 cases, 1 failed" in done.output, done.output
     assert "- pump/TAG: VALUE, because the iec104 driver" in done.output

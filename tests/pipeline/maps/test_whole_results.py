@@ -144,7 +144,7 @@ def test_other_adt_events_are_passed_on_with_their_code(event: str) -> None:
 @pytest.mark.parametrize(
     ("read", "said"),
     [
-        ("fields: {a: {as: number}}", "found at and body, or neither"),
+        ("fields: {a: {as: number}}", "found both at and body, or neither"),
         (
             "fields: {a: {at: x, unless: b}, b: y}",
             "found no field 'b', expected a field declared before this one",

@@ -41,7 +41,7 @@ def test_plan_warns_about_an_insufficient_budget(tmp_path):
     text = file.read_text().replace('"url": ', '"budget": {"month": "5MB"}, "url": ')
     file.write_text(text)
     output = CliRunner().invoke(cli, ["plan", str(tmp_path)]).output
-    assert "warning: uplink broker takes" in output
+    assert "warning: uplink broker needs" in output
     assert "more than its budget of 5.0 MB" in output
 
 

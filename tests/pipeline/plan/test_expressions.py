@@ -69,7 +69,7 @@ def test_the_point_has_the_type_of_the_result(tmp_path: Path, tag: str, kind: Va
         ),
         ("type: int16, convert: {from: psy, to: bar}", "found the unit 'psy', expected one of K, °C"),
         ("type: int16, convert: {from: psi, to: kWh}", "found 'kWh' for 'psi', expected one of Pa, hPa"),
-        ("type: int16, convert: {from: psi, to: bar}, expr: value", "found convert and expr"),
+        ("type: int16, convert: {from: psi, to: bar}, expr: value", "found both convert and expr"),
         ("type: int16, convert: {from: psi, to: bar}, unit: psi", "psi with convert to bar"),
         ("type: string, length: 2, convert: {from: psi, to: bar}", "found convert on a tag of type string"),
         (
@@ -91,7 +91,7 @@ def test_the_point_has_the_type_of_the_result(tmp_path: Path, tag: str, kind: Va
         ),
         ("type: int16, expr: value * value, write: {expr: prev}", "found the name 'prev'"),
         ("type: int16, write: {expr: value}", "found expr in write without expr on the tag"),
-        ("type: int16, expr: value > 5, result: bool, range: [0, 1]", "range of a bool"),
+        ("type: int16, expr: value > 5, result: bool, range: [0, 1]", "range on a bool tag"),
     ],
 )
 def test_errors_are_reported_with_their_location(tmp_path: Path, tag: str, found: str) -> None:

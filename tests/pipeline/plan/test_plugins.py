@@ -109,7 +109,7 @@ def test_a_broken_package_is_reported_and_the_other_links_run(tmp_path: Path, na
 @pytest.mark.parametrize(
     ("name", "reason"),
     [
-        ("FAILING", "fails: AttributeError: "),
+        ("FAILING", "failed: AttributeError: "),
         ("EMPTY", "returned int, which does not fully implement CompiledLink"),
     ],
 )

@@ -119,8 +119,8 @@ def test_uplink_that_cannot_be_created_is_reported_and_the_others_run(tmp_path: 
         async with running(tmp_path) as gateway:
             broker, other = gateway.status.status().uplinks
             assert broker.reason != other.reason
-            assert other.reason.startswith("its kind, lines, fails: OSError: ")
-            assert f"uplink other is refused: {other.reason}" in gateway.status.health().warnings
+            assert other.reason.startswith("uplink kind lines failed: OSError: ")
+            assert f"uplink other is rejected: {other.reason}" in gateway.status.health().warnings
 
     with installed(lines="PLUGIN"):
         site(tmp_path, dead_port(), file="never")
@@ -130,9 +130,9 @@ def test_uplink_that_cannot_be_created_is_reported_and_the_others_run(tmp_path: 
 def test_uplink_that_raises_stops_no_driver(tmp_path: Path) -> None:
     async def main() -> None:
         async with running(tmp_path) as gateway:
-            await until(lambda: "fails at wake" in gateway.status.status().uplinks[-1].reason)
+            await until(lambda: "failed in wake" in gateway.status.status().uplinks[-1].reason)
             reason = gateway.status.status().uplinks[-1].reason
-            assert reason == "its kind, lines, fails at wake: OSError: the library is gone"
+            assert reason == "the lines plug-in failed in wake: OSError: the library is gone"
             await until(lambda: gateway.status.status().points.good == 1)  # values keep flowing
             assert not any(gateway._supervisor.crashes.values())
 
@@ -175,7 +175,7 @@ def test_a_broken_package_is_reported_and_the_other_uplinks_run(
 @pytest.mark.parametrize(
     ("name", "reason"),
     [
-        ("FAILING", "fails: AttributeError: "),
+        ("FAILING", "failed: AttributeError: "),
         ("EMPTY", "returned int, which does not fully implement CompiledUplink"),
     ],
 )

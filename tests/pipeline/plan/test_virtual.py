@@ -414,7 +414,7 @@ def test_input_of_an_unsupported_type_is_reported_with_its_type(
 ) -> None:
     monkeypatch.setattr(ModbusTag, "value_type", lambda _: ValueType.STRUCTURE)
     for expr in ("pump-1/u + 1", "1 if pump-1/u else 0"):
-        with pytest.raises(ConfigErrors, match=r"found the name 'pump-1/u' .* a text, not structure"):
+        with pytest.raises(ConfigErrors, match=r"found the name 'pump-1/u' .* a string, not structure"):
             compiled(tmp_path, f'x: {{expr: "{expr}"}}')
 
 

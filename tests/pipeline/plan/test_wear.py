@@ -128,7 +128,7 @@ def test_report_fits_in_80_columns(tmp_path: Path) -> None:
 
 def test_plan_warns_about_a_short_card_life(tmp_path: Path) -> None:
     text = plan(config(tmp_path, scan="100ms"), "--endurance", "1TB")
-    assert "warning: with 10% of the values changing the card lasts" in text
+    assert "warning: with 10% of the values changing, the card lasts" in text
     assert "estimated as" not in text
     assert "estimated as 1000 times its size" in " ".join(plan(tmp_path).split())
 

@@ -180,7 +180,7 @@ ENDLESS = {
         ({"a": "{name | nmber}"}, "no shape, table or conversion 'nmber'"),
         ({"a": "{na me}"}, "expected a field path such as"),
         ({"a": {"$frist": ["{name}"]}}, r"did you mean '\$first'"),
-        ({"a": {"$first": ["{name}"], "b": 1}}, r"expected \$first alone"),
+        ({"a": {"$first": ["{name}"], "b": 1}}, r"expected \$first without other keys"),
         ({"a": "all {codes[*]}"}, r"found \[\*\] inside a string"),
         ({"a": "{name | Loop}"}, "the shape Loop referring to itself"),
         ({"$include": "Twice"}, "the shape Twice including itself"),

@@ -147,7 +147,7 @@ def test_values_of_each_type(tag: str, payload: bytes, value: Value) -> None:
         ("sp", b"[1]", "found a list, expected a number"),
         ("sp", b'{"v":{}}', "found an object, expected a number"),
         ("sp", b"{}", 'found no "v"'),
-        ("sp", b'{"v":1,"v":2}', "found 'v' twice"),
+        ("sp", b'{"v":1,"v":2}', "found the key 'v' twice"),
         ("sp", b'{"v":1,"tll":2}', "found 'tll', expected one of id, v, t, ttl (did you mean 'ttl'?)"),
         ("sp", b'{"v":1,"id":5}', "found id 5, expected printable text"),
         ("sp", b'{"v":1,"id":""}', "found id ''"),
@@ -156,7 +156,7 @@ def test_values_of_each_type(tag: str, payload: bytes, value: Value) -> None:
         ("sp", b'{"v":1,"ttl":0}', "found ttl 0, expected more than 0 and at most 86400 seconds"),
         ("sp", b"[" * 60_000, "nested too deeply"),
         ("sp", b" " * 70_000, "found 70000 bytes, expected at most 65536"),
-        ("name", b'"\\ud800"', "half a surrogate pair"),
+        ("name", b'"\\ud800"', "a lone surrogate"),
         ("blob", b'"?"', "expected base64 text"),
         (
             "mode",

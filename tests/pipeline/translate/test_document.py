@@ -158,7 +158,7 @@ def test_oversized_document_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None
     with pytest.raises(ValueError, match="in memory"):
         translator().forward(Document(type="json", digest="", size_bytes=2, spool="7"))
     monkeypatch.setattr(document, "MESSAGES_MAX", 2)
-    with pytest.raises(ValueError, match="found 3 parts, expected 2 at most"):
+    with pytest.raises(ValueError, match="found 3 parts, expected at most 2"):
         translator().forward(message(*[{"code": "A"}] * 3))
 
 

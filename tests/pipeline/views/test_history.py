@@ -98,7 +98,7 @@ def test_end_time_is_clamped_to_now() -> None:
         ("tag=a/b&limit=x&limit=3", "limit: found 2 values, expected one"),
         ("tag=a/b&window=3", "unknown parameter 'window', expected tag, from, to, every, with, limit, after"),
         ("tag=a/b&with=delta", "with: found it without every, expected both"),
-        ("tag=a/b&every=1h&with=sum", "with: found 'sum', expected of mean, min"),
+        ("tag=a/b&every=1h&with=sum", "with: found 'sum', expected one of mean, min"),
         ("tag=a/b&every=1h&with=delta,percentile", "expected a numeric argument, such as percentile(95)"),
         ("&".join(["tag=a/b"] * 101), "tag: found 101 patterns, expected at most 100"),
     ],

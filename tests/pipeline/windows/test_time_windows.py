@@ -270,10 +270,13 @@ def test_days_and_months_follow_the_time_zone() -> None:
             "found '7m', expected a duration that divides a day evenly, such as 15m",
         ),
         ("a: {expr: mean(pump-1/on), every: 1h}", "mean of pump-1/on, which is bool"),
-        ("a: {expr: \"mean('on' if pump-1/on else 'off')\", every: 1h}", "gives a text, expected a number"),
-        ("a: {expr: hours(pump-1/u), every: 1h}", "expected what is true or false"),
+        (
+            "a: {expr: \"mean('on' if pump-1/on else 'off')\", every: 1h}",
+            "returns a string, expected a number",
+        ),
+        ("a: {expr: hours(pump-1/u), every: 1h}", "expected boolean values"),
         ("a: {expr: max(a), every: 1h}", "a cycle: hall/a depends on itself"),
-        ("a: {expr: max(pump-1/u), every: 1h, over: 1h}", "every and over, expected one of them"),
+        ("a: {expr: max(pump-1/u), every: 1h, over: 1h}", "every and over, expected only one of them"),
         ("a: {expr: max(pump-1/u), every: 1h, scan: fast}", "scan on a time window tag"),
         ("a: {expr: pump-1/u, so_far: true}", "so_far without every"),
         ("a: {expr: pump-1/u, late: 1h}", "late without every"),
@@ -283,7 +286,10 @@ def test_days_and_months_follow_the_time_zone() -> None:
             "a: {expr: max(pump-1/u), every: 1m, late: 31d}",
             "late covering 44640 periods, expected at most 1000",
         ),
-        ("a: {expr: max(pump-1/u), while: pump-1/u}", "found pump-1/u, which is int, expected what is true"),
+        (
+            "a: {expr: max(pump-1/u), while: pump-1/u}",
+            "found pump-1/u, which is int, expected a boolean condition",
+        ),
         ("a: {expr: max(pump-1/u), while: pump-1/x}", "the name 'pump-1/x'"),
         ("a: {expr: percentile(pump-1/u), every: 1h}", "expected percentile(level, 95), with a number"),
         (
