@@ -179,7 +179,7 @@ def test_script_filters_the_output_of_a_subscriber(tmp_path: Path) -> None:
         3,
     ]
     assert "0 other plain text" in done.stdout
-    assert done.stderr == "2 new, 1 duplicates\nmissing: epoch 1: 2 to 2 lost on the way\n"
+    assert done.stderr == "2 new, 1 duplicates\nmissing: epoch 1: 2 to 2 lost in transit\n"
     assert done.returncode == 1
     done = subprocess.run(
         command, input=first + line("plant/d1", v=5, e=1, n=2), capture_output=True, text=True, check=False,

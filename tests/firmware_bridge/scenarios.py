@@ -64,15 +64,15 @@ async def only_what_changed_is_told_and_a_new_start_is_noticed(board, agent):
 
 async def only_what_the_firmware_allows_is_done(_board, agent):
     for change, message in (
-        (agent.set_point(1, 300), "refuses this value"),
-        (agent.set_point(1, True), "refuses this value"),
+        (agent.set_point(1, 300), "rejects this value"),
+        (agent.set_point(1, True), "rejects this value"),
         (agent.set_point(0, 3), "access denied"),
         (agent.set_point(9, 3), "no such entry"),
         (agent.start_job(0), "access denied"),
         (agent.control("suspend", 2, for_ms=1000), "access denied"),
         (agent.control("priority", 99, for_ms=1000), "no such entry"),
         (agent.control("mask", 1, for_ms=1000), "no such entry"),
-        (agent.control("suspend", 2, for_ms=10**7), "a wrong parameter"),
+        (agent.control("suspend", 2, for_ms=10**7), "an invalid parameter"),
     ):
         with pytest.raises(BoardRefusal, match=message):
             await change
@@ -94,7 +94,7 @@ async def a_recipe_is_handed_over_in_a_buffer(_board, agent):
     handle = await agent.fill_buffer(recipe, for_ms=60_000)
     assert await agent.read_buffer(handle) == recipe
     (number,) = [point.number for point in await agent.points() if point.name == "recipe"]
-    with pytest.raises(BoardRefusal, match="refuses this value"):
+    with pytest.raises(BoardRefusal, match="rejects this value"):
         await agent.set_point(number, handle + 1)
     await agent.set_point(number, handle)
     values = {point.number: point.value for point in (await agent.values(0)).values}

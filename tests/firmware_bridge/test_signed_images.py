@@ -32,5 +32,5 @@ def test_image_for_another_board_is_rejected():
 
 def test_damaged_image_is_rejected():
     data, _ = made("ecdsa-p256")
-    with pytest.raises(ImageFault, match="was damaged or cut off"):
+    with pytest.raises(ImageFault, match="is corrupt or truncated"):
         read_image(data[:500] + bytes((data[500] ^ 1,)) + data[501:])

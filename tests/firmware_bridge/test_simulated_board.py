@@ -126,7 +126,7 @@ def test_healthy_firmware_is_confirmed_and_unhealthy_firmware_rolls_back():
         await update(board, image(2, 0, 1)).run()
         (active, other) = await images.read_slots(board)
         assert (active.version, active.is_confirmed, other.version) == ("2.0.1", True, "1.4.0")
-        with pytest.raises(UpdateFailed, match=r"version 2\.0\.1 runs again: no room"):
+        with pytest.raises(UpdateFailed, match=r"version 2\.0\.1 is running again: no room"):
             await update(board, image(3, 0, 0), health="no room on the stack").run()
         assert (await images.read_slots(board))[0].version == "2.0.1"
         await standard.reset(board)
@@ -153,7 +153,7 @@ def test_firmware_that_hangs_is_rolled_back():
     async def work(board, _agent):
         new = update(board, image(2, 0, 0))
         new._tell = lambda text: text.endswith("on probation") and simulation.set_fault("hang", is_there=True)
-        with pytest.raises(UpdateFailed, match=r"version 2\.0\.0 failed: version 1\.4\.0 runs again"):
+        with pytest.raises(UpdateFailed, match=r"version 2\.0\.0 failed: version 1\.4\.0 is running again"):
             await new.run()
         assert (await images.read_slots(board))[0].is_confirmed
 
@@ -164,7 +164,7 @@ def test_firmware_that_hangs_is_rolled_back():
 def test_an_image_that_did_not_run_is_not_confirmed():
     async def work(board, _agent):
         await images.upload(board, image(2, 0, 0))
-        with pytest.raises(GatewayError, match=r"Version 2\.0\.0 did not run yet"):
+        with pytest.raises(GatewayError, match=r"Version 2\.0\.0 has not run yet"):
             await actions.confirm(board)
         assert not (await images.read_slots(board))[1].is_confirmed
 
@@ -278,7 +278,7 @@ def test_rollback_support_is_detected_before_an_update():
     """Zephyr, "MCUboot mode": the swap modes and direct XIP with revert can restore the previous image."""
     can_revert = [asyncio.run(can_return(BoardWithMode(mode))) for mode in range(10)]
     assert [mode for mode, is_so in enumerate(can_revert) if is_so] == [1, 3, 5, 9]
-    assert "restart it by hand" in asyncio.run(read_trial_warning(BoardWithMode(1)))
+    assert "restart it manually" in asyncio.run(read_trial_warning(BoardWithMode(1)))
 
     async def inspect(_board, agent):
         assert await read_trial_warning(agent) == ""
@@ -385,7 +385,7 @@ def test_response_time_analysis_finds_the_jobs_that_can_be_late():
     lock = Lock(name="bus", owner=None, waiting=0, inversions=1, longest_wait_us=2500)
     assert worst_cases(jobs, tasks, [lock])["middle"].is_late(jobs[1]) is True
     at_any_time = job("flush", 1, period_us=0, deadline_us=0)
-    assert worst_cases([*jobs, at_any_time], tasks, [])["slow"].reason == "flush may come at any time"
-    assert worst_cases([job("new", None)], tasks, [])["new"].reason == "it did not run yet"
+    assert worst_cases([*jobs, at_any_time], tasks, [])["slow"].reason == "flush may run at any time"
+    assert worst_cases([job("new", None)], tasks, [])["new"].reason == "it has not run yet"
     too_much = [job("control", 1, longest_us=30_000), job("report", 2, period_us=0, deadline_us=50_000)]
     assert worst_cases(too_much, tasks, [])["report"].is_late(too_much[1]) is True

@@ -284,7 +284,7 @@ def test_damaged_file_is_reported_and_the_alarm_list_starts_empty(tmp_path: Path
         await rig.seconds(2)
         disk.entries[STATE / "alarms"].content[-3] ^= 1
         after = await Room(disk).started(site)
-        assert "damaged" in after.service.health().warnings[0]
+        assert "corrupt" in after.service.health().warnings[0]
         after.scan(level=95)
         assert list(after.listed()) == ["tank/level:high"]
 

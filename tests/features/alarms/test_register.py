@@ -204,8 +204,8 @@ def test_alarm_list_is_sorted_by_priority_then_newest_first() -> None:
 
 def test_shelving_expires_automatically_and_only_silences_the_alarm() -> None:
     rig = Room(spec())
-    assert "expected 1h at most" in rig.do(AlarmAction.SHELVE, 1, for_ns=7200 * S)
-    assert "expected 1h at most" in rig.do(AlarmAction.SHELVE, 1, for_ns=0)
+    assert "expected at most 1h" in rig.do(AlarmAction.SHELVE, 1, for_ns=7200 * S)
+    assert "expected at most 1h" in rig.do(AlarmAction.SHELVE, 1, for_ns=0)
     assert rig.do(AlarmAction.SHELVE, 1, for_ns=600 * S) == ""
     rig.turn(True, 2)
     assert (rig.words(), rig.state().is_active) == (["shelved", "shelved"], True)

@@ -85,5 +85,5 @@ def test_failed_restore_request_records_the_reason(tmp_path: Path) -> None:
     restore_at_start(config_dir, state)
     ended = msgspec.json.decode((state / RESTORE_RESULT).read_bytes(), type=EndedJob)
     assert (ended.id, ended.by, ended.state, ended.begun_ms) == ("7f", "anna", "failed", 5)
-    assert "gone.backup: cannot be opened" in ended.lines[0]
+    assert f"cannot open {tmp_path}/gone.backup: " in ended.lines[0]
     assert not (state / RESTORE_REQUEST).exists()

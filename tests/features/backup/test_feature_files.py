@@ -103,5 +103,5 @@ def test_reset_deletes_the_files_of_a_feature_and_reports_feature_errors(
     with on_path(tmp_path / "packages"):
         missing, failed = as_delivered.finish_reset(tmp_path / "etc", state)
     assert missing.startswith("feature gone is not installed")
-    assert failed == "feature meter fails: RuntimeError: no more"
+    assert failed == "feature meter failed: RuntimeError: no more"
     assert not (tmp_path / "outside").exists()

@@ -71,7 +71,7 @@ def test_refused_connection_is_a_link_error() -> None:
         (bytes.fromhex("d000"), LinkError, "no response"),  # a PINGRESP is not a CONNACK
         (bytes.fromhex("90030001 00".replace(" ", "")), RemoteProtocolError, "expected CONNACK"),
         (b"\x20\xff\xff\xff\xff\x7f", RemoteProtocolError, "remaining length"),
-        (b"HTTP/1.1 400 Bad Request\r\n\r\n", LinkError, "no answer|closed"),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", LinkError, "no response|closed"),
         (b"", LinkError, "closed the connection"),
     ],
 )

@@ -59,4 +59,4 @@ def test_rejected_document_holds_the_queue_if_configured(tmp_path: Path) -> None
     messages, queue = asyncio.run(sent(tmp_path, {"refused": "hold"}))
     assert messages == [message(1)]
     assert (queue.waiting, queue.refused, queue.delivered) == (2, 0, 0)
-    assert queue.held == "a document was rejected: the receiver answered AE"
+    assert queue.held == "a document was rejected: the receiver responded with AE"

@@ -83,9 +83,10 @@ def test_stat_shows_the_backlog_of_each_destination(state: Path) -> None:
     assert "documents: 3 records" in output
     assert f"1 large objects totalling {figures.size(len(SCAN))}" in output
     size = len(SECRET)
-    assert f"  for archive: 2 wait, {5 + size} B (as last saved)" in output
+    assert f"  for archive: 2 waiting, {5 + size} B (as last saved)" in output
     assert (
-        f"  for lab: 2 wait, {size + len(SCAN)} B; held: the laboratory is moving (as last saved)" in output
+        f"  for lab: 2 waiting, {size + len(SCAN)} B; held: the laboratory is moving (as last saved)"
+        in output
     )
 
 

@@ -128,7 +128,7 @@ def test_a_metric_is_shown_with_the_topic_of_its_device(tmp_path: Path) -> None:
 def test_invalid_marker_value_is_explained(tmp_path: Path) -> None:
     explanation = asked(tmp_path, "pump/flow", "--raw", "FFFF")
     assert steps(explanation)[1] == ("raw", 65535)
-    assert {"name": "invalid", "how": "0xffff in the device: no value"} in explanation["steps"]
+    assert {"name": "invalid", "how": 'the raw values 0xffff mean "no value"'} in explanation["steps"]
     assert (explanation.get("value"), explanation["quality"]) == (None, "bad/invalid")
 
 
@@ -147,10 +147,10 @@ def test_write_is_traced_to_its_requests_and_nothing_is_sent(tmp_path: Path) -> 
 @pytest.mark.parametrize(
     ("words", "reason"),
     [
-        (("pump/flow", "--write", "601"), "601.0 l/h is above 600 l/h"),
+        (("pump/flow", "--write", "601"), "601.0 l/h is above the maximum of 600 l/h"),
         (("pump/speed", "--write", "1"), "read-only"),
-        (("pump/lamp", "--write", "true"), "nothing is known yet of hr:6, on which this write depends"),
-        (("pump/power", "--write", "5"), "nothing is known yet of hr:12"),
+        (("pump/lamp", "--write", "true"), "this write depends on hr:6, which has not been read yet"),
+        (("pump/power", "--write", "5"), "depends on hr:12, which has not been read yet"),
     ],
 )
 def test_write_that_would_be_rejected_shows_the_reason(

@@ -251,7 +251,7 @@ def test_file_that_cannot_be_shared_is_reported_with_the_reason(tmp_path: Path) 
         await rig.talk()
         assert rig.cloud.documents == {}
         assert {name: reason.split()[0] for name, reason in rig.cloud.delta.items()} == {
-            "two words": "its", "long": "found", "loud": "found",
+            "two words": "the", "long": "found", "loud": "found",
         }  # fmt: skip
 
     run(main())

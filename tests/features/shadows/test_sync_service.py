@@ -414,7 +414,7 @@ def test_damaged_state_file_is_reported_and_the_shadow_is_rebuilt(tmp_path: Path
         disk.entries[STATE / "shadows"].content[20] ^= 1
         restarted = await Room(compiled(tmp_path), disk).start()
         await restarted.seconds(2)
-        assert "is damaged" in restarted.service.health().warnings[0]
+        assert "is corrupt" in restarted.service.health().warnings[0]
         assert restarted.told("reported") == {"sp": 50, "mode": 1, "temp": 20}
         assert restarted.sent[0]["from"] != rig.sent[0]["from"]
 

@@ -28,7 +28,7 @@ def test_only_the_rejected_addresses_are_reported() -> None:
             "450@": False,
             "jörg": True,
         }
-        assert rejected["550@plant.example"].reason.endswith("refuses 550@plant.example: 550 no")
+        assert rejected["550@plant.example"].reason.endswith("rejected 550@plant.example: 550 no")
         assert list(send_mail(server, ["550@plant.example"], "a", "b")) == ["550@plant.example"]
         with pytest.raises(NotSent, match="421"):  # anna was accepted, but gets nothing
             send_mail(server, [ANNA, "421@plant.example"], "a", "b")

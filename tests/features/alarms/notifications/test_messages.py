@@ -153,7 +153,7 @@ def test_webhook_signature_is_accepted_by_the_standardwebhooks_library(tmp_path:
         post(f"{url}/gw1?a=b", tmp_path / "secret", "msg_1", json.dumps({"a": 1}).encode(), now_s=now_s)
         fields, data = received[0]
         assert Webhook(secret).verify(data, {name.lower(): text for name, text in fields.items()}) == {"a": 1}
-        with pytest.raises(NotSent, match="answers 410"):
+        with pytest.raises(NotSent, match="returned 410"):
             post(url, None, "msg_2", b"{}", now_s=now_s)
         (tmp_path / "secret").write_text("no base64!")
         with pytest.raises(NotSent, match="openssl rand -base64 32"):

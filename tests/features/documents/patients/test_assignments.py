@@ -141,7 +141,7 @@ def test_assignments_survive_a_restart_and_damage_is_reported(ward: Ward, tmp_pa
     )
     assert "DOE" not in repr(reopened.assignments.all())
     (tmp_path / PATIENTS).write_bytes(b"half")
-    with pytest.raises(StorageError, match="damaged"):
+    with pytest.raises(StorageError, match="corrupt"):
         ward.opened()
 
 
