@@ -116,8 +116,7 @@ class ServerSession:
 
     # Session interface
 
-    # as the interface has it
-    def receive(self, data: bytes, now_ns: int, source: object = None) -> list[Request]:  # noqa: ARG002
+    def receive(self, data: bytes, now_ns: int, source: object = None) -> list[Request]:  # noqa: ARG002 - API
         """Process received bytes and return the request that they complete, if any."""
         if self._is_refused or self.is_over:
             return []  # the rest of an oversized request, or bytes after the last response

@@ -172,8 +172,8 @@ class MllpSession:
         self.noise_bytes += noise
         self._noise += noise
         if self._noise > NOISE_BYTES_MAX:
-            found = f"{self._noise} bytes outside of messages"
-            raise self._broken(f"{found}, {_FRAME}")
+            description = f"{self._noise} bytes outside of messages"
+            raise self._broken(f"{description}, {_FRAME}")
         if start < 0:
             self._buffer.clear()
             return False
