@@ -1,4 +1,4 @@
-"""Certificates for tests: an authority, and what it signs for 127.0.0.1."""
+"""A certificate authority for tests, which issues certificates for 127.0.0.1."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cryptography.x509.oid import NameOID
 
 
 class Authority:
-    """Signs certificates."""
+    """A self-signed certificate authority that writes its files to a folder."""
 
     def __init__(self, folder: Path, name: str) -> None:
         self._folder = folder
@@ -23,11 +23,10 @@ class Authority:
         self.file = folder / f"{name}.pem"
 
     def issue(self, name: str, *, days: int = 1, role: str = "", dns: str = "") -> tuple[Path, Path]:
-        """Certificate and key files for a name, valid for 127.0.0.1; with `days` below 0 it has ended.
+        """Issue a certificate for `name`, valid for 127.0.0.1, and return the certificate and key files.
 
-        `dns`: a host name that it is valid for, too.
-
-        `role`: of its bearer, MODBUS/TCP Security Protocol Specification v36, R-21 to R-23.
+        A negative `days` gives an expired certificate. `dns` is an additional host name. `role` is the
+        bearer's role (MODBUS/TCP Security Protocol Specification v36, R-21 to R-23).
         """
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         key = ec.generate_private_key(ec.SECP256R1())

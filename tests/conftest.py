@@ -1,4 +1,4 @@
-"""Counts the tests that ran against peers, says so in one line, and in CI fails where one did not run."""
+"""Global pytest hooks: timeouts, markers, and a count of the interop tests, which must all run in CI."""
 
 from __future__ import annotations
 
@@ -22,17 +22,20 @@ from tests.patience import Limit
 from tests.peers import X86_ONLY, in_ci
 
 pytest_plugins = ["tests.costs", "tests.fuzz", "tests.planted_patients", "tests.turns"]
-# These rigs contain whole tests, which several storage engines run.
+# These rigs contain complete tests that are shared by several storage engines.
 pytest.register_assert_rewrite("tests.cluster.storage.service_checks")
 pytest.register_assert_rewrite("tests.cluster.storage.objects.object_rig")
 
-# No property fails because the machine has something else to do.
+# A property test must not fail because the machine is busy.
 settings.register_profile("unhurried", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("unhurried")
 
 
 class Watch:
-    """One thread for the limits of all tests: a new one for each takes longer than most tests do."""
+    """One watchdog thread for the timeouts of all tests.
+
+    Starting a thread takes longer than most tests do.
+    """
 
     def __init__(self) -> None:
         self._now: tuple[Limit, Callable[[], None]] | None = None
@@ -40,14 +43,14 @@ class Watch:
         self._never = threading.Event()  # tests replace `time.sleep`
 
     def begin(self, limit: Limit, give_up: Callable[[], None]) -> None:
-        """A test begins; `give_up` is called where it is not over in time."""
+        """Start timing a test. `give_up` is called if it does not finish in time."""
         self._now = limit, give_up
-        if not self._thread.is_alive():  # the first test, also of a process that was forked
+        if not self._thread.is_alive():  # on the first test, including the first one after a fork
             self._thread = threading.Thread(target=self._watch, name="limits of tests", daemon=True)
             self._thread.start()
 
     def end(self) -> None:
-        """It is over."""
+        """Stop timing the current test."""
         self._now = None
 
     def _watch(self) -> None:
@@ -62,7 +65,7 @@ _WATCH = pytest.StashKey[Watch]()
 
 
 class PeerCount:
-    """How many interop tests were collected, ran and were skipped, and why."""
+    """Counts the interop tests that were collected, run and skipped, and records the skip reasons."""
 
     def __init__(self) -> None:
         self.collected: set[str] = set()
@@ -70,12 +73,12 @@ class PeerCount:
         self.skipped: dict[str, str] = {}
 
     def missing(self) -> list[str]:
-        """Tests that were collected and did not run, although this processor could run them."""
+        """Return the collected tests that did not run although this CPU architecture supports them."""
         impossible = {nodeid for nodeid, reason in self.skipped.items() if reason.endswith(X86_ONLY)}
         return sorted(self.collected - self.ran - impossible)
 
     def line(self) -> str:
-        """The one line at the end of the session."""
+        """Return the summary line for the end of the session."""
         reasons = ", ".join(f"{n} x {reason}" for reason, n in sorted(Counter(self.skipped.values()).items()))
         return f"peer tests: {len(self.ran)} ran, {len(self.skipped)} skipped" + (
             f" ({reasons})" if reasons else ""
@@ -86,7 +89,7 @@ class PeerCount:
         self.collected = {item.nodeid for item in session.items if item.get_closest_marker("interop")}
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Sort a finished test: it ran once its body was called and did not skip."""
+        """Record a test's outcome. It counts as run if its body was called and did not skip."""
         if report.nodeid not in self.collected:
             return
         if report.skipped:
@@ -97,12 +100,12 @@ class PeerCount:
 
     @pytest.hookimpl(trylast=True)
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        """Where the run decides, a peer test that did not run is a failure."""
+        """In CI, fail the session if an interop test did not run."""
         if in_ci() and self.missing() and not session.config.option.collectonly:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
-        """Say what ran."""
+        """Print the summary line and, in CI, the tests that did not run."""
         if not self.collected or terminalreporter.config.option.collectonly:
             return
         terminalreporter.write_line(self.line())
@@ -118,7 +121,10 @@ def _reason(report: pytest.TestReport) -> str:
 
 
 def pytest_collection_finish() -> None:
-    """Thousands of tests are not searched for cycles again and again: a sixth of the time went there."""
+    """Freeze the collected tests, so that garbage collection skips them.
+
+    It used to take a sixth of the run time.
+    """
     gc.collect()
     gc.freeze()
     gc.set_threshold(YOUNG_MAX)  # as in a running gateway; with the default, collections take 4 % of the time
@@ -126,7 +132,7 @@ def pytest_collection_finish() -> None:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """What `script/test all` gives."""
+    """Add the `--long` option, which `script/test all` passes."""
     parser.addoption("--long", action="store_true", help="also tests that are marked `long`")
 
 
@@ -136,14 +142,14 @@ def _text_of(path: Path) -> str:
 
 
 def _check_marks(item: pytest.Item) -> None:
-    """`script/test` finds the tests of a part by the text of their files."""
+    """Require markers to appear in the test's own file, because `script/test` selects files by their text."""
     for name in ("interop", "kills", "simulation"):
         if item.get_closest_marker(name) and f"pytest.mark.{name}" not in _text_of(item.path):
             raise pytest.UsageError(f"{item.nodeid}: write `pytest.mark.{name}` in its own file")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Whatever stands in tests/simulation is one; long tests run where they are asked for or named."""
+    """Mark the tests in tests/simulation, and deselect long tests unless they are requested or named."""
     for item in items:
         if "simulation" in item.path.parts:
             item.add_marker(pytest.mark.simulation)
@@ -157,35 +163,39 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def pytest_runtest_setup() -> None:
-    """Commands that tests run in this process leave their signal handlers: nothing could end the run."""
+    """Reset the signal handlers that in-process commands leave behind, which would make the run
+    uninterruptible.
+    """
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
 def pytest_sessionstart() -> None:
-    """What commands in this process change for good is the same for the first test as for the last."""
-    os.nice = lambda _step: 0  # after `gateway backup`, tests would get only the time that others leave
+    """Make the process-wide side effects of in-process commands the same for all tests."""
+    os.nice = lambda _step: 0  # otherwise all tests after `gateway backup` would run at low priority
     correct_asyncio()
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_timeout_set_timer(item: pytest.Item, settings: Any) -> bool:
-    """A test that hangs ends the run and shows its stacks; one that a busy machine holds up does not."""
+    """Abort the run and dump the stacks if a test hangs, but not if a busy machine only slows it down."""
 
-    def give_up() -> None:
+    def abort() -> None:
         terminal = item.config.pluginmanager.get_plugin("terminalreporter")
         item.config.pluginmanager.get_plugin("capturemanager").suspend_global_capture()
-        terminal.summary_failures()  # of the tests before it: the run has no regular end
+        terminal.summary_failures()  # report earlier failures now, because the run will not end normally
         terminal.write_line(f"\nFAILED {item.nodeid} - it hangs")
         timeout_timer(item, settings)
 
-    item.config.stash[_WATCH].begin(Limit(settings.timeout), give_up)
-    item.cancel_timeout = item.config.stash[_WATCH].end  # what pytest-timeout calls at the end
+    item.config.stash[_WATCH].begin(Limit(settings.timeout), abort)
+    item.cancel_timeout = item.config.stash[_WATCH].end  # pytest-timeout calls this when the test ends
     return True
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Start counting, and watching. What is loaded until all tests are collected is no garbage."""
+    """Install the watchdog and the interop counter, and disable garbage collection while tests
+    are collected.
+    """
     gc.disable()
     config.stash[_WATCH] = Watch()
     config.pluginmanager.register(PeerCount(), "peer count")

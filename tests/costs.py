@@ -1,6 +1,6 @@
-"""`pytest --costs FILE` adds a line to FILE for each test file: its seconds on a core, and its name.
+"""`pytest --costs FILE` appends a line to FILE for each test file, with its CPU seconds and its name.
 
-They include the processes that its tests started and ended. `script/test` shows the files that cost most.
+The time includes child processes that have exited. `script/test` shows the most expensive files.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ def _processor_s() -> float:
 
 
 class FileCosts:
-    """Seconds on a core for each test file."""
+    """Measures the CPU seconds of each test file."""
 
     def __init__(self, report: Path) -> None:
         self._report = report
@@ -35,18 +35,18 @@ class FileCosts:
             self._costs_s[item.nodeid.partition("::")[0]] += _processor_s() - before_s
 
     def pytest_sessionfinish(self) -> None:
-        """One write for each line: other runs add theirs at the same time."""
+        """Append the results with one write per line, because other runs append concurrently."""
         with self._report.open("a", buffering=1) as report:
             for name, cost_s in self._costs_s.items():
                 report.write(f"{cost_s:.2f} {name}\n")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """The option."""
+    """Add the `--costs` option."""
     parser.addoption("--costs", type=Path, metavar="FILE", help="add each test file's CPU seconds to FILE")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Measure where it is asked for."""
+    """Register the plug-in if `--costs` is given."""
     if report := config.getoption("--costs"):
         config.pluginmanager.register(FileCosts(report), "file costs")

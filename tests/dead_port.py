@@ -1,4 +1,4 @@
-"""Ports where nobody listens, and nobody can: for tests that need a refused connection."""
+"""Reserved ports without a listener, for tests that need a refused connection."""
 
 from __future__ import annotations
 
@@ -7,11 +7,13 @@ import socket
 
 
 def dead_port(*hosts: str) -> int:
-    """Held until the process ends, on 127.0.0.1 and on `hosts`: no other program is ever asked there."""
-    held = socket.socket()
-    atexit.register(held.close)
-    held.bind(("127.0.0.1", 0))
-    port = int(held.getsockname()[1])
+    """Return a port that stays bound on 127.0.0.1 and `hosts` until exit, so no other program can listen on
+    it.
+    """
+    reserved = socket.socket()
+    atexit.register(reserved.close)
+    reserved.bind(("127.0.0.1", 0))
+    port = int(reserved.getsockname()[1])
     for host in hosts:
         more = socket.socket()
         atexit.register(more.close)

@@ -98,8 +98,8 @@ def parse(source: str, module: str) -> Iterator[Declaration]:
     """Yield the declarations in a module's source. Raises `ValueError` for an incomplete one."""
     lines, owner = source.splitlines(), ""
     for number, line in enumerate(lines, start=1):
-        if found := re.match(r"class (\w+)", line):
-            owner = found[1]
+        if class_match := re.match(r"class (\w+)", line):
+            owner = class_match[1]
         if not (start := _START.match(line)):
             continue
         fields, current, code = {"Limit": start["what"]}, "Limit", ""
@@ -129,12 +129,12 @@ def parse(source: str, module: str) -> Iterator[Declaration]:
 @cache
 def declarations() -> tuple[Declaration, ...]:
     """Return the limits of all packages."""
-    found: list[Declaration] = []
+    result: list[Declaration] = []
     for package in PACKAGES:
         for path in sorted((ROOT / package).rglob("*.py")):
             if "# Limit" in (source := path.read_text()):
-                found += parse(source, ".".join(path.relative_to(ROOT).with_suffix("").parts))
-    return tuple(found)
+                result += parse(source, ".".join(path.relative_to(ROOT).with_suffix("").parts))
+    return tuple(result)
 
 
 def marked_in(source: str) -> Iterator[str]:
@@ -156,7 +156,7 @@ def reached() -> frozenset[str]:
 def table() -> str:
     """Return the Markdown table of docs/limits.md."""
     lines = ["| area | limit | value | key | beyond it |", "|---|---|---|---|---|"]
-    for one in sorted(declarations(), key=lambda one: one.group.casefold()):
-        cells = (one.group, one.what.removesuffix("."), one.value(), one.key, one.beyond)
+    for limit in sorted(declarations(), key=lambda limit: limit.group.casefold()):
+        cells = (limit.group, limit.what.removesuffix("."), limit.value(), limit.key, limit.beyond)
         lines.append("| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |")
     return "\n".join(lines) + "\n"

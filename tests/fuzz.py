@@ -1,10 +1,11 @@
-"""`pytest --fuzz N`: every property of the project with N examples, and nothing else.
+"""Options that set the number of examples of property tests.
 
-`--examples-max N`: everything as ever, but no property with more than N examples. Hypothesis then does not
-search the project's source for constants to try.
+`pytest --fuzz N` runs only the property tests, with N examples each. `script/torture --fuzz N` uses it.
 
-Whatever is written with hypothesis takes part; nothing has to be registered. `script/torture --fuzz N` runs
-it.
+`--examples-max N` runs all tests, with at most N examples per property. Hypothesis then does not search the
+project's source for constants to try.
+
+Every Hypothesis test is included automatically.
 """
 
 from __future__ import annotations
@@ -16,11 +17,11 @@ import pytest
 from hypothesis import is_hypothesis_test, settings
 from hypothesis.internal.conjecture import providers
 
-_SETTINGS = "_hypothesis_internal_use_settings"  # where @given looks; there is no public way from outside
+_SETTINGS = "_hypothesis_internal_use_settings"  # read by @given; there is no public way to set it
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """The option."""
+    """Add the `--fuzz` and `--examples-max` options."""
     parser.addoption("--fuzz", type=int, default=0, metavar="N", help="only properties, N examples each")
     parser.addoption("--examples-max", type=int, default=0, metavar="N", help="at most N examples a property")
 
@@ -38,7 +39,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Set the properties' number of examples; for `--fuzz` leave out what is no property."""
+    """Set the number of examples of the property tests. With `--fuzz`, deselect all other tests."""
     examples, examples_max = config.getoption("--fuzz"), config.getoption("--examples-max")
     if not examples and not examples_max:
         return
@@ -52,7 +53,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def _set_examples(item: Any, examples: Callable[[int], int]) -> None:
     test = getattr(item.obj, "__func__", item.obj)
-    for holder, name in ((test, _SETTINGS), (item.cls, "settings")):  # a function's; a state machine's
+    for holder, name in ((test, _SETTINGS), (item.cls, "settings")):  # function or state machine
         now = getattr(holder, name, None)
         if isinstance(now, settings):
             setattr(holder, name, settings(now, max_examples=examples(now.max_examples), deadline=None))

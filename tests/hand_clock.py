@@ -1,8 +1,8 @@
-"""A clock that a test moves."""
+"""A clock that tests advance manually."""
 
 
 class HandClock:
-    """Both times go on only when they are told to."""
+    """A clock whose wall time and monotonic time advance only when `go_on` is called."""
 
     def __init__(self) -> None:
         self.now_ns = 1_700_000_000_000_000_000

@@ -25,19 +25,19 @@ TABLE = re.compile(r"<!-- (metrics|limits) -->\n(?:\|.*\n)*")
 
 
 def bounds() -> dict[str, Bound]:
-    """Every bound that any module declares: `module.NAME` → it."""
-    found: dict[str, Bound] = {}
+    """Return every `Bound` that a module declares, keyed by `module.NAME`."""
+    by_name: dict[str, Bound] = {}
     for package in (gateway, drivers):
         for module_info in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
             module = importlib.import_module(module_info.name)
             for name, value in vars(module).items():
-                if isinstance(value, Bound) and value not in found.values():
-                    found[f"{module.__name__}.{name}"] = value
-    return found
+                if isinstance(value, Bound) and value not in by_name.values():
+                    by_name[f"{module.__name__}.{name}"] = value
+    return by_name
 
 
 def limits_table() -> str:
-    """A Markdown table of all of them."""
+    """Return the Markdown table of all queue limits."""
     lines = ["| metrics | what is in it | at the limit | counted as |", "|---|---|---|---|"]
     for bound in sorted(bounds().values(), key=lambda bound: bound.noun):
         labels = f" by {', '.join(bound.labels)}" if bound.labels else ""
@@ -48,7 +48,7 @@ def limits_table() -> str:
 
 
 def metrics_table() -> str:
-    """A Markdown table of every metric that follows from the status."""
+    """Return the Markdown table of all metrics that are derived from the status."""
     status = plant_status(
         servers=(ServerStatus(name="s", driver="modbus", address="", state="up", exceptions_total={"2": 1}),),
         bridges=(BridgeStatus(name="b", targets=1, states={"sent": 1}),),
@@ -72,7 +72,7 @@ def metrics_table() -> str:
 
 
 def with_tables(text: str) -> str:
-    """The text with its tables as the code has them."""
+    """Return the text with its tables regenerated from the code."""
     tables = {"metrics": metrics_table(), "limits": limits_table()}
     return TABLE.sub(lambda found: f"<!-- {found[1]} -->\n{tables[found[1]]}", text)
 

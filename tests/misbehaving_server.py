@@ -12,15 +12,15 @@ from collections.abc import Callable, Iterator
 Script = Callable[[socket.socket], object]
 
 
-def endless(head: bytes, piece: bytes, *, pause_s: float = 0, reads_first: bool = True) -> Script:
-    """Return a script that sends `head`, then `piece` until the client closes the connection."""
+def endless(head: bytes, chunk: bytes, *, pause_s: float = 0, reads_first: bool = True) -> Script:
+    """Return a script that sends `head`, then repeats `chunk` until the client closes the connection."""
 
     def script(peer: socket.socket) -> None:
         if reads_first:
             peer.recv(65_536)
         peer.sendall(head)
         while True:
-            peer.sendall(piece)
+            peer.sendall(chunk)
             time.sleep(pause_s)
 
     return script

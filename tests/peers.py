@@ -1,8 +1,8 @@
-"""The stacks that nobody here wrote, as tests use them: found or refused, started on a free port, ended.
+"""Third-party implementations (peers) for tests: locates them, starts them on a free port and stops them.
 
 A test that needs one is marked `@pytest.mark.interop` and calls `require` first. A missing peer skips the
-test with its reason on a workbench and fails it where `CI` is set. A peer that exists only for x86-64 skips
-its tests on other processors, also where `CI` is set.
+test with a reason, or fails it if `CI` is set. A peer that exists only for x86-64 skips its tests on other
+processors, even if `CI` is set.
 """
 
 from __future__ import annotations
@@ -33,15 +33,15 @@ from tests.patience import Limit, patience
 
 ROOT: Final = Path(__file__).resolve().parent.parent
 LOOPBACK: Final = "127.0.0.1"
-READY_S: Final = 10.0  # real seconds a peer gets to answer its first handshake
-STOP_S: Final = 10.0  # and to end after SIGTERM
-QUEUED_MAX: Final = 10_000_000  # for a subscriber that lags: beyond its 1,000 mosquitto drops silently
-PORT_TRIES: Final = 5  # another process may take a port between the kernel naming it and the peer binding it
-X86_ONLY: Final = "exists only for x86-64"  # the end of a reason to skip that CI accepts
+READY_S: Final = 10.0  # real seconds for a peer to respond to its first handshake
+STOP_S: Final = 10.0  # real seconds for a peer to exit after SIGTERM
+QUEUED_MAX: Final = 10_000_000  # for slow subscribers: mosquitto silently drops beyond its default of 1,000
+PORT_TRIES: Final = 5  # another process may take a free port before the peer binds it
+X86_ONLY: Final = "exists only for x86-64"  # suffix of the skip reasons that CI accepts
 
 
 class Source(enum.Enum):
-    """Where a peer comes from."""
+    """How a peer is installed."""
 
     DEBIAN = "apt-get install"
     PYPI = "pip install"
@@ -55,7 +55,7 @@ class Source(enum.Enum):
 
 
 class Peer(msgspec.Struct, frozen=True):
-    """One peer: what is looked for (a program on PATH, a module, a folder) and what brings it."""
+    """A peer: what to look for (a program on PATH, a module or a folder) and how to install it."""
 
     look_for: str
     source: Source
@@ -63,7 +63,7 @@ class Peer(msgspec.Struct, frozen=True):
     x86_only: bool = False
 
     def find(self) -> str | None:
-        """The program's path, the module's name or the folder; None where it is missing."""
+        """Return the program's path, the module's name or the folder, or None if the peer is missing."""
         if self.source is Source.DEBIAN:
             return shutil.which(self.look_for) or shutil.which(
                 self.look_for, path="/usr/sbin:/usr/local/sbin"
@@ -167,27 +167,28 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
 
 
 def in_ci() -> bool:
-    """Whether this run decides: then what is missing fails instead of skipping."""
+    """Return whether this is a CI run, in which a missing peer fails a test instead of skipping it."""
     return os.environ.get("CI", "").lower() not in {"", "0", "false"}
 
 
-def require_x86(what: str) -> None:
-    """Skip the test on any processor other than x86-64, also where `CI` is set."""
+def require_x86(subject: str) -> None:
+    """Skip the test on any processor other than x86-64, even if `CI` is set."""
     if platform.machine() != "x86_64":
-        pytest.skip(f"{what} {X86_ONLY}")
+        pytest.skip(f"{subject} {X86_ONLY}")
 
 
 def require(name: str) -> str:
-    """The peer's program path, module name or folder. Missing: skip and say why, or fail where `CI` is set.
+    """Return the peer's program path, module name or folder.
 
-    Raises `KeyError` for a name that is not in `PEERS`.
+    If the peer is missing, skip the test, or fail it if `CI` is set. Raises `KeyError` for a name that is not
+    in `PEERS`.
     """
     peer = PEERS[name]
     if peer.x86_only:
         require_x86(f"peer {name}")
-    found = peer.find()
-    if found is not None:
-        return found
+    location = peer.find()
+    if location is not None:
+        return location
     reason = f"peer {name} is missing: {peer.source.value} {peer.package}"
     if in_ci():
         pytest.fail(reason, pytrace=False)
@@ -195,7 +196,7 @@ def require(name: str) -> str:
 
 
 class Broker:
-    """A real mosquitto on one port of loopback, to be stopped, killed and started again there."""
+    """A real mosquitto on a loopback port. It can be stopped, killed and restarted on the same port."""
 
     def __init__(self, *, program: str, folder: Path, config: str) -> None:
         self.host: Final = LOOPBACK
@@ -208,16 +209,16 @@ class Broker:
 
     @property
     def pid(self) -> int:
-        """Of the running process. Raises `RuntimeError` where it is down."""
+        """The process ID. Raises `RuntimeError` if the broker is down."""
         return self._running().pid
 
     @property
     def log(self) -> str:
-        """What it wrote so far, over all its lives."""
+        """The broker's log, across all restarts."""
         return self._log_path.read_text(errors="replace") if self._log_path.exists() else ""
 
     def start(self) -> None:
-        """Start it and return once it answered a CONNECT. The port stays the same over restarts."""
+        """Start the broker and wait until it responds to CONNECT. The port stays the same across restarts."""
         if self._process is not None:
             raise RuntimeError(f"mosquitto already runs on port {self.port}")
         for tries_left in reversed(range(PORT_TRIES if self.port == 0 else 1)):
@@ -234,7 +235,7 @@ class Broker:
             return
 
     def stop(self) -> None:
-        """SIGTERM, as an orderly shutdown: a broker with persistence saves. Raises where it does not end."""
+        """Shut down with SIGTERM, so that a broker with persistence saves. Raises if it does not exit."""
         process = self._running()
         process.terminate()
         try:
@@ -245,23 +246,23 @@ class Broker:
         self._process = None
 
     def kill(self) -> None:
-        """SIGKILL, as a power cut. Nothing happens where it is down."""
+        """Send SIGKILL to simulate a power cut. Do nothing if the broker is down."""
         if self._process is not None:
             self._process.kill()
             self._process.wait()
             self._process = None
 
     def restart(self) -> None:
-        """Kill it and start it again on the same port."""
+        """Kill the broker and start it again on the same port."""
         self.kill()
         self.start()
 
     def freeze(self) -> None:
-        """SIGSTOP: the port is open and nothing answers."""
+        """Send SIGSTOP, so that the port stays open but nothing responds."""
         self._running().send_signal(signal.SIGSTOP)
 
     def thaw(self) -> None:
-        """SIGCONT."""
+        """Resume the broker with SIGCONT."""
         self._running().send_signal(signal.SIGCONT)
 
     @property
@@ -276,7 +277,8 @@ class Broker:
     def _launch(self, port: int) -> None:
         self.folder.mkdir(parents=True, exist_ok=True)
         path = self.folder / "mosquitto.conf"
-        user = getpass.getuser()  # without it root becomes user mosquitto, who may not write in this folder
+        # otherwise root switches to user mosquitto, which cannot write to this folder
+        user = getpass.getuser()
         path.write_text(
             f"user {user}\npersistence_location {self.folder}/\nlog_dest stderr\n"
             f"max_queued_messages {QUEUED_MAX}\n"
@@ -293,13 +295,15 @@ class Broker:
         while process.poll() is None and not limit.passed():
             if _answers(self.host, port, tls=self._tls):
                 return
-            time.sleep(0.005)  # between two handshakes that were refused, not instead of one
+            time.sleep(0.005)  # pause between failed handshakes; readiness is never assumed
         state = "still runs" if process.poll() is None else f"ended with {process.returncode}"
         raise RuntimeError(f"mosquitto on port {port} did not answer CONNECT and {state}\n{self.log}")
 
 
 def _answers(host: str, port: int, *, tls: bool) -> bool:
-    """Whether a broker is there: CONNECT (MQTT 3.1.1 §3.1) answered by any CONNACK, or a TLS handshake."""
+    """Return whether a broker completes a TLS handshake or responds to CONNECT (MQTT 3.1.1 §3.1) with a
+    CONNACK.
+    """
     try:
         with socket.create_connection((host, port), timeout=patience(1.0)) as link:
             if tls:
@@ -308,19 +312,20 @@ def _answers(host: str, port: int, *, tls: bool) -> bool:
                 with context.wrap_socket(link):
                     return True
             link.sendall(bytes.fromhex("10 10 0004 4d515454 04 02 003c 0004") + b"peer")
-            answer = link.recv(4)
+            response = link.recv(4)
             link.sendall(bytes.fromhex("e0 00"))
-            return answer[:1] == b"\x20"
+            return response[:1] == b"\x20"
     except OSError:
         return False
 
 
 @contextmanager
 def mosquitto(folder: Path, config: str = "") -> Iterator[Broker]:
-    """A running mosquitto in `folder` (skips or fails where it is missing), ended on the way out.
+    """Run mosquitto in `folder` and kill it on exit. Skip or fail the test if it is not installed.
 
-    `config` is added below a plain listener that lets everybody in: listener options (`cafile`, `certfile` …)
-    and global ones (`max_packet_size`, `persistence true` …, kept in `folder`) both go there.
+    `config` is appended after an unencrypted listener that allows anonymous clients. It can hold both
+    listener options (`cafile`, `certfile` …) and global ones (`max_packet_size`, `persistence true` …).
+    Persistent data is stored in `folder`.
     """
     broker = Broker(program=require("mosquitto"), folder=folder / "mosquitto", config=config)
     broker.start()

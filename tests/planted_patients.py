@@ -1,7 +1,7 @@
-"""Names and numbers of patients in tests of documents. Nothing that a gateway tells everybody may have them.
+"""Patient names and numbers used in document tests. They must not appear in any unrestricted gateway output.
 
-`tests/system/process.py` looks for them in what each gateway writes and answers. In tests without a process
-this plugin looks at each line of the log.
+`tests/system/process.py` searches for them in each gateway's output and responses. For in-process tests, this
+plug-in checks every log line.
 """
 
 from __future__ import annotations
@@ -19,21 +19,21 @@ PATIENTS: Final = re.compile(
 )
 
 
-def no_patients(said: bytes, where: str) -> None:
-    """None of them is in what a gateway wrote, counted or told everybody."""
-    found = PATIENTS.search(said)
-    assert found is None, f"{where} has {said[max(0, found.start() - 200) : found.end() + 50]!r}"
+def no_patients(output: bytes, source: str) -> None:
+    """Assert that no patient data appears in a gateway's logs, metrics or other unrestricted output."""
+    match = PATIENTS.search(output)
+    assert match is None, f"{source} has {output[max(0, match.start() - 200) : match.end() + 50]!r}"
 
 
 class LogSearch(logging.Handler):
-    """Keeps what a line of the gateway's log should not have."""
+    """A log handler that collects the lines that contain patient data."""
 
     def __init__(self) -> None:
         super().__init__()
         self.found: list[str] = []
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Look at the line as it would be written."""
+        """Check the line in the form in which it would be written."""
         from gateway.aio.logs import words
 
         line = words(record)
@@ -45,13 +45,13 @@ _SEARCH: Final = LogSearch()
 
 
 def pytest_configure() -> None:
-    """From the first test on."""
+    """Install the log handler before the first test."""
     logging.getLogger("gateway").addHandler(_SEARCH)
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_teardown() -> None:
-    """Fail the test that told something of a patient."""
-    found = _SEARCH.found[:]
+    """Fail a test during which patient data was logged."""
+    leaked = _SEARCH.found[:]
     _SEARCH.found.clear()
-    assert not found, f"the log has a patient: {found[0]!r}"
+    assert not leaked, f"the log has a patient: {leaked[0]!r}"

@@ -1,4 +1,4 @@
-"""Drivers of packages that are installed for a while."""
+"""Temporarily installs plug-in drivers for a test."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,9 +10,9 @@ from gateway.pipeline.plan import plugins
 
 @contextmanager
 def installed(**drivers: str) -> Iterator[None]:
-    """KIND=MODULE:OBJECT for each, beside the gateway's own."""
-    found = [EntryPoint(kind, where, plugins.GROUP) for kind, where in drivers.items()]
-    with patch.object(plugins, "entry_points", lambda **_: found):
+    """Install drivers, given as KIND=MODULE:OBJECT, in addition to the built-in ones."""
+    points = [EntryPoint(kind, target, plugins.GROUP) for kind, target in drivers.items()]
+    with patch.object(plugins, "entry_points", lambda **_: points):
         _forget()
         try:
             yield
@@ -21,6 +21,6 @@ def installed(**drivers: str) -> Iterator[None]:
 
 
 def _forget() -> None:
-    for one in vars(plugins).values():
-        if hasattr(one, "cache_clear"):
-            one.cache_clear()
+    for attribute in vars(plugins).values():
+        if hasattr(attribute, "cache_clear"):
+            attribute.cache_clear()

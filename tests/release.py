@@ -1,4 +1,4 @@
-"""The source of the last release, for tests that need state which it really wrote."""
+"""The source of the last release, for tests that need state written by that release."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ def unpack_release(folder: Path) -> Path:
 
 
 def release_prefix(folder: Path) -> tuple[str, ...]:
-    """Return the words that make a Python command run the release unpacked in `folder`."""
-    words = ("env", "--chdir", str(folder), f"PYTHONPATH={folder}")
-    command = [*words, sys.executable, "-c", "import gateway; print(gateway.__file__)"]
-    found = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-    assert found.startswith(str(folder)), f"Python finds {found} first"
-    return words
+    """Return the command prefix that makes Python run the release unpacked in `folder`."""
+    prefix = ("env", "--chdir", str(folder), f"PYTHONPATH={folder}")
+    command = [*prefix, sys.executable, "-c", "import gateway; print(gateway.__file__)"]
+    imported = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    assert imported.startswith(str(folder)), f"Python finds {imported} first"
+    return prefix

@@ -1,4 +1,4 @@
-"""Parts of a gateway that runs in the test's own process."""
+"""Access to the parts of a gateway that runs in the test process."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from gateway.runtime.servers import Servers
 
 
 def server_of(gateway: Gateway, link: str) -> PointServer | None:
-    """The server of a link; None where it does not run (yet)."""
-    (servers,) = [one for one in gateway.services.running() if isinstance(one, Servers)] or [None]
-    found = None if servers is None else servers.running.get(link)
-    return None if found is None else found.driver
+    """Return the server of a link, or None if it is not running."""
+    (servers,) = [service for service in gateway.services.running() if isinstance(service, Servers)] or [None]
+    server = None if servers is None else servers.running.get(link)
+    return None if server is None else server.driver

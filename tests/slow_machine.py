@@ -1,8 +1,8 @@
-"""A machine with a quarter of the speed: a command and all that it starts stand still most of the time.
+"""Simulates a machine at quarter speed by pausing a command and its descendants most of the time.
 
     .venv/bin/python -m tests.slow_machine [--stands SECONDS] script/test unit
 
-Long stands find tests whose limits are real seconds, which a busy machine misses only now and then.
+Long pauses reveal tests with unscaled timeouts, which fail only occasionally on a busy machine.
 """
 
 from __future__ import annotations
@@ -20,45 +20,47 @@ SLOWER = 4
 STANDS_S = 0.075
 
 
-def _hold(pid: int, held: list[int]) -> None:
-    """Stop a process and all that descend from it. One that a test has stopped is left to the test."""
+def _hold(pid: int, stopped: list[int]) -> None:
+    """Stop a process and its descendants. Skip processes that a test has already stopped."""
     children = []
-    with contextlib.suppress(OSError):  # it has ended
+    with contextlib.suppress(OSError):  # the process has exited
         name, _, rest = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")
-        if rest[0] != "T" or name.endswith("(nsenter"):  # which stops itself where its child stops
+        if rest[0] != "T" or name.endswith("(nsenter"):  # nsenter stops itself when its child stops
             os.kill(pid, signal.SIGSTOP)
-            held.append(pid)
+            stopped.append(pid)
         for file in Path(f"/proc/{pid}/task").glob("*/children"):
             children += file.read_text().split()
     for child in children:
-        _hold(int(child), held)
+        _hold(int(child), stopped)
 
 
-def stand_and_run(pid: int, stands_s: float = STANDS_S) -> list[int]:
-    """One stand of a process with its descendants, and the time that they run after it. Returns who stood."""
-    held: list[int] = []
+def stand_and_run(pid: int, pause_s: float = STANDS_S) -> list[int]:
+    """Pause a process and its descendants once, then let them run. Return the IDs of the paused processes."""
+    stopped: list[int] = []
     try:
-        _hold(pid, held)
-        time.sleep(stands_s)
+        _hold(pid, stopped)
+        time.sleep(pause_s)
     finally:
-        for one in reversed(held):
+        for stopped_pid in reversed(stopped):
             with contextlib.suppress(ProcessLookupError):
-                os.kill(one, signal.SIGCONT)
-    time.sleep(stands_s / (SLOWER - 1))
-    return held
+                os.kill(stopped_pid, signal.SIGCONT)
+    time.sleep(pause_s / (SLOWER - 1))
+    return stopped
 
 
 def main() -> int:
-    """The exit code of the command."""
+    """Run the command and return its exit code."""
     parser = argparse.ArgumentParser(description="Run a command with a quarter of the machine's speed.")
-    parser.add_argument("--stands", type=float, default=STANDS_S, metavar="SECONDS", help="at a time")
+    parser.add_argument(
+        "--stands", type=float, default=STANDS_S, metavar="SECONDS", help="length of each pause"
+    )
     parser.add_argument("command", nargs=argparse.REMAINDER)
-    given = parser.parse_args()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # nobody is left standing
-    with subprocess.Popen(given.command) as process:
+    arguments = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that no process is left stopped
+    with subprocess.Popen(arguments.command) as process:
         try:
             while process.poll() is None:
-                stand_and_run(process.pid, given.stands)
+                stand_and_run(process.pid, arguments.stands)
         finally:
             process.terminate()
     return process.returncode

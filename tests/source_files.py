@@ -13,7 +13,7 @@ ROOT = Path(__file__).resolve().parent.parent
 
 @cache
 def project_files() -> tuple[Path, ...]:
-    """Every text file that belongs to the project: what git would commit, or all of a plain folder."""
+    """Return the project's files: those that git would commit, or all files if this is not a git checkout."""
     listed = subprocess.run(
         ["git", "-C", str(ROOT), "ls-files", "-z", "--cached", "--others", "--exclude-standard"],
         capture_output=True,
@@ -28,13 +28,13 @@ def project_files() -> tuple[Path, ...]:
 
 @cache
 def text_of(path: Path) -> str | None:
-    """The file's text; None where it is not text."""
+    """Return the file's text, or None for a binary file."""
     data = path.read_bytes()
     return None if b"\0" in data[:8192] else data.decode(errors="replace")
 
 
 def python_files(*folders: str) -> list[Path]:
-    """The project's modules below these folders."""
+    """Return the project's modules below these folders."""
     return [
         path
         for path in project_files()
@@ -44,7 +44,7 @@ def python_files(*folders: str) -> list[Path]:
 
 
 def files_with(words: Iterable[str], files: Iterable[Path]) -> list[Path]:
-    """Those whose text has any of the words: to parse all takes a while."""
+    """Return the files that contain any of the words. This is much faster than parsing all files."""
     return [path for path in files if any(word in (text_of(path) or "") for word in words)]
 
 
@@ -53,5 +53,5 @@ def module_name(path: Path) -> str:
 
 
 def tree_of(path: Path) -> ast.Module:
-    """Not kept: the trees of all files take half a gigabyte."""
+    """Parse a file. The result is not cached, because the trees of all files take half a gigabyte."""
     return ast.parse(path.read_text(), filename=str(path))

@@ -1,4 +1,4 @@
-"""`implements` says what `isinstance` says."""
+"""`implements` gives the same result as `isinstance`."""
 
 from __future__ import annotations
 
@@ -28,5 +28,5 @@ class Delegating:
 
 @pytest.mark.parametrize("thing", [None, object(), Judging(), HalfSelecting(), Selecting(), Delegating()])
 @pytest.mark.parametrize("interface", [JudgingTarget, SelectTarget])
-def test_it_agrees_with_isinstance(thing, interface) -> None:
+def test_implements_agrees_with_isinstance(thing, interface) -> None:
     assert implements(thing, interface) == isinstance(thing, interface)

@@ -1,4 +1,4 @@
-"""Pure packages are pure, and nothing knows where it is run. Import rules: `test_import_rules`."""
+"""Pure packages do no I/O, and no runtime code depends on where it runs. See also `test_import_rules`."""
 
 from __future__ import annotations
 
@@ -22,28 +22,28 @@ PURE_ROOMS = (
     "gateway/pipeline/translate",
     "gateway/cluster/consensus",
     "gateway/cluster/replication",
-)  # and every wire/
+)  # plus every wire/ package
 THIRD_PARTY_FOR_PURE = ("msgspec",)
 NEVER_LOADED_BY_PURE = frozenset(
     "asyncio concurrent multiprocessing random secrets select selectors signal socket socketserver ssl "
     "subprocess tempfile threading uvloop".split()
 )
-# The interpreter itself loads some of these before any of our code, so only the source can tell.
+# The interpreter loads some of these at startup, so they can be detected only in the source.
 NEVER_IMPORTED_BY_PURE = NEVER_LOADED_BY_PURE | frozenset(
     "ctypes getpass glob http logging os pathlib platform shutil sqlite3 sys time urllib uuid".split()
 )
 NEVER_CALLED_BY_PURE = frozenset({"open", "print", "input", "breakpoint", "exec", "eval", "__import__"})
-# What is evaluated there is a tree of which every node was checked: see docs/development/translation.md
+# It evaluates only a syntax tree whose nodes have all been validated: see docs/development/translation.md
 MAY_CALL = {"gateway/pipeline/translate/expression.py": frozenset({"eval"})}
 MAY_IMPORT = {
-    "drivers/opcua/wire/values.py": frozenset({"uuid"}),  # for its class
+    "drivers/opcua/wire/values.py": frozenset({"uuid"}),  # for the UUID class
     "gateway/core/document_transport.py": frozenset({"pathlib"}),  # for an annotation
     "gateway/core/driver.py": frozenset({"pathlib"}),  # as above
     "gateway/core/plugin.py": frozenset({"pathlib"}),  # as above
 }
 CLOCK_CALLS = frozenset({"now", "utcnow", "today"})  # of datetime
 
-# What the process may learn from its environment: systemd's words and the terminal's. Nothing else.
+# The only environment variables that the process may read, mostly those of systemd and the terminal.
 ENVIRONMENT = frozenset(
     "CREDENTIALS_DIRECTORY INVOCATION_ID JOURNAL_STREAM LISTEN_FDS LISTEN_PID LOGS_DIRECTORY NOTIFY_SOCKET "
     "RUNTIME_DIRECTORY STATE_DIRECTORY WATCHDOG_PID WATCHDOG_USEC "
@@ -56,7 +56,7 @@ IGNORE = "# type: " + "ignore"
 
 def is_pure(path: Path) -> bool:
     relative = path.relative_to(ROOT)
-    return relative.as_posix().startswith(tuple(f"{room}/" for room in PURE_ROOMS)) or (
+    return relative.as_posix().startswith(tuple(f"{package}/" for package in PURE_ROOMS)) or (
         relative.parts[0] in RUNTIME and "wire" in relative.parts[:-1]
     )
 
@@ -67,7 +67,7 @@ def pure_files() -> list[Path]:
 
 @cache
 def imports_of(path: Path) -> tuple[tuple[int, str], ...]:
-    """(line, absolute module name) of every import, at module level or not, also through import_module."""
+    """Return (line, absolute module name) for every import, including nested ones and import_module calls."""
     return tuple(_imports_of(path))
 
 
@@ -132,7 +132,7 @@ for name in names:  # a fork of an interpreter that loaded nothing of ours is as
 
 
 @pytest.mark.long
-def test_a_pure_room_loads_nothing_impure() -> None:
+def test_pure_packages_load_no_impure_modules() -> None:
     names = [module_name(path) for path in pure_files()]
     assert len(names) > 8
     done = subprocess.run(
@@ -147,24 +147,24 @@ def test_a_pure_room_loads_nothing_impure() -> None:
     loaded = {name: (modules, error) for name, modules, error in map(json.loads, done.stdout.splitlines())}
     assert sorted(loaded) == sorted(names)
     pure = {module_name(path) for path in pure_files()}
-    faults = []
+    violations = []
     for name, (modules, error) in loaded.items():
         if error:
-            faults.append(f"{name} cannot be imported alone: {error}")
+            violations.append(f"{name} cannot be imported alone: {error}")
         roots = {module.partition(".")[0] for module in modules}
-        faults += [f"{name} loads {root}" for root in sorted(roots & NEVER_LOADED_BY_PURE)]
+        violations += [f"{name} loads {root}" for root in sorted(roots & NEVER_LOADED_BY_PURE)]
         for module in modules:
             root = module.partition(".")[0]
             if root in RUNTIME and module not in pure and not any(p.startswith(f"{module}.") for p in pure):
-                faults.append(f"{name} loads {module}, which is no pure room")
-    assert not faults, "\n".join(faults)
+                violations.append(f"{name} loads {module}, which is no pure room")
+    assert not violations, "\n".join(violations)
 
 
-def test_a_pure_room_imports_and_calls_nothing_impure() -> None:
+def test_pure_packages_import_and_call_nothing_impure() -> None:
     suspect_call = re.compile(rf"(?:{'|'.join(NEVER_CALLED_BY_PURE | CLOCK_CALLS)})\(")
-    faults = []
+    violations = []
     for path in pure_files():
-        faults += [
+        violations += [
             f"{at(path, line)} imports {name}"
             for line, name in imports_of(path)
             if name.partition(".")[0]
@@ -178,12 +178,12 @@ def test_a_pure_room_imports_and_calls_nothing_impure() -> None:
             if isinstance(node.func, ast.Name) and node.func.id in NEVER_CALLED_BY_PURE - MAY_CALL.get(
                 at(path, 0).partition(":")[0], frozenset()
             ):
-                faults.append(f"{at(path, node.lineno)} calls {node.func.id}()")
+                violations.append(f"{at(path, node.lineno)} calls {node.func.id}()")
             if isinstance(node.func, ast.Attribute) and node.func.attr in CLOCK_CALLS:
-                faults.append(
+                violations.append(
                     f"{at(path, node.lineno)} calls .{node.func.attr}(): time comes in as an argument"
                 )
-    assert not faults, "\n".join(faults)
+    assert not violations, "\n".join(violations)
 
 
 def test_every_init_above_pure_code_has_only_a_docstring() -> None:
@@ -195,9 +195,9 @@ def test_every_init_above_pure_code_has_only_a_docstring() -> None:
     assert [at(path, 1) for path in sorted(above) if len(tree_of(path).body) != 1] == []
 
 
-def test_what_people_run_by_hand_is_not_part_of_a_running_driver() -> None:
-    """`tools` may import what the gateway's commands do, which a driver may not."""
-    faults = [
+def test_drivers_do_not_import_their_command_line_tools() -> None:
+    """`tools` may import the same modules as the gateway's commands, but a driver may not."""
+    violations = [
         f"{at(path, line)} imports {name}"
         for path in python_files("drivers")
         for line, name in imports_of(path)
@@ -205,18 +205,18 @@ def test_what_people_run_by_hand_is_not_part_of_a_running_driver() -> None:
         and path.name != "plugin.py"
         and path.relative_to(ROOT).parts[2] != "tools"
     ]
-    assert not faults, "\n".join(faults)
+    assert not violations, "\n".join(violations)
 
 
 WORDS = frozenset({"can", "folder"})
-"""Drivers whose names are words of every day."""
+"""Drivers whose names are also everyday words."""
 
 SPELLED = {"iec104": r"60870-5-104"}
-"""What people call a protocol besides the name of its folder."""
+"""Other spellings of a protocol's name, by driver folder."""
 
 
-def test_nothing_in_the_gateway_names_the_protocol_of_a_driver() -> None:
-    """Also in texts and comments: what is said of one protocol belongs into its folder."""
+def test_gateway_package_does_not_name_driver_protocols() -> None:
+    """This includes strings and comments: text about one protocol belongs in its driver's folder."""
     kinds = sorted({path.parent.name for path in ROOT.glob("drivers/*/plugin.py")} - WORDS)
     assert len(kinds) > 3
     names = [re.sub(r"(?<=[a-z])(?=\d)", r"[\\W_]{0,2}", kind) for kind in kinds]  # iec104, IEC 104, iec_104
@@ -236,7 +236,7 @@ print(*{name.split(".")[1] for name in sys.modules if name.startswith("drivers."
 """
 
 
-def test_a_site_loads_only_the_drivers_that_it_names() -> None:
+def test_site_loads_only_configured_drivers() -> None:
     done = subprocess.run(
         [sys.executable, "-c", COMPILED, "configs/demo"],
         cwd=ROOT,
@@ -248,30 +248,32 @@ def test_a_site_loads_only_the_drivers_that_it_names() -> None:
     assert done.stdout.split() == ["modbus"]
 
 
-def test_the_runtime_never_imports_what_measures_or_tests_it() -> None:
+def test_runtime_does_not_import_benchmarks_or_tests() -> None:
     forbidden = {"bench", "tests", "pytest", "hypothesis", "unittest"}
-    faults = [
+    violations = [
         f"{at(path, line)} imports {name}"
         for path in files_with(forbidden, python_files(*RUNTIME))
         for line, name in imports_of(path)
         if name.partition(".")[0] in forbidden
     ]
-    assert not faults, "\n".join(faults)
+    assert not violations, "\n".join(violations)
 
 
-def test_the_runtime_cannot_know_that_it_is_measured() -> None:
+def test_runtime_cannot_detect_a_benchmark() -> None:
     assert lines_with(re.compile("bench", re.IGNORECASE), python_files(*RUNTIME)) == []
-    faults = []
+    violations = []
     for path in files_with(["environ", "getenv"], python_files(*RUNTIME)):
         for node in ast.walk(tree_of(path)):
             name = _environment_name(node)
             if name is not None and name not in ENVIRONMENT:
-                faults.append(f"{at(path, node.lineno)} reads {name} from the environment")  # type: ignore[attr-defined]  # calls and subscripts have lines
-    assert not faults, "\n".join(faults)
+                violations.append(f"{at(path, node.lineno)} reads {name} from the environment")  # type: ignore[attr-defined]  # calls and subscripts have a lineno
+    assert not violations, "\n".join(violations)
 
 
 def _environment_name(node: ast.AST) -> str | None:
-    """The variable that this expression reads; "?" where it cannot be told; None where it reads none."""
+    """Return the environment variable that this expression reads, "?" if unknown, or None if
+    it reads none.
+    """
 
     def is_environ(value: ast.expr) -> bool:
         return (isinstance(value, ast.Attribute) and value.attr == "environ") or (
@@ -294,14 +296,14 @@ def _environment_name(node: ast.AST) -> str | None:
     return key.value if isinstance(key, ast.Constant) and isinstance(key.value, str) else "?"
 
 
-def test_every_ignored_type_error_has_its_reason() -> None:
+def test_every_type_ignore_has_a_reason() -> None:
     bare = re.compile(rf"{IGNORE}(?!\[[\w, -]+\]\s.*\w{{3,}})")
     python = [path for path in project_files() if path.suffix == ".py"]
     assert lines_with(bare, files_with([IGNORE], python)) == []
 
 
-def test_every_tls_client_trusts_the_same_certificates_on_each_python() -> None:
-    """The library's own context refuses more from Python 3.13 on: `gateway.aio.tls.trusting` does not."""
+def test_tls_clients_trust_the_same_certificates_on_every_python() -> None:
+    """The default context is stricter from Python 3.13 on, but `gateway.aio.tls.trusting` is not."""
     source = [path for path in python_files("gateway", "drivers") if module_name(path) != "gateway.aio.tls"]
     assert lines_with(re.compile(r"create_default_context"), source) == []
 
@@ -314,7 +316,7 @@ EXTENDS_UVICORN = {"gateway.api.lingering_http", "gateway.api.web_connection"}
 
 
 def test_only_the_shared_modules_import_an_http_library() -> None:
-    """A server or client of its own would lack their limits and deadlines."""
+    """A separate server or client would lack the shared limits and deadlines."""
     source = [
         path
         for path in files_with(("h11", "http", "urllib"), python_files(*RUNTIME))
@@ -330,13 +332,13 @@ IMPORTS_A_TEST = re.compile(
 
 def test_nothing_imports_a_test_module() -> None:
     """Shared rigs live in modules of their own. Searches the text, to include scripts and `-c` programs."""
-    faults = [
-        at(path, text.count("\n", 0, found.end()) + 1)
+    violations = [
+        at(path, text.count("\n", 0, match.end()) + 1)
         for path in project_files()
         if path.suffix in {".py", ""} and (text := text_of(path)) and "tests" in text
-        for found in IMPORTS_A_TEST.finditer(text)
+        for match in IMPORTS_A_TEST.finditer(text)
     ]
-    assert faults == []
+    assert violations == []
 
 
 @pytest.mark.parametrize(
@@ -350,21 +352,21 @@ def test_nothing_imports_a_test_module() -> None:
     ],
     ids=["from", "import", "module", "several lines", "rig"],
 )
-def test_imports_of_test_modules_are_found(source: str, is_found: bool) -> None:
+def test_imports_of_test_modules_are_detected(source: str, is_found: bool) -> None:
     assert bool(IMPORTS_A_TEST.search(source)) == is_found
 
 
 def test_every_test_that_needs_a_peer_is_marked() -> None:
-    """A test that calls `require` or `mosquitto` of `tests.peers` without the mark is not counted in CI."""
-    faults = []
+    """Without the marker, CI does not count a test that calls `require` or `mosquitto` from `tests.peers`."""
+    violations = []
     for path in files_with(["peers"], python_files("tests")):
         if not path.name.startswith("test_") or "pytest.mark.interop" in (text_of(path) or ""):
             continue
         names = [name for _line, name in imports_of(path)]
         uses = {"tests.peers.require", "tests.peers.mosquitto"} & set(names)
         if uses:
-            faults.append(f"{at(path, 1)} uses {', '.join(sorted(uses))} and marks no test as interop")
-    assert not faults, "\n".join(faults)
+            violations.append(f"{at(path, 1)} uses {', '.join(sorted(uses))} and marks no test as interop")
+    assert not violations, "\n".join(violations)
 
 
 @pytest.mark.parametrize(
@@ -375,7 +377,7 @@ def test_every_test_that_needs_a_peer_is_marked() -> None:
         ("os.environ[name]", "?"), ("os.getenv(name)", "?"), ("os.environ.copy()", "?"), ("table['A']", None),
     ],
 )  # fmt: skip
-def test_reads_of_the_environment_are_found(source: str, name: str | None) -> None:
+def test_environment_reads_are_detected(source: str, name: str | None) -> None:
     assert _environment_name(ast.parse(source, mode="eval").body) == name
 
 

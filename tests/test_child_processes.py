@@ -24,6 +24,6 @@ def test_every_child_interpreter_ignores_the_current_directory():
     assert unsafe == [], 'put "-P" before "-m" or "-c"'
 
 
-def test_the_demo_adds_only_the_directory_of_its_own_package_to_the_path(monkeypatch):
+def test_demo_adds_only_its_package_directory_to_the_path(monkeypatch):
     monkeypatch.delenv("PYTHONPATH", raising=False)
     assert _python_path() == str(ROOT)

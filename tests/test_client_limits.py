@@ -1,4 +1,4 @@
-"""Each outgoing client gives up on a server that trickles or floods, and releases the response."""
+"""Each outgoing client aborts when a server trickles or floods data, and releases the response."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ SHORT_S = 0.1
 
 
 @reaches("drivers.fhir.rest.client.ANSWER_BYTES_MAX")
-def test_fhir_gives_up_an_endless_response(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fhir_aborts_an_endless_response(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fhir_client, "ANSWER_BYTES_MAX", 100_000)
 
     async def request(port: int) -> None:
@@ -54,13 +54,13 @@ def test_fhir_gives_up_an_endless_response(monkeypatch: pytest.MonkeyPatch) -> N
         client = fhir_client.FhirClient(address, tls=TlsFiles(), timeout_s=patience(10), clock=SystemClock())
         await client.ask("GET", "metadata")
 
-    with serving(FLOOD) as port, pytest.raises(LinkError, match="more than 100000 bytes"):
+    with serving(FLOOD) as port, pytest.raises(LinkError, match="exceeds the limit of 100000 bytes"):
         asyncio.run(request(port))
 
 
 @reaches("drivers.fhir.definitions.resource.BYTES_MAX")
 def test_fhir_does_not_parse_an_oversized_resource() -> None:
-    with pytest.raises(resource.UnreadableResource, match="67108864 at most"):
+    with pytest.raises(resource.UnreadableResource, match="at most 67108864"):
         resource.read_json(bytes(resource.BYTES_MAX + 1))
 
 
@@ -79,7 +79,7 @@ def test_oauth_requests_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
         await http_client.ask_once("POST", address, {}, b"", tls=TlsFiles(), clock=SystemClock())
 
     monkeypatch.setattr(http_client, "ONCE_S", patience(15))
-    with serving(FLOOD) as port, pytest.raises(LinkError, match="more than 1048576 bytes"):
+    with serving(FLOOD) as port, pytest.raises(LinkError, match="exceeds the limit of 1048576 bytes"):
         asyncio.run(request(port))
     monkeypatch.setattr(http_client, "ONCE_S", SHORT_S)
     with serving(TRICKLE) as port, pytest.raises(TimeoutError):
@@ -87,7 +87,7 @@ def test_oauth_requests_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @reaches("drivers.hl7.client.ANSWER_BYTES_MAX")
-def test_mllp_gives_up_an_endless_acknowledgement() -> None:
+def test_mllp_aborts_an_endless_acknowledgement() -> None:
     async def send(port: int) -> str:
         client = MllpClient(HostPort("127.0.0.1", port), None, take=lambda _: None, clock=SystemClock())
         return await within(10, (await client.send(b"MSH|")).lost)
@@ -98,7 +98,7 @@ def test_mllp_gives_up_an_endless_acknowledgement() -> None:
 
 @reaches("drivers.s7.iso.MESSAGE_BYTES_MAX", "drivers.s7.iso.PACKETS_MAX")
 @pytest.mark.parametrize("size", [0, 200])
-def test_s7_gives_up_a_response_without_a_last_packet(size: int) -> None:
+def test_s7_aborts_a_response_without_a_last_packet(size: int) -> None:
     packet = bytes((3, 0, 0, 7 + size, 2, 0xF0, 0)) + bytes(size)
 
     async def receive(port: int) -> None:
@@ -139,14 +139,14 @@ def test_pairing_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
 
 
 @reaches("gateway.fleet.agent.web.StallLimits.silent_s")
-def test_a_download_below_the_minimum_rate_is_given_up() -> None:
+def test_download_below_the_minimum_rate_is_aborted() -> None:
     with serving(TRICKLE) as port:
         client = WebClient(f"http://127.0.0.1:{port}", patience=StallLimits(silent_s=SHORT_S))
-        with pytest.raises(SourceUnavailable, match="next to nothing"):
+        with pytest.raises(SourceUnavailable, match="little or no data received"):
             client.download("file", lambda *_: None, offset=0, bytes_max=10**9)
 
 
-def test_a_download_is_not_given_up_for_its_own_delays(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_download_does_not_time_out_on_local_delays(monkeypatch: pytest.MonkeyPatch) -> None:
     """Both the speed limit and the disk take longer than the timeout."""
     delays_s: list[float] = []
     for module in (web, exchange):
@@ -161,7 +161,7 @@ def test_a_download_is_not_given_up_for_its_own_delays(monkeypatch: pytest.Monke
 
 
 @reaches("gateway.fleet.agent.web.HEADER_BYTES_MAX")
-def test_a_download_with_libcurl_gives_up_endless_headers() -> None:
+def test_libcurl_download_aborts_on_endless_headers() -> None:
     pytest.importorskip("pycurl")
     from gateway.fleet.agent.curl import CurlClient  # pycurl is optional
 
@@ -208,10 +208,13 @@ def test_a_trickling_openid_provider_fails_the_login(monkeypatch: pytest.MonkeyP
     "gateway.cluster.storage.sites.wire.frames.MESSAGE_BYTES_MAX",
     "gateway.cluster.storage.sites.wire.frames.OPEN_MAX",
 )
-def test_another_site_cannot_send_unfinished_messages_without_end() -> None:
+def test_incomplete_messages_from_another_site_are_bounded() -> None:
     kind, data = next(iter(frames.Kind)), bytes(frames.SLICE_BYTES_MAX)
-    one_long = [0] * (frames.MESSAGE_BYTES_MAX // len(data) + 1)
-    for numbers, reason in ((one_long, "a message above"), (range(frames.OPEN_MAX + 1), "messages at once")):
+    long_message = [0] * (frames.MESSAGE_BYTES_MAX // len(data) + 1)
+    for numbers, reason in (
+        (long_message, "a message of more than"),
+        (range(frames.OPEN_MAX + 1), "incomplete messages"),
+    ):
         joiner = frames.Joiner()
         *accepted, last = (frames.Slice(kind, 0, number, data, is_last=False) for number in numbers)
         assert not any(map(joiner.take, accepted))

@@ -34,11 +34,11 @@ class Settings:
 
 
 def test_every_declared_limit_has_a_test_that_reaches_it() -> None:
-    assert sorted({one.name for one in declarations()} - reached()) == [], "mark a test with `@reaches`"
+    assert sorted({limit.name for limit in declarations()} - reached()) == [], "mark a test with `@reaches`"
 
 
 def test_every_limit_that_a_test_names_is_declared() -> None:
-    assert sorted(reached() - {one.name for one in declarations()}) == []
+    assert sorted(reached() - {limit.name for limit in declarations()}) == []
 
 
 def test_the_manual_has_the_current_table() -> None:
@@ -50,8 +50,8 @@ def test_the_manual_has_the_current_table() -> None:
 def test_no_client_bypasses_the_deadline() -> None:
     unbounded = re.compile(r"(?<!class )\b(HTTPS?Connection|SMTP|SMTP_SSL|urlopen)\(")
     paths = (path for package in PACKAGES for path in (ROOT / package).rglob("*.py"))
-    found = {str(path.relative_to(ROOT)) for path in paths if unbounded.search(path.read_text())}
-    assert found == set()
+    offenders = {str(path.relative_to(ROOT)) for path in paths if unbounded.search(path.read_text())}
+    assert offenders == set()
 
 
 def test_declarations_are_parsed() -> None:
@@ -86,5 +86,5 @@ def test_only_test_functions_reach_a_limit() -> None:
         ("idle_ns", "0s", "`0s`"),
     ],
 )
-def test_the_unit_follows_from_the_name(name: str, value: object, text: str) -> None:
+def test_unit_is_derived_from_the_name(name: str, value: object, text: str) -> None:
     assert with_unit(name, value) == text

@@ -1,4 +1,4 @@
-"""The pages for developers: all are listed, and what they name is there."""
+"""All development pages are listed, and the files and headings that they refer to exist."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ def test_every_page_is_listed() -> None:
 
 
 @pytest.mark.parametrize("page", [CONTRIBUTING, *PAGES], ids=lambda page: page.stem)
-def test_links_lead_to_a_heading_that_is_there(page: Path) -> None:
+def test_links_point_to_existing_headings(page: Path) -> None:
     for target, anchor in re.findall(r"\]\(([^)#:]*)(?:#([^)]+))?\)", page.read_text()):
-        found = (page.parent / target).resolve() if target else page
-        assert found.is_file(), target
-        headings = re.findall(r"^#+ (.+)$", found.read_text(), re.MULTILINE)
+        linked = (page.parent / target).resolve() if target else page
+        assert linked.is_file(), target
+        headings = re.findall(r"^#+ (.+)$", linked.read_text(), re.MULTILINE)
         anchors = {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
         assert not anchor or anchor in anchors, f"{target}#{anchor}"
 
 
 @pytest.mark.parametrize("page", [CONTRIBUTING, *PAGES], ids=lambda page: page.stem)
-def test_paths_that_are_named_exist(page: Path) -> None:
+def test_referenced_paths_exist(page: Path) -> None:
     named = re.findall(rf"`((?:{'|'.join(TOP_LEVEL)})/[\w./-]+)", page.read_text())
     missing = [name for name in named if not (ROOT / name).exists() and "KIND" not in name]
     assert not missing
 
 
-def test_pages_that_sources_name_exist() -> None:
+def test_pages_referenced_in_source_files_exist() -> None:
     named = {
         (path.relative_to(ROOT).as_posix(), name)
         for folder in ("bench", "drivers", "examples", "gateway", "tests")
@@ -44,4 +44,4 @@ def test_pages_that_sources_name_exist() -> None:
         for name in re.findall(r"docs/development/[\w-]+\.md", path.read_text(errors="replace"))
     }
     assert named
-    assert [(place, name) for place, name in sorted(named) if not (ROOT / name).is_file()] == []
+    assert [(source, name) for source, name in sorted(named) if not (ROOT / name).is_file()] == []

@@ -1,4 +1,4 @@
-"""`pytest --fuzz N` runs each property with N examples and nothing else; `--examples-max N` has fewer."""
+"""`pytest --fuzz N` runs only property tests, with N examples each. `--examples-max N` caps the examples."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def pytest_with(folder: Path, *options: str) -> subprocess.CompletedProcess[str]
 
 
 @pytest.mark.long
-def test_every_property_gets_so_many_examples_and_nothing_else_runs(tmp_path: Path) -> None:
+def test_fuzz_option_runs_only_properties_with_n_examples(tmp_path: Path) -> None:
     done = pytest_with(tmp_path, "--fuzz", "40")
     assert done.returncode == 0, done.stdout + done.stderr
     assert done.stdout.count("max_examples=40") == 3, done.stdout
@@ -56,7 +56,7 @@ def test_every_property_gets_so_many_examples_and_nothing_else_runs(tmp_path: Pa
 
 
 @pytest.mark.long
-def test_a_property_can_have_fewer_examples_and_never_more(tmp_path: Path) -> None:
+def test_examples_max_lowers_but_never_raises_the_count(tmp_path: Path) -> None:
     done = pytest_with(tmp_path, "--examples-max", "7")
     assert done.stdout.count("max_examples=7") == 2, done.stdout
     assert done.stdout.count("max_examples=3") == 1, done.stdout

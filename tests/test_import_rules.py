@@ -21,7 +21,7 @@ RECURSIVE = "drivers.fhir.validation"  # resources contain resources, so its che
 
 @pytest.fixture(scope="module")
 def graph() -> grimp.ImportGraph:
-    """All imports, also those inside functions and under TYPE_CHECKING."""
+    """The graph of all imports, including those inside functions and under TYPE_CHECKING."""
     return grimp.build_graph("gateway", "drivers", "firmware_bridge", cache_dir=None)
 
 
@@ -34,7 +34,7 @@ def feature_of(module: str) -> str | None:
 
 
 @pytest.mark.long
-def test_the_contracts_of_import_linter_hold() -> None:
+def test_import_linter_contracts_hold() -> None:
     done = subprocess.run(
         [
             sys.executable,
@@ -51,7 +51,7 @@ def test_the_contracts_of_import_linter_hold() -> None:
     assert re.search(r"Contracts: [1-9]\d* kept, 0 broken", done.stdout), done.stdout
 
 
-def test_no_modules_import_each_other(graph: grimp.ImportGraph) -> None:
+def test_no_import_cycles(graph: grimp.ImportGraph) -> None:
     imports = {
         module: {
             imported
@@ -76,47 +76,49 @@ def test_each_feature_requires_exactly_the_features_that_it_imports(graph: grimp
     assert imported == required
 
 
-def test_every_folder_of_features_is_in_the_list(graph: grimp.ImportGraph) -> None:
+def test_every_feature_package_is_listed(graph: grimp.ImportGraph) -> None:
     assert graph.find_children("gateway.features") <= set(SHIPPED_FEATURES)
 
 
 def test_only_features_import_features(graph: grimp.ImportGraph) -> None:
-    faults = [
+    violations = [
         f"{importer} imports {module}"
         for module in filter(feature_of, graph.modules)
         for importer in graph.find_modules_that_directly_import(module)
         if feature_of(importer) is None
     ]
-    assert sorted(faults) == []
+    assert sorted(violations) == []
 
 
 def test_drivers_do_not_import_each_other(graph: grimp.ImportGraph) -> None:
     imports = graph.find_matching_direct_imports("drivers.** -> drivers.**")
     assert imports
-    assert [found for found in imports if len({name.split(".")[1] for name in found.values()}) > 1] == []
+    assert [edge for edge in imports if len({name.split(".")[1] for name in edge.values()}) > 1] == []
 
 
 def test_no_string_hides_the_import_of_a_feature(graph: grimp.ImportGraph) -> None:
     """`import_module("…")` and `python -m …` are invisible to the graph."""
     lists = {ROOT / "gateway/__init__.py", ROOT / "gateway/shipped_features.py"}
     quoted = re.compile(r"""["'](gateway\.(?:features|cluster|fleet)\.[\w.]+)""")
-    faults = []
+    violations = []
     for path in {*ROOT.glob("gateway/**/*.py"), *ROOT.glob("drivers/**/*.py")} - lists:
         if feature_of(".".join(path.relative_to(ROOT).parts)) is None:
             named = filter(feature_of, set(quoted.findall(path.read_text())) & graph.modules)
-            faults += [f"{path.relative_to(ROOT)} names {module}" for module in named]
-    assert sorted(faults) == []
+            violations += [f"{path.relative_to(ROOT)} names {module}" for module in named]
+    assert sorted(violations) == []
 
 
 def test_core_imports_config_only_for_the_type_checker(graph: grimp.ImportGraph) -> None:
-    faults = []
-    for found in graph.find_matching_direct_imports("gateway.core.* -> gateway.config.*"):
-        path = ROOT / f"{found['importer'].replace('.', '/')}.py"
+    violations = []
+    for edge in graph.find_matching_direct_imports("gateway.core.* -> gateway.config.*"):
+        path = ROOT / f"{edge['importer'].replace('.', '/')}.py"
         guarded = [
             range(node.lineno, node.body[-1].end_lineno + 1)
             for node in ast.parse(path.read_text()).body
             if isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
         ]
-        numbers = [detail["line_number"] for detail in graph.get_import_details(**found)]
-        faults += [f"{path}:{number}" for number in numbers if not any(number in lines for lines in guarded)]
-    assert faults == []
+        numbers = [detail["line_number"] for detail in graph.get_import_details(**edge)]
+        violations += [
+            f"{path}:{number}" for number in numbers if not any(number in lines for lines in guarded)
+        ]
+    assert violations == []

@@ -1,4 +1,4 @@
-"""Everything that grows with traffic has a limit, a metric and a line in the documentation."""
+"""Everything that grows with traffic has a limit, a metric and an entry in the documentation."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.limits import DOCUMENT, TABLE, bounds, with_tables
 from tests.source_files import files_with, module_name, python_files, tree_of
 
 CONTAINERS = {"deque", "OrderedDict", "Queue", "LifoQueue", "PriorityQueue", "SimpleQueue"}
-EXEMPT = {  # what is bounded by something that is counted elsewhere
+EXEMPT = {  # queues that are bounded by something that is counted elsewhere
     "gateway.pipeline.flow.outbox.Outbox._chunk": "one read of READ_BYTES_MAX, handed out before the next",
     "gateway.pipeline.journal.jobs.Jobs._waiting": (
         "one piece of thinning for each lane, and only in virtual time"
@@ -34,7 +34,7 @@ EXEMPT = {  # what is bounded by something that is counted elsewhere
     "gateway.pipeline.windows.engine.TimeWindows._to_ask": "groups whose beginnings may be missing",
     "gateway.pipeline.windows.filling.WindowFilling._waiting": "one for each source, once",
     "gateway.core.rates.Rates._samples": "a ring of seconds: nothing is lost",
-    "gateway.pipeline.status.status._Notices.last": "a ring of what the log has",
+    "gateway.pipeline.status.status._Notices.last": "a ring of recent log records",
     "gateway.uplink.mqtt.record_sender.RecordSender._blocks": "the messages of one record",
     "drivers.can.canopen.node.Node._echoes": "ECHOES, a memory that may forget",
     "drivers.can.canopen.node.Node._requests": "at most `commands_at_once` of its device",
@@ -81,7 +81,7 @@ EXEMPT = {  # what is bounded by something that is counted elsewhere
     "drivers.opcua.subscriptions.subscriptions.Subscriptions._repeating": "subscriptions, each once",
     "gateway.api.management.recent_values.RecentValues._rows": "SAMPLES, a ring of the last minutes",
     "gateway.api.management.jobs.Job.lines": "LINES_MAX, what a tool said last",
-    "gateway.pipeline.status.recent_logs.RecentLogs._lines": "LINES_MAX, a ring of what the log has",
+    "gateway.pipeline.status.recent_logs.RecentLogs._lines": "LINES_MAX, a ring of recent log records",
     "drivers.dnp3.wire.link_layer.LinkLayer._answers": "SEGMENTS_MAX",
     "drivers.dnp3.wire.link_layer.LinkLayer._waiting": "SEGMENTS_MAX",
     "drivers.dnp3.wire.link_layer.LinkLayer._unconfirmed": "SEGMENTS_MAX",
@@ -94,16 +94,16 @@ EXEMPT = {  # what is bounded by something that is counted elsewhere
     "gateway.cluster.storage.engines.nats_log.Subscription._messages": (
         "flow control: the server waits for `_go_on`"
     ),
-    "gateway.cluster.storage.engines.nats_writer.LogWriter._queue": "a write of each call under way",
+    "gateway.cluster.storage.engines.nats_writer.LogWriter._queue": "one write for each call in progress",
     "gateway.cluster.storage.sites.agreement.coordinator.Coordinator._untold": (
-        "names of writes of calls under way"
+        "write names of calls in progress"
     ),
     "gateway.cluster.consensus.paxos.leader.Leader._waiting": "undecided_bytes",
     "gateway.cluster.consensus.pbft.requests.Requests._waiting": "waiting_max",
-    "gateway.cluster.consensus.agenda.Agenda._writes": "writes under way: undecided_bytes",
+    "gateway.cluster.consensus.agenda.Agenda._writes": "writes in progress: undecided_bytes",
     "gateway.cluster.consensus.reads.Reads._asked": "reads_max",
     "gateway.cluster.consensus.raft.leadership.Leadership._sent": (
-        "a ring of heartbeats: else there is no lease"
+        "a ring of heartbeats, needed for the lease"
     ),
     "gateway.cluster.consensus.raft.progress.Progress._in_flight": "in_flight_max",
     "gateway.features.demo.whole_plant.readings.Readings._events_ms": (
@@ -114,13 +114,13 @@ EXEMPT = {  # what is bounded by something that is counted elsewhere
     "gateway.features.demo.cluster._Demo._pace": "as above",
     "gateway.features.demo.mqtt_client.MqttClient._messages": "of the demo",
     "firmware_bridge.wire.session.SmpSession._lines": "the lines of one message",
-    "firmware_bridge.wire.session.SmpSession._waiting": "a question for each scan under way",
+    "firmware_bridge.wire.session.SmpSession._waiting": "one request for each scan in progress",
     "drivers.modbus.tools.board.Board.latest": "a ring of what the simulator shows last",
 }
 
 
 def container_attributes(tree: ast.Module) -> Iterator[str]:
-    """`Class.attribute` of everything made by a call of a container that queues are made of."""
+    """Yield `Class.attribute` for every attribute that is assigned a queue-like container."""
     for owner in ast.walk(tree):
         if not isinstance(owner, ast.ClassDef):
             continue
@@ -140,14 +140,17 @@ def container_attributes(tree: ast.Module) -> Iterator[str]:
 
 
 def held() -> set[str]:
-    """What the bounds say they stand for; a name with a module in it is of a neighbour."""
-    found = set()
-    for where, bound in bounds().items():
-        module = where.rpartition(".")[0]
+    """Return the attributes that the bounds cover.
+
+    A name that includes a module refers to a sibling module.
+    """
+    attributes = set()
+    for dotted_name, bound in bounds().items():
+        module = dotted_name.rpartition(".")[0]
         for name in bound.holds:
-            room = module.rpartition(".")[0] if name.count(".") > 1 else module
-            found.add(f"{room}.{name}")
-    return found
+            prefix = module.rpartition(".")[0] if name.count(".") > 1 else module
+            attributes.add(f"{prefix}.{name}")
+    return attributes
 
 
 def test_every_queue_has_a_bound_or_a_reason() -> None:
@@ -161,28 +164,28 @@ def test_every_queue_has_a_bound_or_a_reason() -> None:
     assert not missing, f"give each a `Bound` and a level, or a reason in EXEMPT: {missing}"
 
 
-def test_what_is_declared_and_what_is_exempt_is_there() -> None:
+def test_declared_and_exempt_attributes_exist() -> None:
     text = {
         module_name(path): path.read_text() for path in python_files("gateway", "drivers", "firmware_bridge")
     }
-    for where in held() | EXEMPT.keys():
-        module, _class, attribute = where.rsplit(".", 2)
-        assert re.search(rf"\b{attribute}\b", text[module]), where
+    for dotted_name in held() | EXEMPT.keys():
+        module, _class, attribute = dotted_name.rsplit(".", 2)
+        assert re.search(rf"\b{attribute}\b", text[module]), dotted_name
 
 
-def test_names_follow_the_rule_and_are_used_once() -> None:
-    found = bounds().values()
-    names = Counter(name for b in found for name in (b.depth_name, b.limit_name, b.lost_name) if name)
+def test_metric_names_are_well_formed_and_unique() -> None:
+    declared = bounds().values()
+    names = Counter(name for b in declared for name in (b.depth_name, b.limit_name, b.lost_name) if name)
     assert not [name for name, count in names.items() if count > 1]
     for name in names:
         assert re.fullmatch(r"gateway_[a-z0-9_]+", name)
-    for bound in found:
+    for bound in declared:
         assert not {"tag", "point"} & set(bound.labels)
         assert bound.what
         assert bound.beyond
 
 
-def test_the_tables_are_those_of_the_code() -> None:
+def test_documented_tables_match_the_code() -> None:
     text = DOCUMENT.read_text()
     assert TABLE.findall(text) == ["metrics", "limits"]
     assert text == with_tables(text), "run `python -m tests.limits`"
@@ -200,6 +203,6 @@ def test_every_other_metric_is_documented() -> None:
     "source",
     ["self.a: deque[int] = deque()", "self.a = deque(maxlen=3)", "self.a = collections.OrderedDict()"],
 )
-def test_queues_are_found(source: str) -> None:
+def test_queue_attributes_are_detected(source: str) -> None:
     tree = ast.parse(f"class A:\n    def __init__(self):\n        {source}\n")
     assert list(container_attributes(tree)) == ["A.a"]

@@ -1,4 +1,4 @@
-"""Every command line of the manual names commands, options and choices that the program has."""
+"""Every command line in the manual uses commands, options and choices that exist."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ LINE = re.compile(r"^ *(?:\$ |> )?(?:sudo )?((?:\S*/)?gateway [a-z].*)$", re.MUL
 
 
 def command_lines(text: str) -> Iterator[str]:
-    """Those between backticks, and those that stand in a line of their own as people type them."""
+    """Yield the command lines in backticks and those on a line of their own."""
     text = re.sub(r" \\\n\s*", " ", text)  # a command that continues on the next line
     prose = re.sub(r"^```.*?^```$", "", text, flags=re.DOTALL | re.MULTILINE)
-    yield from (" ".join(found.split()) for found in INLINE.findall(prose))
+    yield from (" ".join(span.split()) for span in INLINE.findall(prose))
     blocks = re.findall(r"^```([^\n]*)\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
     examples = [block for language, block in blocks if language in {"console", "text", ""}]
     indented = re.findall(r"^ {4}\S.*$", prose, re.MULTILINE)
@@ -40,12 +40,12 @@ def command_lines(text: str) -> Iterator[str]:
 
 def commands_below(command: click.Command):
     if isinstance(command, click.Group):
-        command.list_commands(click.Context(command))  # some groups load theirs only now
+        command.list_commands(click.Context(command))  # some groups load their commands lazily
     return getattr(command, "commands", None)
 
 
 def fault(line: str) -> str:
-    """What is wrong with a command line; empty where nothing is."""
+    """Return what is wrong with a command line, or an empty string if it is valid."""
     words = [word.strip("[]") for word in shlex.split(re.sub(r"[…|]", " ", line), comments=True)][1:]
     command: click.Command = cli
     while words and (others := commands_below(command)):
@@ -62,17 +62,17 @@ def fault(line: str) -> str:
         else:  # an option, a placeholder such as TAG, or an argument
             break
     options = {name for parameter in command.params for name in parameter.opts} | {"--help"}
-    strange = [word for word in words if re.match(r"--[a-z]", word) and word.partition("=")[0] not in options]
-    return f"no option {strange[0]!r}" if strange else ""
+    unknown = [word for word in words if re.match(r"--[a-z]", word) and word.partition("=")[0] not in options]
+    return f"no option {unknown[0]!r}" if unknown else ""
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_commands_and_options_exist(page: Path) -> None:
-    faults = {line: fault(line) for line in command_lines(page.read_text())}
-    assert {line: why for line, why in faults.items() if why} == {}
+    errors = {line: fault(line) for line in command_lines(page.read_text())}
+    assert {line: reason for line, reason in errors.items() if reason} == {}
 
 
-def test_the_check_itself_notices() -> None:
+def test_checker_detects_unknown_commands_and_options() -> None:
     assert sum(len(list(command_lines(page.read_text()))) for page in PAGES) > 200
     assert fault("gateway plan DIR --sheet x") == "no option '--sheet'"
     assert fault("gateway journal look") == "no command 'look'"

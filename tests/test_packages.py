@@ -1,4 +1,4 @@
-"""Every package introduces itself, and the import paths of earlier releases keep working."""
+"""Every package has an introductory docstring, and the import paths of earlier releases keep working."""
 
 import ast
 import re
@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[1]
 SOURCE = ("gateway", "drivers", "firmware_bridge", "driver_conformance")
 
 
-def test_every_package_says_what_it_is_and_where_to_start():
+def test_every_package_docstring_has_a_summary_and_a_starting_point():
     errors = []
     for init in (path for top in SOURCE for path in (ROOT / top).rglob("__init__.py")):
         if init.parent.name == "generated":
@@ -32,7 +32,7 @@ def test_every_package_says_what_it_is_and_where_to_start():
 
 
 @pytest.mark.parametrize("old", MOVED)
-def test_an_old_name_is_the_same_module_as_the_new_one(old):
+def test_old_import_path_gives_the_same_module(old):
     assert import_module(old) is import_module(MOVED[old])
     assert import_module(old).__spec__.name == MOVED[old]
 
@@ -56,12 +56,12 @@ def test_documented_modules_keep_their_old_names(old):
     assert module is sys.modules[module.__name__]
 
 
-def test_a_module_that_never_existed_is_missing_under_the_name_that_was_imported():
+def test_unknown_module_error_names_the_imported_path():
     with pytest.raises(ModuleNotFoundError, match=r"'gateway\.flow\.nothing'"):
         import_module("gateway.flow.nothing")
 
 
-def test_an_old_name_can_be_run_as_a_program():
+def test_old_module_name_can_be_run_as_a_program():
     command = [sys.executable, "-m", "gateway.demo.server", "--help"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")

@@ -1,4 +1,4 @@
-"""Time limits stretch with the machine."""
+"""Test timeouts scale with the speed of the machine."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.patience import Limit, patience, slowness
 
 
 class Machine:
-    """A clock that a fixed piece of work moves on by `piece_s`."""
+    """A fake clock that advances by `piece_s` for each calibration run."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -25,14 +25,14 @@ class Machine:
 
 @pytest.fixture
 def machine(monkeypatch: pytest.MonkeyPatch) -> Machine:
-    made = Machine()
-    monkeypatch.setattr(module, "time", made)
-    monkeypatch.setattr(module, "range", made.work, raising=False)
+    fake = Machine()
+    monkeypatch.setattr(module, "time", fake)
+    monkeypatch.setattr(module, "range", fake.work, raising=False)
     monkeypatch.setattr(module, "_measured", [1.0, float("-inf")])
-    return made
+    return fake
 
 
-def test_a_slow_machine_gets_as_much_more_time(machine: Machine) -> None:
+def test_timeout_scales_with_slowness(machine: Machine) -> None:
     assert patience(10) == pytest.approx(30)
     machine.now += 60
     machine.piece_s *= 6
@@ -40,17 +40,17 @@ def test_a_slow_machine_gets_as_much_more_time(machine: Machine) -> None:
     assert patience(10) == pytest.approx(180)
 
 
-def test_no_machine_is_too_quick_for_a_limit(machine: Machine) -> None:
+def test_fast_machine_does_not_shorten_timeouts(machine: Machine) -> None:
     machine.piece_s /= 10
     assert slowness() == 1
 
 
-def test_a_limit_passes_once_the_machine_had_the_time(machine: Machine) -> None:
+def test_deadline_is_extended_when_the_machine_slows_down(machine: Machine) -> None:
     limit = Limit(10)
     machine.now += 29
     assert not limit.passed()
     machine.now += 2
-    machine.piece_s *= 6  # what was started meanwhile
+    machine.piece_s *= 6  # the load has increased
     assert not limit.passed()
     machine.now += 160
     assert limit.passed()

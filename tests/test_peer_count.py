@@ -1,4 +1,4 @@
-"""A peer test that did not run is told, and fails the session where the run decides."""
+"""An interop test that did not run is reported, and fails the session in CI."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def test_of_our_own():
 
 @pytest.mark.long
 @pytest.mark.parametrize(("ci", "exit_code"), [("", 0), ("true", 1)])
-def test_a_skipped_peer_test_fails_where_the_run_decides(tmp_path: Path, ci: str, exit_code: int) -> None:
+def test_skipped_peer_test_fails_the_session_in_ci(tmp_path: Path, ci: str, exit_code: int) -> None:
     (tmp_path / "test_one.py").write_text(MODULE)
     done = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "-p", "tests.conftest", "-c", str(ROOT / "pyproject.toml"),

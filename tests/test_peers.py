@@ -1,4 +1,4 @@
-"""The shared mosquitto really runs, survives its restarts on one port, and missing peers are told."""
+"""The mosquitto rig runs and keeps its port across restarts, and missing peers are reported."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from tests.peers import PEERS, Peer, Source, mosquitto, require
 
 
 def connack(port: int) -> bytes:
-    """The answer to an MQTT 3.1.1 CONNECT with a clean session (§3.1, §3.2)."""
+    """Return the response to an MQTT 3.1.1 CONNECT with a clean session (§3.1, §3.2)."""
     with socket.create_connection(("127.0.0.1", port), timeout=patience(5)) as link:
         link.sendall(bytes.fromhex("10 0d 0004 4d515454 04 02 003c 0001 61"))
         return link.recv(4)
 
 
 @pytest.mark.interop
-def test_mosquitto_keeps_its_port_over_kill_and_restart(tmp_path: Path) -> None:
+def test_mosquitto_keeps_its_port_across_restarts(tmp_path: Path) -> None:
     with mosquitto(tmp_path) as broker:
         port, first = broker.port, broker.pid
         assert connack(port) == bytes.fromhex("20 02 00 00")
@@ -39,19 +39,19 @@ def test_mosquitto_keeps_its_port_over_kill_and_restart(tmp_path: Path) -> None:
 
 
 @pytest.mark.interop
-def test_mosquitto_takes_extra_configuration(tmp_path: Path) -> None:
+def test_mosquitto_accepts_extra_configuration(tmp_path: Path) -> None:
     with mosquitto(tmp_path, "allow_anonymous false") as broker:
         assert connack(broker.port) == bytes.fromhex("20 02 00 05")  # not authorised, §3.2.2.3
 
 
 @pytest.mark.interop
-def test_a_wrong_configuration_is_told_with_its_log(tmp_path: Path) -> None:
+def test_invalid_configuration_raises_with_the_broker_log(tmp_path: Path) -> None:
     require("mosquitto")
     with pytest.raises(RuntimeError, match="no_such_option"), mosquitto(tmp_path, "no_such_option 1"):
         pass
 
 
-def test_a_missing_peer_skips_here_and_fails_in_ci(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_peer_skips_locally_and_fails_in_ci(monkeypatch: pytest.MonkeyPatch) -> None:
     nowhere = Peer("no-such-program", Source.DEBIAN, "no-such-package")
     monkeypatch.setattr(peers, "PEERS", {**PEERS, "nowhere": nowhere})
     monkeypatch.delenv("CI", raising=False)
@@ -75,7 +75,7 @@ def test_an_x86_peer_is_skipped_on_arm64_even_in_ci(monkeypatch: pytest.MonkeyPa
         pytest.fail("skipped on x86-64")
 
 
-def test_an_unknown_peer_is_a_mistake() -> None:
+def test_unknown_peer_raises_key_error() -> None:
     with pytest.raises(KeyError):
         require("mosqito")
 
@@ -85,13 +85,13 @@ def test_a_free_port_can_be_bound() -> None:
         assert server.getsockname()[1] > 0
 
 
-def test_a_free_port_is_given_to_nobody_else_though_nobody_listens_yet(
+def test_free_port_skips_reserved_and_bound_ports(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     first = free_port()
     with socket.socket() as another_process:
         another_process.bind(("127.0.0.1", 0))
-        taken = another_process.getsockname()[1]
-        offered = iter([first, taken, 0])
+        bound_port = another_process.getsockname()[1]
+        offered = iter([first, bound_port, 0])
         monkeypatch.setattr("gateway.features.demo.ports.random.choice", lambda _ports: next(offered))
         assert free_port() == 0

@@ -1,4 +1,4 @@
-"""Every `quality.yaml` says of each feature what proves it, or why it is missing."""
+"""Every `quality.yaml` gives a proof for each feature, or the reason why the feature is missing."""
 
 from __future__ import annotations
 
@@ -9,26 +9,26 @@ import pytest
 import yaml
 
 ROOT = Path(__file__).parents[1]
-SHEETS = sorted(path for room in ("drivers", "gateway") for path in (ROOT / room).rglob("quality.yaml"))
+SHEETS = sorted(path for package in ("drivers", "gateway") for path in (ROOT / package).rglob("quality.yaml"))
 
 
 @pytest.mark.parametrize("sheet", SHEETS, ids=lambda path: path.parent.name)
-def test_done_has_its_proof_and_all_else_its_reason(sheet: Path) -> None:
+def test_done_features_have_a_proof_and_others_a_reason(sheet: Path) -> None:
     sections: dict[str, Any] = yaml.safe_load(sheet.read_text())
     assert sections.pop("protocol")
     assert sections.pop("stack")["status"] == "done"
     assert sections
     for section, features in sections.items():
         for name, entry in features.items():
-            place = f"{section}: {name}"
-            assert entry["status"] in {"done", "todo", "exempt"}, place
-            assert entry["proof"] if entry["status"] == "done" else entry["why"], place
+            label = f"{section}: {name}"
+            assert entry["status"] in {"done", "todo", "exempt"}, label
+            assert entry["proof"] if entry["status"] == "done" else entry["why"], label
             missing = [proof for proof in entry.get("proof", ()) if not is_there(proof)]
-            assert not missing, place
+            assert not missing, label
 
 
 def is_there(proof: str) -> bool:
-    """A file with tests, `FILE::TEST`, or a case."""
+    """Return whether a proof exists. It is a test file, `FILE::TEST` or a case file."""
     name, _, test = proof.partition("::")
     path = ROOT / name
     return path.is_file() and (path.suffix != ".py" or f"def {test or 'test_'}" in path.read_text())

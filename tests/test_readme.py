@@ -1,4 +1,4 @@
-"""What the README shows is true: its configuration is accepted, its payload is sent, its paths exist."""
+"""The README is accurate: its configuration is valid, its payload is what is sent, and its paths exist."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def blocks(language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```$", README, re.DOTALL | re.MULTILINE)
 
 
-def test_the_first_device_is_accepted_and_planned(tmp_path: Path) -> None:
+def test_example_configuration_is_valid_and_can_be_planned(tmp_path: Path) -> None:
     (text,) = blocks("yaml")
     (tmp_path / "gateway.yaml").write_text(text)
     report = check(tmp_path, kinds())
@@ -39,7 +39,7 @@ def test_the_first_device_is_accepted_and_planned(tmp_path: Path) -> None:
     assert link.requests_per_s > 0
 
 
-def test_the_payload_is_what_the_first_device_sends(tmp_path: Path) -> None:
+def test_example_payload_matches_the_example_configuration(tmp_path: Path) -> None:
     (text,) = blocks("yaml")
     (tmp_path / "gateway.yaml").write_text(text)
     site = check(tmp_path, kinds()).site
@@ -49,19 +49,19 @@ def test_the_payload_is_what_the_first_device_sends(tmp_path: Path) -> None:
     batch = Batch(layout=layout, values=values, received_ns=1767225600123 * 10**6, epoch=1767225001, seq=4711)
     (route,) = RuleCompiler(site).routes(stream_name(site.publish[0]), layout)
     sent = dict(route.messages(batch, historical=False))
-    (shown,) = blocks("json")
-    assert json.loads(sent[b"plant/north/pump-07/speed"]) == json.loads(shown)
+    (documented,) = blocks("json")
+    assert json.loads(sent[b"plant/north/pump-07/speed"]) == json.loads(documented)
 
 
 def anchors(page: Path) -> set[str]:
-    """Those that GitHub gives to the headings of a page."""
+    """Return the anchors that GitHub generates for the headings of a page."""
     text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
     headings = re.findall(r"^#+ (.+)$", text, re.MULTILINE)
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
-def test_links_lead_somewhere(page: Path) -> None:
+def test_link_targets_exist(page: Path) -> None:
     text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
     for target in re.findall(r"\]\(([^)\s]+)\)", text):
         if "://" not in target:
@@ -71,7 +71,7 @@ def test_links_lead_somewhere(page: Path) -> None:
             assert not anchor or anchor in anchors(leads_to), target
 
 
-def test_commands_that_are_named_exist() -> None:
+def test_referenced_commands_exist() -> None:
     texts = [README, (ROOT / "docs/operation.md").read_text(), (ROOT / "docs/configuration.md").read_text()]
     named = {
         word for text in texts for word in re.findall(r"\bgateway (check|plan|run|watch|demo|schema)\b", text)

@@ -1,4 +1,4 @@
-"""docs/security.md says of each requirement what it is met by, or that it is not."""
+"""docs/security.md states for each requirement how it is met, or that it is not met."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 TEXT = (Path(__file__).parents[1] / "docs" / "security.md").read_text()
-CHAPTERS = {1: 14, 2: 13, 3: 14, 4: 3, 5: 4, 6: 2, 7: 8}  # of IEC 62443-4-2, with the last number in each
+CHAPTERS = {1: 14, 2: 13, 3: 14, 4: 3, 5: 4, 6: 2, 7: 8}  # IEC 62443-4-2: chapter → last requirement number
 VERDICTS = {"met", "with", "partly", "no"}
 
 
@@ -16,19 +16,19 @@ def rows(text: str) -> list[list[str]]:
 
 
 def numbers(text: str) -> set[str]:
-    """`3.10 to 3.14` are five."""
-    found = set()
+    """Return the requirement numbers in the text, expanding ranges such as `3.10 to 3.14`."""
+    result = set()
     for chapter, first, last in re.findall(r"(\d)\.(\d+)(?: to \1\.(\d+))?", text):
-        found |= {f"{chapter}.{number}" for number in range(int(first), int(last or first) + 1)}
-    return found
+        result |= {f"{chapter}.{number}" for number in range(int(first), int(last or first) + 1)}
+    return result
 
 
 def test_no_requirement_of_the_standard_is_missing() -> None:
     section = TEXT.partition("\n## IEC 62443-4-2\n")[2].partition("\n## ")[0]
-    judged = set().union(*[numbers(row[0]) for row in rows(section)])
+    assessed = set().union(*[numbers(row[0]) for row in rows(section)])
     left_out = numbers(section.partition("above level 2:")[2].partition("\n\n")[0])
-    assert not judged & left_out
-    assert judged | left_out == {
+    assert not assessed & left_out
+    assert assessed | left_out == {
         f"{chapter}.{number}" for chapter, last in CHAPTERS.items() for number in range(1, last + 1)
     }
     assert all(row[2] for row in rows(section))
@@ -39,7 +39,7 @@ def test_no_item_of_the_regulation_is_missing() -> None:
     items = [row[0].partition(":")[0] for row in rows(section)]
     letters = re.findall(r"\b[a-m]\b", " ".join(items))
     assert letters == list("abcdefghijklm")
-    assert {int(number) for one in items if one.startswith("II ") for number in re.findall(r"\d", one)} == {
-        *range(1, 9)
-    }
+    assert {
+        int(number) for item in items if item.startswith("II ") for number in re.findall(r"\d", item)
+    } == {*range(1, 9)}
     assert "I (1)" in items

@@ -1,4 +1,4 @@
-"""Long tests run where they are asked for."""
+"""Long tests run only when they are requested."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ FILE = "tests/simulation/test_simulated_cluster.py"
     ("asked", "seeds"),
     [([FILE], 6), (["--long", FILE], 60), ([f"{FILE}::test_members_agree_whatever_fails"], 60)],
 )
-def test_the_rest_of_the_seeds_is_long(asked: list[str], seeds: int) -> None:
+def test_remaining_seeds_run_only_as_long_tests(asked: list[str], seeds: int) -> None:
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *asked]
     done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=ROOT)
     assert done.stdout.count("::test_members_agree_whatever_fails[") == seeds, done.stdout

@@ -1,4 +1,4 @@
-"""`script/setup` takes the fastest build of the Python that it finds."""
+"""`script/setup` chooses the fastest Python build that it finds."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SYSTEMS = Path(f"/usr/bin/python3.{sys.version_info.minor}")
 
 
 def chosen(folder: Path, **variables: str) -> str:
-    """What the script's own functions choose, with `folder` first on the path."""
+    """Return the interpreter that the script's functions choose when `folder` is first on PATH."""
     functions = re.search(r"^is_new_enough\(\).*?^loop_us\(\).*?^}$", SETUP, re.MULTILINE | re.DOTALL)
     assert functions is not None
     program = f'have() {{ command -v "$1" >/dev/null; }}\n{functions[0]}\nfind_python'
@@ -25,7 +25,7 @@ def chosen(folder: Path, **variables: str) -> str:
 
 
 @pytest.mark.long
-def test_a_slow_build_gives_way_to_the_systems_unless_it_is_named(tmp_path: Path) -> None:
+def test_system_python_is_preferred_to_a_slow_build_unless_overridden(tmp_path: Path) -> None:
     if not SYSTEMS.exists() or subprocess.run([SYSTEMS, "-c", "import ensurepip"], check=False).returncode:
         pytest.skip(f"{SYSTEMS} is missing, or makes no virtual environments")
     slow = tmp_path / "python3"

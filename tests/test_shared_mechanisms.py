@@ -17,7 +17,7 @@ LAUNCHER = "gateway/fleet/releases/launcher.py"  # runs without the package, so 
 MECHANISMS = {
     r"sys\.executable": (
         "gateway/aio/children.py",
-        "gateway/cli/run.py",  # replaces itself with the very command line that started it
+        "gateway/cli/run.py",  # re-executes the command line that started it
         "gateway/cli/support.py",  # prints the path
         "gateway/config/installing.py",  # prints the path
         "gateway/features/backup/machine.py",  # checks that the gateway's user may run it
@@ -30,7 +30,7 @@ MECHANISMS = {
     ),
     r"os\.f(?:data)?sync": (
         "gateway/disk/durable.py",
-        "gateway/disk/filesystem.py",  # the same for code whose disk tests can simulate
+        "gateway/disk/filesystem.py",  # the equivalent for code that tests run on a simulated disk
         LAUNCHER,
     ),
     r"signal\.SIGTERM\b.*\n.*add_signal_handler": ("gateway/aio/process.py",),
@@ -48,7 +48,7 @@ def sources() -> dict[str, str]:
 
 
 @pytest.mark.parametrize("pattern", MECHANISMS)
-def test_only_the_shared_module_has_the_mechanism(pattern: str) -> None:
+def test_only_the_shared_module_implements_the_mechanism(pattern: str) -> None:
     allowed = MECHANISMS[pattern]
     users = {name for name, text in sources().items() if re.search(pattern, text)}
     assert users == set(allowed), f"use {allowed[0]}, or list the exception with its reason"

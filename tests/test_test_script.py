@@ -1,4 +1,4 @@
-"""`script/test` runs every unit test once, and names system packages that exist on the processor."""
+"""`script/test` runs every unit test once, and lists only system packages that exist for the architecture."""
 
 from __future__ import annotations
 
@@ -35,8 +35,10 @@ def count_runs(runs: list[list[str]]) -> dict[str, int]:
     names = [path.relative_to(ROOT).as_posix() for path in python_files("tests", "drivers")]
     counts = Counter({name: 0 for name in names if "/test_" in name})
     for arguments in runs:
-        named = tuple(f"{word}/" for word in arguments if word.startswith("tests"))
-        ignored = tuple(f"{word.partition('=')[2]}/" for word in arguments if word.startswith("--ignore="))
+        named = tuple(f"{argument}/" for argument in arguments if argument.startswith("tests"))
+        ignored = tuple(
+            f"{argument.partition('=')[2]}/" for argument in arguments if argument.startswith("--ignore=")
+        )
         assert [path for path in named + ignored if not (ROOT / path).exists()] == []
         counts.update(
             name for name in list(counts) if f"{name}/".startswith(named) and not name.startswith(ignored)
@@ -44,7 +46,7 @@ def count_runs(runs: list[list[str]]) -> dict[str, int]:
     return counts
 
 
-def test_every_test_file_belongs_to_exactly_one_share() -> None:
+def test_every_test_file_belongs_to_exactly_one_shard() -> None:
     counts = count_runs(pytest_runs("part_unit; part_drivers"))
     assert len(counts) > 1000
     assert {name: count for name, count in counts.items() if count != 1} == {}
@@ -59,7 +61,7 @@ def test_quick_runs_the_central_tests_once_and_adds_the_named_folders() -> None:
 
 
 @pytest.mark.parametrize(("machine", "expected"), [("x86_64", X86_PACKAGES), ("aarch64", set())])
-def test_packages_for_x86_are_listed_only_there(tmp_path: Path, machine: str, expected: set[str]) -> None:
+def test_x86_packages_are_listed_only_on_x86(tmp_path: Path, machine: str, expected: set[str]) -> None:
     uname = tmp_path / "uname"
     uname.write_text(f"#!/bin/sh\necho {machine}\n")
     uname.chmod(0o755)

@@ -1,4 +1,4 @@
-"""Virtual time keeps its own promises: it jumps, it is exact, and it says when a run cannot end."""
+"""Virtual time jumps ahead, is exact, and reports runs that cannot finish."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.virtual_time import (
 HOUR_NS = 3600 * 10**9
 
 
-def test_hours_pass_at_once_and_exactly() -> None:
+def test_long_sleeps_are_instant_and_exact() -> None:
     async def main() -> list[int]:
         seen = [now_ns()]
         for seconds in (3600, 0.001, 86_400 * 3):
@@ -37,7 +37,7 @@ def test_hours_pass_at_once_and_exactly() -> None:
     assert seen == [START_NS, START_NS + HOUR_NS, START_NS + HOUR_NS + 10**6, START_NS + 73 * HOUR_NS + 10**6]
 
 
-def test_timers_fire_in_the_order_of_their_times() -> None:
+def test_timers_fire_in_time_order() -> None:
     async def main() -> list[tuple[str, int]]:
         loop, fired = asyncio.get_running_loop(), []
         for name, seconds in (("late", 3.0), ("early", 1.0), ("middle", 2.0)):
@@ -48,13 +48,13 @@ def test_timers_fire_in_the_order_of_their_times() -> None:
     assert run(main()) == [("early", 10**9), ("middle", 2 * 10**9), ("late", 3 * 10**9)]
 
 
-def test_the_clock_starts_where_told_and_never_stalls_far_from_zero() -> None:
+def test_clock_advances_from_a_large_start_time() -> None:
     async def main() -> int:
         for _ in range(100):
             await asyncio.sleep(0.0001)
         return now_ns()
 
-    start_ns = 1_700_000_000 * 10**9  # a float second there is coarser than the clock's resolution
+    start_ns = 1_700_000_000 * 10**9  # at this size, float seconds are coarser than the clock's resolution
     assert run(main(), start_ns=start_ns) - start_ns == pytest.approx(10**7, rel=0.01)
 
 
@@ -67,7 +67,7 @@ def test_timeouts_are_virtual() -> None:
         run(main())
 
 
-def test_a_deadlock_names_the_tasks_that_wait() -> None:
+def test_deadlock_names_the_waiting_tasks() -> None:
     async def forever() -> None:
         await asyncio.Event().wait()
 
@@ -79,10 +79,10 @@ def test_a_deadlock_names_the_tasks_that_wait() -> None:
         run(main())
 
 
-def test_a_timer_that_never_ends_is_found() -> None:
+def test_endless_timer_is_detected() -> None:
     async def main() -> None:
         async def heartbeat() -> None:
-            while True:  # noqa: ASYNC110  a timer without end is the point
+            while True:  # noqa: ASYNC110  the endless timer is intended
                 await asyncio.sleep(3600)
 
         asyncio.get_running_loop().create_task(heartbeat(), name="heartbeat")
@@ -92,7 +92,7 @@ def test_a_timer_that_never_ends_is_found() -> None:
         run(main())
 
 
-def test_real_sockets_are_refused() -> None:
+def test_real_sockets_are_rejected() -> None:
     async def connect() -> None:
         await asyncio.open_connection("127.0.0.1", 9)
 
@@ -106,7 +106,7 @@ def test_real_sockets_are_refused() -> None:
             run(main())
 
 
-def test_real_sockets_work_where_asked() -> None:
+def test_real_sockets_work_when_enabled() -> None:
     async def main() -> bytes:
         async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             writer.write(await reader.readexactly(4))
@@ -117,18 +117,18 @@ def test_real_sockets_work_where_asked() -> None:
         server = await asyncio.start_server(echo, "127.0.0.1", 0)
         reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
         writer.write(b"ping")
-        answer = await reader.readexactly(4)
+        response = await reader.readexactly(4)
         writer.close()
         await writer.wait_closed()
         server.close()
         await server.wait_closed()
-        return answer
+        return response
 
     assert run(main(), outside=Outside.SOCKETS) == b"ping"
 
 
 class MemoryTransport(asyncio.Transport):
-    """Hands what is written to the peer's protocol, on the loop's next turn."""
+    """Passes written data to the peer's protocol in the next event loop iteration."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__()
@@ -141,20 +141,20 @@ class MemoryTransport(asyncio.Transport):
 def test_streams_over_a_memory_transport() -> None:
     async def main() -> tuple[bytes, int]:
         loop = asyncio.get_running_loop()
-        here, there = MemoryTransport(loop), MemoryTransport(loop)
+        local, remote = MemoryTransport(loop), MemoryTransport(loop)
         reader_here, reader_there = asyncio.StreamReader(), asyncio.StreamReader()
         protocol_here = asyncio.StreamReaderProtocol(reader_here)
         protocol_there = asyncio.StreamReaderProtocol(reader_there)
-        here.peer, there.peer = protocol_there, protocol_here
+        local.peer, remote.peer = protocol_there, protocol_here
 
-        async def answer() -> None:
+        async def respond() -> None:
             request = await reader_there.readexactly(4)
             await asyncio.sleep(7)
-            there.write(request[::-1])
+            remote.write(request[::-1])
 
         async with asyncio.TaskGroup() as group:
-            group.create_task(answer())
-            here.write(b"ping")
+            group.create_task(respond())
+            local.write(b"ping")
             return await reader_here.readexactly(4), now_ns() - START_NS
 
     assert run(main()) == (b"gnip", 7 * 10**9)
@@ -168,7 +168,7 @@ def test_a_job_in_a_thread_takes_no_virtual_time() -> None:
     assert run(main()) == START_NS
 
 
-def test_what_main_raises_comes_out() -> None:
+def test_exception_from_main_propagates() -> None:
     async def main() -> None:
         raise LookupError("mine")
 
@@ -202,7 +202,7 @@ def test_a_task_that_fails_while_cancelled_fails_the_run() -> None:
     assert caught.group_contains(RuntimeError, match="cleaning up")
 
 
-def test_now_ns_belongs_to_virtual_time() -> None:
+def test_now_ns_requires_a_virtual_loop() -> None:
     async def main() -> None:
         with pytest.raises(VirtualTimeError, match="not a VirtualLoop"):
             now_ns()

@@ -1,7 +1,7 @@
-"""`pytest --turns=DIRECTORY`: runs that name the same directory begin a test file only while a core is free.
+"""`pytest --turns=DIRECTORY`: runs that share the directory start a test file only when a core is free.
 
-A dozen runs at once keep the cores busy while some wait for peers. All at work together would be no quicker,
-and each thread would wait ten times as long for a core.
+A dozen concurrent runs keep the cores busy while some wait for peers. Running them all at once would be no
+faster, and each thread would wait ten times as long for a core.
 """
 
 from __future__ import annotations
@@ -15,16 +15,16 @@ from pathlib import Path
 import pytest
 
 LOOK_S = 0.04
-LOOKS = 4  # in a row that must find room: one may fall into a pause
+LOOKS = 4  # consecutive samples that must show a free core; a single one may hit a pause
 
 
 def runnable() -> int:
-    """Threads of this machine that have a core, or wait for one."""
+    """Return the number of threads on this machine that are running or waiting for a core."""
     return int(Path("/proc/loadavg").read_text().split()[3].partition("/")[0])
 
 
 class Turns:
-    """Of one run. Who is at work has a file with its process id."""
+    """Makes one test run wait for a free core. Each active run has a file named after its process ID."""
 
     def __init__(self, directory: Path, *, cores: int, count: Callable[[], int] = runnable) -> None:
         directory.mkdir(exist_ok=True)
@@ -36,7 +36,7 @@ class Turns:
         self._never = threading.Event()  # tests replace `time.sleep`
 
     def wait(self) -> None:
-        """Until there is room. One run more than there are cores always has it, whatever others do here."""
+        """Wait for a free core. One run more than there are cores may always be active, whatever the load."""
         self._own.unlink(missing_ok=True)
         with (self._directory / "next").open("w") as queue:
             fcntl.flock(queue, fcntl.LOCK_EX)
@@ -51,7 +51,7 @@ class Turns:
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, object, object]:
-        """Before the time limit of a file's first test begins."""
+        """Wait for a core before the timeout of a file's first test starts."""
         if item.path != self._file:
             self._file = item.path
             self.wait()
@@ -59,11 +59,11 @@ class Turns:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """What `script/test all` gives."""
+    """Add the `--turns` option, which `script/test all` passes."""
     parser.addoption("--turns", type=Path, metavar="DIRECTORY", help="share the cores with other such runs")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Where it is asked for."""
+    """Register the plug-in if `--turns` is given."""
     if directory := config.getoption("--turns"):
         config.pluginmanager.register(Turns(directory, cores=len(os.sched_getaffinity(0))), "turns")

@@ -1,8 +1,8 @@
 """Virtual time: an asyncio loop whose clock jumps to the next timer as soon as nothing is ready.
 
-A test of hours runs in milliseconds and always the same way. Memory transports work as they are. Real
-sockets and subprocesses are refused unless asked for, because their bytes arrive at a moment that no seed
-fixes. Work given to an executor or a `Worker` is waited for in real time, with the virtual clock held still.
+A test that covers hours runs in milliseconds and is deterministic. Memory transports work unchanged. Real
+sockets and subprocesses are rejected unless enabled, because no seed controls when their data arrives. The
+loop waits in real time for jobs in an executor or a `Worker`, with the virtual clock stopped.
 
     from tests.virtual_time import run
 
@@ -11,6 +11,7 @@ fixes. Work given to an executor or a `Worker` is waited for in real time, with 
             before_ns = now_ns()
             await asyncio.sleep(3600)
             assert now_ns() - before_ns == 3600 * 10**9
+
         run(main())
 """
 
@@ -35,22 +36,22 @@ T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 START_NS = 1_000 * 10**9
-LIMIT_NS = 30 * 86_400 * 10**9  # a test that needs more than a month spins on a timer that never ends it
+LIMIT_NS = 30 * 86_400 * 10**9  # a test that needs more than a month is stuck on a repeating timer
 EXECUTOR_PATIENCE_S = 5.0  # real seconds for one job in a thread
-OUTSIDE_PATIENCE_S = 5.0  # real seconds without a byte from real sockets before it is a deadlock
-OUTSIDE_GRACE_S = 0.002  # real seconds that real sockets get before each jump
+OUTSIDE_PATIENCE_S = 5.0  # real seconds without socket data before a deadlock is reported
+OUTSIDE_GRACE_S = 0.002  # real seconds to wait for socket data before each jump
 
 
 class Outside(enum.Enum):
-    """What a run may touch of the world outside the process."""
+    """The real I/O that a run may use."""
 
     NOTHING = "nothing"
     SOCKETS = "sockets"
-    LOOPBACK = "loopback"  # sockets with both ends in the loop; while a thread works, time has the real pace
+    LOOPBACK = "loopback"  # both socket ends are in the loop; time is real while a thread works
 
 
 class VirtualTimeError(Exception):
-    """Something that virtual time cannot carry on with."""
+    """A run in virtual time cannot continue."""
 
 
 class Deadlock(VirtualTimeError):
@@ -62,11 +63,11 @@ class TimeExhausted(VirtualTimeError):
 
 
 class OutsideRefused(VirtualTimeError):
-    """A real socket, pipe or process was asked for in a run that touches nothing outside."""
+    """A real socket, pipe or process was requested in a run that allows no real I/O."""
 
 
 class _JumpingSelector(selectors.BaseSelector):
-    """Asks the real selector without waiting; where asyncio would wait, the clock moves instead."""
+    """Polls the real selector without blocking, and advances the clock where asyncio would wait."""
 
     def __init__(self, outside: Outside) -> None:
         self._real = selectors.DefaultSelector()
@@ -124,7 +125,7 @@ class _JumpingSelector(selectors.BaseSelector):
         return []
 
     def _wait(self, seconds: float) -> list[tuple[selectors.SelectorKey, int]]:
-        """For something real, for so long on an idle machine."""
+        """Wait for a real event for up to `seconds`, scaled to this machine's speed."""
         limit = Limit(seconds)
         while True:
             ready = self._real.select(1.0)
@@ -145,13 +146,16 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         selector = _JumpingSelector(outside)
         super().__init__(selector)
         selector.loop = self
-        self._clock_resolution = max(1e-9, math.ulp(self._end_ns / 1e9))  # or a due timer far out never fires
+        # otherwise a distant timer never fires
+        self._clock_resolution = max(1e-9, math.ulp(self._end_ns / 1e9))
 
     def time(self) -> float:
         return self.now_ns / 1e9
 
     def advance(self, seconds: float) -> None:
-        """Move the clock by what asyncio was about to wait; at least 1 ns: rounding cannot stall it."""
+        """Advance the clock by the time that asyncio would wait, and by at least 1 ns so that it cannot
+        stall.
+        """
         self.now_ns += max(1, round(seconds * 1e9))
         if self.now_ns > self._end_ns:
             raise TimeExhausted(
@@ -159,12 +163,12 @@ class VirtualLoop(asyncio.SelectorEventLoop):
             )
 
     def pending(self) -> str:
-        """One line per task that is not done: its name and where it waits."""
+        """Return one line for each unfinished task, with its name and where it waits."""
         lines = []
         for task in sorted(asyncio.all_tasks(self), key=lambda task: task.get_name()):
             frames = task.get_stack(limit=1)
-            where = f"{frames[0].f_code.co_filename}:{frames[0].f_lineno}" if frames else "not started"
-            lines.append(f"  {task.get_name()} {task.get_coro()!r} waits at {where}")
+            location = f"{frames[0].f_code.co_filename}:{frames[0].f_lineno}" if frames else "not started"
+            lines.append(f"  {task.get_name()} {task.get_coro()!r} waits at {location}")
         return "pending tasks:\n" + "\n".join(lines or ["  none"])
 
     def run_in_executor(
@@ -176,7 +180,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return future
 
     async def shutdown_default_executor(self, *args: Any, **kwargs: Any) -> None:
-        self.jobs_in_threads += 1  # it joins the pool from one more thread
+        self.jobs_in_threads += 1  # the pool is joined from another thread
         try:
             await super().shutdown_default_executor(*args, **kwargs)
         finally:
@@ -229,14 +233,14 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
 
 class _HoldingTime(threads._Answer[Any]):
-    """What a `Worker` works out for somebody who waits in virtual time."""
+    """A `Worker` job that holds the virtual clock still until it ends."""
 
     def __init__(self, pool: ThreadPoolExecutor, work: Callable[[], Any]) -> None:
         super().__init__(pool, work)
         loop = self._loop
         if isinstance(loop, VirtualLoop):
             loop.jobs_in_threads += 1
-            self._job.add_done_callback(partial(_tell_end, loop))  # also if it never began
+            self._job.add_done_callback(partial(_tell_end, loop))  # also called if the job never started
 
 
 def _tell_end(loop: VirtualLoop, job: Future[None]) -> None:
@@ -248,7 +252,7 @@ threads._Answer = _HoldingTime
 
 
 def now_ns() -> int:
-    """The virtual monotonic time, from inside a run. Raises `VirtualTimeError` elsewhere."""
+    """Return the virtual monotonic time. Raises `VirtualTimeError` outside a run."""
     loop = asyncio.get_running_loop()
     if not isinstance(loop, VirtualLoop):
         raise VirtualTimeError(f"the running loop is a {type(loop).__name__}, not a VirtualLoop")
@@ -262,11 +266,11 @@ def run(
     limit_ns: int = LIMIT_NS,
     outside: Outside = Outside.NOTHING,
 ) -> T:
-    """Run `main` to its end in virtual time, from `start_ns` on the monotonic clock, and return its result.
+    """Run `main` in virtual time, starting at `start_ns` on the monotonic clock, and return its result.
 
-    Tasks left over are cancelled, as `asyncio.run` does. Raises what `main` raises; `Deadlock` or
-    `TimeExhausted`, naming the pending tasks, where it cannot end; an `ExceptionGroup` of whatever callbacks
-    and forgotten tasks raised, which asyncio would only have logged.
+    Remaining tasks are cancelled, as in `asyncio.run`. Exceptions from `main` propagate. If it cannot finish,
+    `Deadlock` or `TimeExhausted` is raised, naming the pending tasks. Exceptions from callbacks and unawaited
+    tasks, which asyncio would only log, are raised as an `ExceptionGroup`.
     """
     loop = VirtualLoop(start_ns=start_ns, limit_ns=limit_ns, outside=outside)
     unhandled: list[Exception] = []

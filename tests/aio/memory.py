@@ -1,4 +1,4 @@
-"""A network in memory: connections that a test opens, refuses, stalls, cuts and speaks on, by script."""
+"""An in-memory network whose connections a test can open, refuse, stall, reset and send data on."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from tests.virtual_time import now_ns
 
 
 async def until(condition: Callable[[], bool]) -> None:
-    """Wait for something that tells nobody; in virtual time looking costs nothing."""
-    while not condition():  # noqa: ASYNC110 - there is nothing to wait on
+    """Poll until `condition` is true. Polling costs nothing in virtual time."""
+    while not condition():  # noqa: ASYNC110 - there is no event to wait for
         await asyncio.sleep(0.01)
 
 
 class LoopClock:
-    """Monotonic time of the virtual loop; a wall clock that tests step."""
+    """A clock with the virtual loop's monotonic time and a wall clock that tests can step."""
 
     def __init__(self) -> None:
         self.step_ns = 0
@@ -32,13 +32,13 @@ class LoopClock:
 
 
 class Wire(asyncio.Transport):
-    """Our end of one connection; `sent` is what we wrote, below it what the peer does."""
+    """The local end of a connection. `sent` holds the data written, and extra methods simulate the peer."""
 
     def __init__(self, protocol: asyncio.Protocol, on_data: Callable[[Wire, bytes], None]) -> None:
         super().__init__()
         self.protocol = protocol
         self.sent: list[bytes] = []
-        self.is_stalled = False  # the peer takes nothing
+        self.is_stalled = False  # the peer is not reading
         self.is_open = True
         self.closed_by = ""
         self._on_data = on_data
@@ -47,10 +47,10 @@ class Wire(asyncio.Transport):
         self._low = 1 << 14
         self._is_closing = False
         self._is_paused = False
-        self._unread: list[bytes] | None = None  # what came while nobody reads
+        self._unread: list[bytes] | None = None  # data received while reading is paused
         self._loop = asyncio.get_running_loop()
 
-    # What the protocol under test calls
+    # Methods called by the protocol under test
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
         return default
@@ -65,7 +65,7 @@ class Wire(asyncio.Transport):
         return self._is_closing
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        if self.closed_by == "reset":  # `connection_lost` is on its way: asyncio drops what comes before it
+        if self.closed_by == "reset":  # `connection_lost` is scheduled; asyncio drops writes until then
             return
         assert not self._is_closing, "written to a closing transport"
         if self.is_stalled:
@@ -94,18 +94,18 @@ class Wire(asyncio.Transport):
         self._is_closing = True
         self._lose(None, "abort")
 
-    # What the peer does
+    # Methods that simulate the peer
 
     def feed(self, data: bytes) -> None:
-        """Bytes arrive in this turn of the loop."""
+        """Deliver data as soon as the event loop runs."""
         self._loop.call_soon(self._arrive, data)
 
     def feed_later(self, data: bytes, delay_s: float) -> None:
-        """Bytes arrive later."""
+        """Deliver data after a delay."""
         self._loop.call_later(delay_s, self._arrive, data)
 
     def take(self) -> None:
-        """The peer takes all that waited."""
+        """Let the peer read all buffered data."""
         self.is_stalled = False
         data, self._waiting = bytes(self._waiting), bytearray()
         if data:
@@ -118,12 +118,12 @@ class Wire(asyncio.Transport):
             self._lose(None, "close")
 
     def close_by_peer(self) -> None:
-        """FIN."""
+        """Simulate a FIN from the peer."""
         if not self.protocol.eof_received():
             self.close()
 
     def reset(self) -> None:
-        """RST."""
+        """Simulate an RST from the peer."""
         self._is_closing = True
         self._lose(ConnectionResetError(104, "Connection reset by peer"), "reset")
 
@@ -141,7 +141,10 @@ class Wire(asyncio.Transport):
 
 
 class Network:
-    """What answers `create_connection`. `is_listening` False refuses, `is_reachable` False never answers."""
+    """A fake `create_connection`.
+
+    It refuses if `is_listening` is false, and hangs if `is_reachable` is false.
+    """
 
     def __init__(self, on_data: Callable[[Wire, bytes], None] = lambda _wire, _data: None) -> None:
         self.is_listening = True
@@ -156,8 +159,8 @@ class Network:
         return self.wires[-1]
 
     def install(self) -> None:
-        """Stand in for the running loop's network."""
-        asyncio.get_running_loop().create_connection = self._connect  # type: ignore[method-assign,assignment]  # the loop's own method is stood in for
+        """Replace the running loop's `create_connection`."""
+        asyncio.get_running_loop().create_connection = self._connect  # type: ignore[method-assign,assignment]  # replaces the loop's method
 
     async def _connect(
         self, factory: Callable[[], asyncio.Protocol], host: str, port: int, **_more: object
@@ -171,16 +174,16 @@ class Network:
         protocol = factory()
         wire = Wire(protocol, self._on_data)
         self.wires.append(wire)
-        made = loop.create_future()
+        connected = loop.create_future()
 
         def make() -> None:
             protocol.connection_made(wire)
-            if not made.done():
-                made.set_result(None)
+            if not connected.done():
+                connected.set_result(None)
 
         loop.call_soon(make)
         try:
-            await made
+            await connected
         except BaseException:
             wire.close()
             raise

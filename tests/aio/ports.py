@@ -1,4 +1,6 @@
-"""Serial ports for tests: pseudo-terminals with a name that survives unplugging, as /dev/serial/by-id has."""
+"""Serial ports for tests: pseudo-terminals whose name survives unplugging, like those in
+/dev/serial/by-id.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +11,7 @@ from pathlib import Path
 
 
 class Port:
-    """`path` leads to our end; the test speaks at the other one."""
+    """A pseudo-terminal. The code under test opens `path`, and the test uses the other end."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -18,7 +20,7 @@ class Port:
         self.plug()
 
     def plug(self) -> None:
-        """Plug an adapter in: a new device under the old name."""
+        """Simulate plugging in an adapter: create a new device under the same name."""
         self.far, self._near = pty.openpty()
         tty.setraw(self._near)
         os.set_blocking(self.far, False)
@@ -26,7 +28,7 @@ class Port:
         self.path.symlink_to(os.ttyname(self._near))
 
     def unplug(self) -> None:
-        """The device goes away under whoever has it open, and so does its name."""
+        """Remove the device and its name, even if it is open."""
         self.path.unlink(missing_ok=True)
         for fd in (self.far, self._near):
             if fd >= 0:
@@ -34,12 +36,12 @@ class Port:
         self.far = self._near = -1
 
     def heard(self) -> bytes:
-        """What came out of the port so far."""
+        """Return the data written to the port since the last call."""
         try:
             return os.read(self.far, 65536)
         except BlockingIOError:
             return b""
 
     def say(self, data: bytes) -> None:
-        """Bytes for our end."""
+        """Send data to the code under test."""
         assert os.write(self.far, data) == len(data)

@@ -1,4 +1,4 @@
-"""A session and an owner that do what a test says, and write down what they were told."""
+"""A scripted session and a link owner that record the calls they receive."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from gateway.core.session import Address
 
 
 class Talk:
-    """Session: every segment is an event; `GARBAGE` breaks the protocol."""
+    """A session that turns every segment into an event. `GARBAGE` is a protocol error."""
 
     def __init__(self) -> None:
         self.out: list[bytes] = []
@@ -47,16 +47,16 @@ class Talk:
 
 
 class Listener:
-    """Owner: a list of what happened. `react` may raise."""
+    """A link owner that records every event and passes it to `react`, which may raise."""
 
     def __init__(self, session: Talk | None = None) -> None:
         self.session = session or Talk()
         self.told: list[Any] = []
-        self.react: Callable[[Any], None] = lambda _what: None
+        self.react: Callable[[Any], None] = lambda _event: None
 
-    def _note(self, what: Any) -> None:
-        self.told.append(what)
-        self.react(what)
+    def _note(self, event: Any) -> None:
+        self.told.append(event)
+        self.react(event)
 
     def link_up(self) -> None:
         self._note("up")

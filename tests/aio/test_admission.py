@@ -14,7 +14,7 @@ S = 1_000_000_000
 
 
 def filled(*names: str, is_valid: bool = True, **options) -> ConnectionTable[str]:
-    """A full table. The first letter of a name is its host; earlier ones have been idle longer."""
+    """Return a full table. The first letter of a name is its host; earlier names have been idle longer."""
     table: ConnectionTable[str] = ConnectionTable(len(names), **options)
     for now_ns, name in enumerate(names):
         assert table.admit(name, name[0], now_ns) == Decision()
@@ -23,7 +23,7 @@ def filled(*names: str, is_valid: bool = True, **options) -> ConnectionTable[str
     return table
 
 
-def test_a_connection_without_a_request_is_evicted_before_an_older_valid_one() -> None:
+def test_connection_without_a_request_is_evicted_before_an_older_valid_one() -> None:
     table = filled("a1", "b1", is_valid=False)
     table.validate("a1", 0)
     assert table.admit("c1", "c", 5 * S).evicted == "b1"
@@ -34,7 +34,7 @@ def test_a_scanner_evicts_its_own_connections_first() -> None:
     assert [table.admit(f"s{n + 1}", "s", S).evicted for n in (1, 2)] == ["s1", "s2"]
 
 
-def test_only_a_valid_request_evicts_the_longest_idle_one_of_the_peer_that_holds_most() -> None:
+def test_only_a_valid_request_evicts_the_idlest_connection_of_the_largest_peer() -> None:
     table = filled("a1", "b1", "b2", "b3")
     table.update("b1", Phase.IDLE, S)
     assert table.admit("c1", "c", 2 * S) == Decision()
@@ -71,7 +71,7 @@ def test_the_reserve_of_a_large_server_is_capped() -> None:
 
 
 @reaches("gateway.core.admission.FIRST_REQUEST_NS")
-def test_a_scanner_stays_in_the_reserve_until_its_time_is_over() -> None:
+def test_scanner_stays_in_the_reserve_until_it_times_out() -> None:
     table = filled("a1", "a2")
     for number in range(100):
         assert not table.admit(f"s{number}", "s", S).refusal
@@ -81,7 +81,7 @@ def test_a_scanner_stays_in_the_reserve_until_its_time_is_over() -> None:
     assert list(table) == ["a1", "a2"]
 
 
-def test_refuse_keeps_valid_connections_and_gives_new_ones_time() -> None:
+def test_refuse_policy_keeps_valid_connections_and_gives_new_ones_time() -> None:
     table = filled("a1", "b1", is_valid=False, full=EvictionPolicy.REFUSE)
     table.validate("a1", 0)
     assert table.admit("c1", "c", 9 * S).refusal
@@ -105,33 +105,33 @@ def test_a_slow_request_is_protected_and_a_trickle_is_not(
             break
 
 
-def test_the_limit_of_one_peer_leaves_room_for_others() -> None:
+def test_per_peer_limit_leaves_capacity_for_other_peers() -> None:
     table: ConnectionTable[str] = ConnectionTable(3, peer_connections_max=1)
     table.admit("a1", "a", 0)
     assert table.admit("a2", "a", 0).evicted == "a1"
     table.update("a2", Phase.ANSWERING, 0)
-    assert table.admit("a3", "a", 0).refusal == "one peer may have 1"
+    assert table.admit("a3", "a", 0).refusal == "the limit per peer is 1"
     assert table.admit("b1", "b", 0) == Decision()
 
 
 @given(st.lists(st.tuples(st.sampled_from("aavbire"), st.integers(0, 20)), max_size=80))
-def test_the_table_is_bounded_and_never_evicts_a_connection_that_is_being_answered(steps) -> None:
+def test_table_is_bounded_and_never_evicts_a_responding_connection(steps) -> None:
     table: ConnectionTable[int] = ConnectionTable(3)
     answering: set[int] = set()
     for now_s, (step, number) in enumerate(steps):
-        one, now_ns = [*table, -1][number % (len(table) + 1)], now_s * S // 3
+        connection, now_ns = [*table, -1][number % (len(table) + 1)], now_s * S // 3
         evicted: list[int | None] = []
         if step == "a":
             evicted = [table.admit(now_s, str(number % 3), now_ns).evicted]
         elif step == "v":
-            evicted = [table.validate(one, now_ns)]
+            evicted = [table.validate(connection, now_ns)]
         elif step == "e":
             evicted = [*table.expire(now_ns)]
         elif step == "r":
-            table.remove(one)
+            table.remove(connection)
         else:
-            table.update(one, Phase.ANSWERING if step == "b" else Phase.IDLE, now_ns)
-            answering = answering | {one} if step == "b" else answering - {one}
+            table.update(connection, Phase.ANSWERING if step == "b" else Phase.IDLE, now_ns)
+            answering = answering | {connection} if step == "b" else answering - {connection}
         assert answering.isdisjoint(evicted)
         assert len(table) <= 3 + table.reserve_max
 

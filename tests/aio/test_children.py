@@ -16,7 +16,7 @@ from gateway.aio.children import child_process, python_command, run_child
 
 
 @pytest.mark.parametrize("is_isolated", [False, True])
-def test_a_child_interpreter_has_a_safe_path_and_the_isolation_of_its_parent(
+def test_child_interpreter_has_a_safe_path_and_inherits_isolation(
     is_isolated: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     parent = SimpleNamespace(executable=sys.executable, flags=SimpleNamespace(isolated=is_isolated))
@@ -25,17 +25,17 @@ def test_a_child_interpreter_has_a_safe_path_and_the_isolation_of_its_parent(
     assert subprocess.check_output(command, text=True) == f"True {is_isolated:d}\n"
 
 
-def test_a_child_gets_its_input_and_returns_both_outputs_and_its_exit_code() -> None:
+def test_run_child_passes_input_and_returns_output_and_exit_code() -> None:
     child = asyncio.run(run_child(["sh", "-c", "cat; echo failed >&2; exit 3"], b"input"))
     assert (child.returncode, child.stdout, child.stderr) == (3, b"input", b"failed\n")
 
 
-def test_a_child_that_takes_too_long_is_a_timeout() -> None:
+def test_slow_child_raises_timeout_error() -> None:
     with pytest.raises(TimeoutError):
         asyncio.run(run_child(["sleep", "60"], timeout_s=0.01))
 
 
-def test_a_missing_program_is_an_os_error(tmp_path: Path) -> None:
+def test_missing_program_raises_os_error(tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
         asyncio.run(run_child([str(tmp_path / "missing")]))
 

@@ -1,4 +1,4 @@
-"""One timer for a deadline that moves: on time, once, and without a turn of the loop in vain."""
+"""A timer with a movable deadline fires once, on time, and without needless wake-ups."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def test_fires_at_the_deadline_that_was_set_last(moves: list[tuple[int, int | No
             if due is not None and due < until:
                 expected.append(due)
                 due = None
-            elif due == until:  # at the same moment: the order of the two timers decides
+            elif due == until:  # a tie: the order of the two timers decides
                 due = None
                 expected.append(until)
             await asyncio.sleep(wait_ms / 1e3)
@@ -46,7 +46,7 @@ def test_fires_at_the_deadline_that_was_set_last(moves: list[tuple[int, int | No
     run(main())
 
 
-def test_cancelled_it_never_fires() -> None:
+def test_cancelled_timer_does_not_fire() -> None:
     async def main() -> None:
         fired: list[int] = []
         alarm = DeadlineTimer(loop=asyncio.get_running_loop(), clock=LoopClock(), fire=fired.append)
@@ -62,17 +62,17 @@ def test_cancelled_it_never_fires() -> None:
 
 
 @pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()], ids=["asyncio", "fastest"])
-def test_it_does_not_look_again_and_again(
+def test_early_wake_ups_do_not_cause_a_busy_wait(
     factory: Callable[[], asyncio.AbstractEventLoop], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """uvloop's timers are early by parts of a millisecond: that must not become a busy wait."""
-    looks = 0
-    look = DeadlineTimer._look
+    """uvloop's timers fire a fraction of a millisecond early."""
+    checks = 0
+    original = DeadlineTimer._look
 
     def counted(alarm: DeadlineTimer) -> None:
-        nonlocal looks
-        looks += 1
-        look(alarm)
+        nonlocal checks
+        checks += 1
+        original(alarm)
 
     monkeypatch.setattr(DeadlineTimer, "_look", counted)
 
@@ -96,4 +96,4 @@ def test_it_does_not_look_again_and_again(
 
     with asyncio.Runner(loop_factory=factory) as runner:
         runner.run(main())
-    assert looks <= 60
+    assert checks <= 60

@@ -1,4 +1,4 @@
-"""A link that is kept open: backoff, one line in the log per change, and every phase can be cancelled."""
+"""A persistent link: reconnection backoff, one log line per change, and cancellation in every phase."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def kept(
     network: Network | None = None,
     rng: random.Random | None = None,
 ) -> Listener:
-    """A kept endpoint in virtual time; cancelled where the script did not do it."""
+    """Run a script against a reconnecting endpoint in virtual time, then cancel it if the script has not."""
     owner = Listener()
 
     async def main() -> None:
@@ -57,7 +57,7 @@ def kept(
     return owner
 
 
-def test_waits_between_attempts_grow_with_jitter_up_to_the_cap() -> None:
+def test_backoff_grows_with_jitter_up_to_the_cap() -> None:
     network = Network()
     network.is_listening = False
 
@@ -74,9 +74,9 @@ def test_waits_between_attempts_grow_with_jitter_up_to_the_cap() -> None:
     assert len(waits) >= 12
 
 
-def test_a_connection_that_lasted_starts_the_waits_anew_and_one_that_did_not_does_not() -> None:
+def test_backoff_resets_only_after_a_stable_connection() -> None:
     async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
-        for _ in range(8):  # accepts and hangs up at once
+        for _ in range(8):  # the peer accepts and closes immediately
             await until(lambda: bool(world.wires) and world.wire.is_open)
             world.wire.close_by_peer()
             await asyncio.sleep(0.02)
@@ -91,7 +91,7 @@ def test_a_connection_that_lasted_starts_the_waits_anew_and_one_that_did_not_doe
     kept(script)
 
 
-def test_an_attempt_that_nobody_answers_is_given_up_and_says_so() -> None:
+def test_unanswered_connection_attempt_times_out() -> None:
     network = Network()
     network.is_reachable = False
 
@@ -107,7 +107,7 @@ def test_an_attempt_that_nobody_answers_is_given_up_and_says_so() -> None:
     kept(script, network=network)
 
 
-def test_a_long_loss_is_logged_once_with_what_keeps_it_lost(caplog: pytest.LogCaptureFixture) -> None:
+def test_long_outage_logs_each_reason_once(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "gateway.link")
 
     async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
@@ -115,7 +115,7 @@ def test_a_long_loss_is_logged_once_with_what_keeps_it_lost(caplog: pytest.LogCa
         world.is_listening = False
         world.wire.reset()
         await asyncio.sleep(600)
-        assert endpoint.last_error == "connection refused: nothing listens there"
+        assert endpoint.last_error == "connection refused: nothing is listening on that port"
         world.is_listening = True
         await asyncio.sleep(60)
 
@@ -123,13 +123,13 @@ def test_a_long_loss_is_logged_once_with_what_keeps_it_lost(caplog: pytest.LogCa
     lines = [(record.levelname, record.message) for record in caplog.records]
     assert lines == [
         ("INFO", "link is up"),
-        ("WARNING", "link is down, trying again until it is back"),
-        ("WARNING", "link stays down for another reason"),
-        ("INFO", "link is back"),
+        ("WARNING", "link is down, reconnecting"),
+        ("WARNING", "link is still down, for a different reason"),
+        ("INFO", "link is up again"),
     ]
 
 
-def test_owner_drops_the_link_and_gets_a_new_one() -> None:
+def test_link_dropped_by_the_owner_reconnects() -> None:
     async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
         await asyncio.sleep(1)
         endpoint.drop("broker is silent")
@@ -140,7 +140,7 @@ def test_owner_drops_the_link_and_gets_a_new_one() -> None:
 
 
 @pytest.mark.parametrize("when_s", [0.0, 0.5, 5.2, 7.0], ids=["start", "connecting", "waiting", "again"])
-def test_cancelled_while_there_is_no_link_it_ends_at_once(when_s: float) -> None:
+def test_cancel_while_disconnected_returns_immediately(when_s: float) -> None:
     network = Network()
     network.is_reachable = False
 
@@ -156,19 +156,19 @@ def test_cancelled_while_there_is_no_link_it_ends_at_once(when_s: float) -> None
 
 
 @pytest.mark.parametrize("turns", range(6))
-def test_cancelled_in_any_turn_of_connecting_the_owner_is_left_with_no_open_link(turns: int) -> None:
+def test_cancel_at_any_step_of_connecting_leaves_no_open_link(turns: int) -> None:
     async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
         for _ in range(turns):
             await asyncio.sleep(0)
         task.cancel()
         await asyncio.wait([task])
         await asyncio.sleep(1)
-        assert owner.told.count("up") == len([what for what in owner.told if what[0] == "down"])
+        assert owner.told.count("up") == len([event for event in owner.told if event[0] == "down"])
 
     kept(script)
 
 
-def test_cancelled_while_up_it_says_farewell_and_closes() -> None:
+def test_cancel_while_connected_sends_final_data_and_closes() -> None:
     async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
         await asyncio.sleep(1)
         task.cancel()
@@ -179,7 +179,7 @@ def test_cancelled_while_up_it_says_farewell_and_closes() -> None:
     kept(script)
 
 
-def test_cancelled_while_the_peer_takes_nothing_it_ends_within_a_second() -> None:
+def test_cancel_with_a_stalled_peer_returns_within_a_second() -> None:
     async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
         await asyncio.sleep(1)
         world.wire.is_stalled = True
@@ -192,10 +192,10 @@ def test_cancelled_while_the_peer_takes_nothing_it_ends_within_a_second() -> Non
     kept(script)
 
 
-def test_a_fault_of_the_owner_comes_out_of_keep() -> None:
+def test_owner_exception_propagates() -> None:
     async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
-        def react(what: object) -> None:
-            if what == b"in":
+        def react(event: object) -> None:
+            if event == b"in":
                 raise ZeroDivisionError
 
         owner.react = react
@@ -208,7 +208,7 @@ def test_a_fault_of_the_owner_comes_out_of_keep() -> None:
 
 
 @pytest.mark.parametrize("is_up", [True, False])
-def test_a_fault_of_the_owners_timer_comes_out_of_keep_too(is_up: bool) -> None:
+def test_owner_timer_exception_propagates(is_up: bool) -> None:
     network = Network()
     network.is_listening = is_up
 
@@ -218,12 +218,12 @@ def test_a_fault_of_the_owners_timer_comes_out_of_keep_too(is_up: bool) -> None:
         endpoint.fail(ValueError("second"))
         await asyncio.wait([task], timeout=10)
         assert isinstance(task.exception(), ZeroDivisionError)
-        endpoint.fail(ValueError("nobody keeps it any more"))
+        endpoint.fail(ValueError("the endpoint has stopped"))
 
     kept(script, network=network)
 
 
-def test_a_stop_wins_over_a_fault() -> None:
+def test_cancellation_takes_precedence_over_an_error() -> None:
     async def script(endpoint: Endpoint, owner: Listener, world: Network, task: asyncio.Task[None]) -> None:
         await asyncio.sleep(1)
         endpoint.fail(ZeroDivisionError("timer"))
@@ -235,7 +235,7 @@ def test_a_stop_wins_over_a_fault() -> None:
 
 
 @pytest.mark.parametrize("when", list(Reopen))
-def test_a_loss_that_the_owner_calls_normal_is_not_logged_and_waits_for_nothing_but_demand(
+def test_expected_disconnect_reopens_without_log_or_backoff(
     when: Reopen, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO, "gateway.link")
@@ -260,7 +260,7 @@ def test_a_loss_that_the_owner_calls_normal_is_not_logged_and_waits_for_nothing_
         endpoint.flush()
         await asyncio.sleep(0.001)
         assert endpoint.state is LinkState.DOWN
-        assert endpoint.last_error == "connection refused: nothing listens there"
+        assert endpoint.last_error == "connection refused: nothing is listening on that port"
 
     kept(script)
 
@@ -273,7 +273,7 @@ def test_a_loss_that_the_owner_calls_normal_is_not_logged_and_waits_for_nothing_
 def test_nothing_is_left_open_on_real_sockets(
     turns: int, factory: Callable[[], asyncio.AbstractEventLoop]
 ) -> None:
-    """Cancelled anywhere between the first turn and a link that is up: no socket is left behind."""
+    """No socket leaks, wherever the task is cancelled between its start and an established link."""
     owner = Listener()
 
     async def main() -> None:
@@ -290,11 +290,11 @@ def test_nothing_is_left_open_on_real_sockets(
     with asyncio.Runner(loop_factory=factory) as runner:
         runner.run(main())
     gc.collect()  # a socket left open would be a ResourceWarning here, and warnings are errors
-    assert owner.told.count("up") == len([what for what in owner.told if what[0] == "down"])
+    assert owner.told.count("up") == len([event for event in owner.told if event[0] == "down"])
 
 
 @pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()], ids=["asyncio", "fastest"])
-def test_a_peer_that_vanishes_is_noticed(factory: Callable[[], asyncio.AbstractEventLoop]) -> None:
+def test_keepalive_and_user_timeout_are_set(factory: Callable[[], asyncio.AbstractEventLoop]) -> None:
     async def main() -> tuple[int, int]:
         with socket.create_server(("127.0.0.1", 0)) as listener:
             up = asyncio.Event()
@@ -305,10 +305,10 @@ def test_a_peer_that_vanishes_is_noticed(factory: Callable[[], asyncio.AbstractE
             await within(5, up.wait())
             assert endpoint._pump is not None
             assert endpoint._pump._transport is not None
-            ours = endpoint._pump._transport.get_extra_info("socket")
+            local_socket = endpoint._pump._transport.get_extra_info("socket")
             options = (
-                ours.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT),
-                ours.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE),
+                local_socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT),
+                local_socket.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE),
             )
             task.cancel()
             await asyncio.wait([task])
@@ -318,21 +318,21 @@ def test_a_peer_that_vanishes_is_noticed(factory: Callable[[], asyncio.AbstractE
         assert runner.run(main()) == (20_000, 1)
 
 
-def test_the_owner_that_hears_of_a_loss_can_say_why() -> None:
-    said: list[str] = []
+def test_reason_is_available_in_the_link_down_callback() -> None:
+    reasons: list[str] = []
 
     async def script(endpoint: Endpoint, owner: Listener, network: Network, _task: Task) -> None:
-        owner.react = lambda what: said.append(endpoint.reason_down) if what[0] == "down" else None
-        assert endpoint.reason_down == "its link is not open yet"
+        owner.react = lambda what: reasons.append(endpoint.reason_down) if what[0] == "down" else None
+        assert endpoint.reason_down == "the link is not open yet"
         await until(lambda: "up" in owner.told)
         network.wire.reset()
-        await until(lambda: bool(said))
+        await until(lambda: bool(reasons))
 
     kept(script)
-    assert said[0] == "connection reset by peer"
+    assert reasons[0] == "connection reset by peer"
 
 
-def test_refused_for_real_says_so_in_plain_words() -> None:
+def test_real_refused_connection_has_a_readable_error() -> None:
     async def main() -> str:
         with socket.create_server(("127.0.0.1", 0)) as listener:
             port = listener.getsockname()[1]
@@ -343,4 +343,4 @@ def test_refused_for_real_says_so_in_plain_words() -> None:
         await asyncio.wait([task])
         return endpoint.last_error
 
-    assert asyncio.run(main()) == "connection refused: nothing listens there"
+    assert asyncio.run(main()) == "connection refused: nothing is listening on that port"

@@ -101,13 +101,13 @@ def test_https_verifies_the_server(tmp_path: Path) -> None:
         fetch(script, timeout_s=patience(10), context=trusting(file=str(other.file)))
 
 
-def test_sending_to_a_peer_that_does_not_read_ends_at_the_deadline() -> None:
-    near, far = socket.socketpair()
-    with near, far, pytest.raises(TimeoutError):
+def test_send_to_a_peer_that_does_not_read_times_out() -> None:
+    near, remote = socket.socketpair()
+    with near, remote, pytest.raises(TimeoutError):
         Exchange(timeout_s=SHORT_S, bytes_max=1).send(near, bytes(8 << 20))
 
 
-def test_a_name_server_that_hangs_ends_at_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hanging_dns_lookup_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     released = threading.Event()
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: released.wait() and [])
     try:
@@ -117,15 +117,15 @@ def test_a_name_server_that_hangs_ends_at_the_deadline(monkeypatch: pytest.Monke
         released.set()
 
 
-def test_a_transfer_lasts_as_long_as_it_keeps_the_minimum_rate(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_transfer_continues_while_it_keeps_the_minimum_rate(monkeypatch: pytest.MonkeyPatch) -> None:
     now_s = 0.0
     monkeypatch.setattr("gateway.aio.exchange.time", SimpleNamespace(monotonic=lambda: now_s))
     exchange = Exchange(timeout_s=60, bytes_max=10_000, bytes_per_s_min=1)
-    near, far = socket.socketpair()
-    with near, far, exchange.reader(near) as reader:
+    near, remote = socket.socketpair()
+    with near, remote, exchange.reader(near) as reader:
         for size in [1000, *[40] * 10, 1]:  # a fast start earns no credit
             now_s += 40
-            far.sendall(bytes(size))
+            remote.sendall(bytes(size))
             assert len(reader.read(size)) == size
         now_s += 40
         with pytest.raises(TimeoutError):

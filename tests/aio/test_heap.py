@@ -1,4 +1,4 @@
-"""The search for cycles: what was loaded is left alone, what was taken out of use is found."""
+"""Garbage collection skips long-lived objects, but eventually frees those that a reload has replaced."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ print(json.dumps(found))
 """
 
 
-def test_what_is_loaded_is_left_alone_until_much_is_new() -> None:
-    """In a process of its own, as it is about all that a process has."""
+def test_long_lived_objects_stay_frozen_until_a_large_reload() -> None:
+    """Runs in a subprocess, because freezing affects all objects of a process."""
     done = subprocess.run([sys.executable, "-c", ALONE], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     assert json.loads(done.stdout) == {

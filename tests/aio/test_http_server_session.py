@@ -24,10 +24,11 @@ def test_a_pipelined_request_waits_for_the_previous_response() -> None:
     assert (session.request.content_length, session.buffered_bytes) == (4, len(following))
     assert session.respond(200, SIZED, b"ok") == b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
     assert list(iter(session.next_event, None)) == [Event.HEAD, Event.END]
-    assert (session.request.target, session.take_body()) == ("/a", b"")  # not the body that was never taken
+    # not the unread body of the first request
+    assert (session.request.target, session.take_body()) == ("/a", b"")
 
 
-def test_only_the_response_to_head_lacks_its_body() -> None:
+def test_only_the_response_to_head_omits_the_body() -> None:
     session, _ = session_with(b"HEAD / HTTP/1.1\r\nHost: a\r\n\r\nnonsense\r\n\r\n")
     assert session.respond(200, SIZED, b"ok").endswith(b"Content-Length: 2\r\n\r\n")
     with pytest.raises(BadRequest):
@@ -46,7 +47,7 @@ def test_only_the_response_to_head_lacks_its_body() -> None:
         (POST + b"\r\nbo", True),
     ],
 )
-def test_the_last_response_announces_the_end(received: bytes, is_last: bool) -> None:
+def test_last_response_has_connection_close(received: bytes, is_last: bool) -> None:
     session, _ = session_with(received)
     assert session.can_respond
     assert (b"Connection: close\r\n" in session.respond(200, SIZED, b"ok")) is is_last
@@ -63,6 +64,6 @@ def test_only_a_strict_session_rejects_what_h11_tolerates(field: bytes, status: 
     assert raised.value.status == status
 
 
-def test_a_strict_session_does_not_judge_the_body() -> None:
+def test_strict_session_does_not_validate_the_body() -> None:
     session, _ = session_with(POST + b"\r\n\n \x00\n", strict=True)
     assert session.take_body() == b"\n \x00\n"

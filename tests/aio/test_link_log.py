@@ -1,4 +1,4 @@
-"""What people read of a link that is lost."""
+"""Log messages about a link that is down."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ import logging
 
 from gateway.aio.link_log import ATTEMPTS, REASONS_MAX, LinkLog
 
-DOWN, STAYS = "link is down, trying again until it is back", "link stays down for another reason"
+DOWN, STAYS = "link is down, reconnecting", "link is still down, for a different reason"
 
 
-def test_a_new_reason_is_told_once_if_it_lasts(caplog):
+def test_new_reason_is_logged_once_if_it_persists(caplog):
     caplog.set_level(logging.INFO, "gateway.link")
     log = LinkLog("press", "10.0.0.30")
     log.up()
@@ -18,17 +18,17 @@ def test_a_new_reason_is_told_once_if_it_lasts(caplog):
         log.down(reason)
     log.up()
     log.down("not trusted")
-    said = [(record.message, getattr(record, "reason", "")) for record in caplog.records]
-    assert said == [
+    logged = [(record.message, getattr(record, "reason", "")) for record in caplog.records]
+    assert logged == [
         ("link is up", ""),
         (DOWN, "shut down"),
         (STAYS, "not trusted"),
-        ("link is back", ""),
+        ("link is up again", ""),
         (DOWN, "not trusted"),
     ]
 
 
-def test_reasons_that_never_end_do_not_fill_the_log(caplog):
+def test_ever_changing_reasons_do_not_flood_the_log(caplog):
     log = LinkLog("press", "10.0.0.30")
     for attempt in range(20 * ATTEMPTS):
         log.down(f"answered {attempt // ATTEMPTS}")

@@ -1,4 +1,4 @@
-"""The server end: who is let in, who is refused and by what name, and that one peer harms no other."""
+"""The listener: which clients are accepted, why others are rejected, and isolation between peers."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ Factory = Callable[[], asyncio.AbstractEventLoop]
 
 
 class Answering(Talk):
-    """Session: says everything back."""
+    """A session that echoes all data."""
 
     def receive(self, data: bytes, now_ns: int, source: Any = None) -> list[Any]:
         events = super().receive(data, now_ns, source)
@@ -45,7 +45,7 @@ class Answering(Talk):
 
 
 class Hall:
-    """Owners of all who came in."""
+    """Creates an owner for each accepted connection, and keeps track of the test's clients."""
 
     def __init__(self) -> None:
         self.owners: list[Told] = []
@@ -56,7 +56,7 @@ class Hall:
     async def call(
         self, listener: Listener, **options: Any
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """A client that comes in; closed at the end where the script did not do it."""
+        """Connect a client. It is closed at the end if the script has not closed it."""
         assert listener.bound is not None
         host, port = listener.bound
         reader, writer = await asyncio.open_connection("127.0.0.1" if host == "::" else host, port, **options)
@@ -87,7 +87,7 @@ def served(
     limits: Limits | None = None,
     clock: Clock | None = None,
 ) -> tuple[Listener, Hall]:
-    """A listener that a script speaks to."""
+    """Run a script against a listener."""
     hall, clock = Hall(), clock or SystemClock()
 
     async def main() -> Listener:
@@ -112,7 +112,7 @@ def served(
 
 
 async def ended(reader: asyncio.StreamReader) -> bool:
-    """Whether the other side closed, gently or not."""
+    """Return whether the peer has closed or reset the connection."""
     try:
         return await reader.read(100) == b""
     except ConnectionError:
@@ -121,7 +121,7 @@ async def ended(reader: asyncio.StreamReader) -> bool:
 
 @LOOPS
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
-def test_each_connection_has_a_session_of_its_own(factory: Factory, host: str) -> None:
+def test_each_connection_has_its_own_session(factory: Factory, host: str) -> None:
     async def script(listener: Listener, hall: Hall) -> None:
         lines = [await hall.call(listener) for _ in range(3)]
         for number, (reader, writer) in enumerate(lines):
@@ -138,11 +138,11 @@ def test_each_connection_has_a_session_of_its_own(factory: Factory, host: str) -
 
 
 @LOOPS
-def test_one_that_breaks_the_protocol_and_one_that_meets_our_fault_harm_nobody(
+def test_protocol_error_or_internal_error_closes_only_that_connection(
     factory: Factory, caplog: pytest.LogCaptureFixture
 ) -> None:
-    def fail(what: Any) -> None:
-        if what == b"fault":
+    def fail(event: Any) -> None:
+        if event == b"fault":
             raise ZeroDivisionError
 
     async def script(listener: Listener, hall: Hall) -> None:
@@ -158,13 +158,15 @@ def test_one_that_breaks_the_protocol_and_one_that_meets_our_fault_harm_nobody(
 
     listener, _hall = served(script, factory=factory)
     assert listener.crashes == 1
-    (fault,) = [record for record in caplog.records if record.levelno == logging.ERROR]
-    assert fault.exc_info is not None
-    assert fault.exc_info[0] is ZeroDivisionError
+    (error_record,) = [record for record in caplog.records if record.levelno == logging.ERROR]
+    assert error_record.exc_info is not None
+    assert error_record.exc_info[0] is ZeroDivisionError
 
 
 @LOOPS
-def test_one_too_many_is_refused_and_named_once(factory: Factory, caplog: pytest.LogCaptureFixture) -> None:
+def test_excess_connections_are_rejected_and_logged_once(
+    factory: Factory, caplog: pytest.LogCaptureFixture
+) -> None:
     async def script(listener: Listener, hall: Hall) -> None:
         first, second = await hall.call(listener), await hall.call(listener)
         await until(lambda: len(listener.connections) == 2)
@@ -184,11 +186,11 @@ def test_one_too_many_is_refused_and_named_once(factory: Factory, caplog: pytest
 
     listener, _hall = served(script, factory=factory, limits=Limits(connections_max=2))
     assert listener.refused[Refusal.FULL] == 3
-    (said,) = [record for record in caplog.records if record.levelno == logging.WARNING]
-    assert said.__dict__["reason"] == "too many connections: 2 are there"
+    (warning,) = [record for record in caplog.records if record.levelno == logging.WARNING]
+    assert warning.__dict__["reason"] == "too many connections: the limit is 2"
 
 
-def test_where_it_is_so_configured_the_one_silent_longest_makes_room() -> None:
+def test_drop_idle_policy_evicts_the_longest_idle_connection() -> None:
     async def script(listener: Listener, hall: Hall) -> None:
         lines = []
         for number in range(2):
@@ -203,14 +205,14 @@ def test_where_it_is_so_configured_the_one_silent_longest_makes_room() -> None:
         assert await lines[2][0].read(1) == b"y"
 
     _listener, hall = served(script, limits=Limits(connections_max=2, full=EvictionPolicy.DROP_IDLE))
-    assert hall.owners[1].told[-1] == ("down", "room was needed for another, and it was silent longest")
+    assert hall.owners[1].told[-1] == ("down", "closed to free a slot: it was idle longest")
 
 
 @pytest.mark.parametrize(
     ("allow", "is_in"), [("127.0.0.0/8", True), ("10.0.0.5/32", False), ("::1/128", False)]
 )
 @pytest.mark.parametrize("host", ["127.0.0.1", "::"])
-def test_only_who_is_allowed_comes_in(allow: str, is_in: bool, host: str) -> None:
+def test_only_allowed_networks_can_connect(allow: str, is_in: bool, host: str) -> None:
     async def script(listener: Listener, hall: Hall) -> None:
         reader, writer = await hall.call(listener)
         writer.write(b"me")
@@ -219,12 +221,12 @@ def test_only_who_is_allowed_comes_in(allow: str, is_in: bool, host: str) -> Non
 
     listener, hall = served(script, host=host, limits=Limits(allow=(ipaddress.ip_network(allow),)))
     assert listener.refused[Refusal.NOT_ALLOWED] == (not is_in)
-    assert [one.peer.host for one in hall.connections] == (["127.0.0.1"] if is_in else [])
+    assert [connection.peer.host for connection in hall.connections] == (["127.0.0.1"] if is_in else [])
 
 
-def test_whom_the_protocol_refuses_is_closed() -> None:
+def test_connection_rejected_by_the_protocol_is_closed() -> None:
     async def script(listener: Listener, hall: Hall) -> None:
-        hall.refuse = "its master is there already"
+        hall.refuse = "a master is already connected"
         reader, writer = await hall.call(listener)
         assert await ended(reader)
         writer.close()
@@ -235,17 +237,17 @@ def test_whom_the_protocol_refuses_is_closed() -> None:
 
 
 @LOOPS
-def test_who_says_nothing_is_closed_and_who_speaks_is_not(factory: Factory) -> None:
+def test_idle_client_is_disconnected_and_active_client_is_not(factory: Factory) -> None:
     async def script(listener: Listener, hall: Hall) -> None:
-        silent, speaks = await hall.call(listener), await hall.call(listener)
-        closed = asyncio.get_running_loop().create_task(ended(silent[0]))
+        idle, speaks = await hall.call(listener), await hall.call(listener)
+        closed = asyncio.get_running_loop().create_task(ended(idle[0]))
         while not closed.done():
             speaks[1].write(b".")
             await speaks[0].read(1)
             clock.go_on(0.01)
             await asyncio.sleep(0.01)
         assert len(listener.connections) == 1
-        silent[1].close()
+        idle[1].close()
         speaks[1].close()
 
     clock = HandClock()
@@ -253,7 +255,7 @@ def test_who_says_nothing_is_closed_and_who_speaks_is_not(factory: Factory) -> N
     assert listener.idle == 1
 
 
-def test_an_address_that_is_taken_is_tried_until_it_is_free(caplog: pytest.LogCaptureFixture) -> None:
+def test_bind_is_retried_until_the_address_is_free(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         other = socket.create_server(("127.0.0.1", 0))
         listener = Listener(
@@ -278,46 +280,46 @@ def test_an_address_that_is_taken_is_tried_until_it_is_free(caplog: pytest.LogCa
 
 
 @LOOPS
-def test_each_sender_of_datagrams_has_a_session_of_its_own_and_idle_ones_are_forgotten(
+def test_each_udp_sender_has_its_own_session_until_it_is_idle(
     factory: Factory,
 ) -> None:
     async def script(listener: Listener, hall: Hall) -> None:
         assert listener.bound is not None
         with (
-            socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as one,
-            socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as two,
+            socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as first,
+            socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as second,
         ):
-            for near in (one, two):
+            for near in (first, second):
                 near.connect(listener.bound)
                 near.setblocking(False)
-            one.send(b"1a")
-            one.send(b"1b")
-            two.send(b"2")
-            got: list[bytes] = []
+            first.send(b"1a")
+            first.send(b"1b")
+            second.send(b"2")
+            received: list[bytes] = []
 
-            def heard() -> bool:
-                for near in (one, two):
+            def all_received() -> bool:
+                for near in (first, second):
                     try:
-                        got.append(near.recv(100))
+                        received.append(near.recv(100))
                     except BlockingIOError:
                         pass
-                return len(got) == 3
+                return len(received) == 3
 
-            await until(heard)
-            assert sorted(got) == [b"1a", b"1b", b"2"]
+            await until(all_received)
+            assert sorted(received) == [b"1a", b"1b", b"2"]
             assert len(listener.connections) == 2
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as third:
                 third.sendto(b"3", listener.bound)
                 await until(lambda: listener.refused[Refusal.FULL] == 1)
             await until(lambda: clock.go_on(0.05) or not listener.connections)
-            two.send(b"again")
+            second.send(b"again")
             await until(lambda: len(hall.owners) == 3)
 
     clock, limits = HandClock(), Limits(connections_max=2, idle_ns=200_000_000)
     listener, hall = served(script, factory=factory, over=Medium.UDP, limits=limits, clock=clock)
     assert [owner.told[:3] for owner in hall.owners[:2]] == [
         ["up", b"1a", b"1b"],
-        ["up", b"2", ("down", "nothing was heard for 0.2 s")],
+        ["up", b"2", ("down", "idle timeout: no data received for 0.2 s")],
     ]
     assert listener.idle == 2
 
@@ -331,20 +333,18 @@ def files(authority: Authority, name: str) -> TlsFiles:
 
 
 @LOOPS
-def test_a_tls_client_shows_its_certificate_and_who_has_none_is_refused(
-    factory: Factory, tmp_path: Path
-) -> None:
+def test_tls_client_certificate_is_required_and_exposed(factory: Factory, tmp_path: Path) -> None:
     authority = Authority(tmp_path, "site")
-    ours, theirs = files(authority, "us"), files(authority, "them")
+    server_files, client_files = files(authority, "us"), files(authority, "them")
 
     async def script(listener: Listener, hall: Hall) -> None:
-        reader, writer = await hall.call(listener, ssl=client_context(theirs))
+        reader, writer = await hall.call(listener, ssl=client_context(client_files))
         writer.write(b"hello")
         assert await reader.read(100) == b"hello"
         writer.close()
-        nobody = client_context(TlsFiles(ca=authority.file))
+        anonymous = client_context(TlsFiles(ca=authority.file))
         try:
-            reader, writer = await hall.call(listener, ssl=nobody)
+            reader, writer = await hall.call(listener, ssl=anonymous)
             writer.write(b"let me in")
             assert await ended(reader)
             writer.close()
@@ -356,24 +356,25 @@ def test_a_tls_client_shows_its_certificate_and_who_has_none_is_refused(
         writer.close()
         await until(lambda: listener.refused[Refusal.HANDSHAKE] == 2)
 
-    _listener, hall = served(script, factory=factory, over=Medium.TLS, tls=server_context(ours))
+    _listener, hall = served(script, factory=factory, over=Medium.TLS, tls=server_context(server_files))
     (connection,) = hall.connections
     assert connection.peer.certificate is not None
-    assert theirs.cert is not None
-    assert ssl.DER_cert_to_PEM_cert(connection.peer.certificate) == theirs.cert.read_text()
+    assert client_files.cert is not None
+    assert ssl.DER_cert_to_PEM_cert(connection.peer.certificate) == client_files.cert.read_text()
 
 
 @pytest.mark.interop
 @pytest.mark.parametrize("version", ["-tls1_2", "-tls1_3"])
-def test_openssl_as_a_client_comes_in_with_tls_12_and_13(tmp_path: Path, version: str) -> None:
+def test_openssl_client_connects_with_tls_12_and_13(tmp_path: Path, version: str) -> None:
     authority = Authority(tmp_path, "site")
-    ours, theirs = files(authority, "us"), files(authority, "them")
+    server_files, client_files = files(authority, "us"), files(authority, "them")
 
     async def script(listener: Listener, hall: Hall) -> None:
         assert listener.bound is not None
         process = await asyncio.create_subprocess_exec(
             require("openssl"), "s_client", "-connect", f"127.0.0.1:{listener.bound[1]}", version, "-quiet",
-            "-CAfile", str(theirs.ca), "-cert", str(theirs.cert), "-key", str(theirs.key_file),
+            "-CAfile", str(client_files.ca), "-cert", str(client_files.cert),
+            "-key", str(client_files.key_file),
             "-verify_return_error",
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
         )  # fmt: skip
@@ -384,29 +385,29 @@ def test_openssl_as_a_client_comes_in_with_tls_12_and_13(tmp_path: Path, version
         process.kill()
         await process.wait()
 
-    served(script, over=Medium.TLS, tls=server_context(ours))
+    served(script, over=Medium.TLS, tls=server_context(server_files))
 
 
-def test_an_old_version_of_tls_is_not_spoken(tmp_path: Path) -> None:
+def test_tls_requires_version_12_and_a_certificate(tmp_path: Path) -> None:
     authority = Authority(tmp_path, "site")
     for context in (server_context(files(authority, "us")), client_context(files(authority, "them"))):
         assert context.minimum_version is ssl.TLSVersion.TLSv1_2
         assert context.verify_mode is ssl.CERT_REQUIRED
 
 
-def test_files_that_cannot_be_used_are_said(tmp_path: Path) -> None:
+def test_unusable_tls_files_are_reported_by_key(tmp_path: Path) -> None:
     authority = Authority(tmp_path, "site")
     good = files(authority, "us")
     assert good.cert is not None
     other = files(authority, "them")
-    for wrong, key in (
+    for invalid, key in (
         (TlsFiles(ca=good.cert.parent / "missing", cert=good.cert, key_file=good.key_file), "ca"),
         (TlsFiles(ca=good.key_file, cert=good.cert, key_file=good.key_file), "ca"),
         (TlsFiles(ca=good.ca, cert=good.cert, key_file=other.key_file), "cert"),
         (TlsFiles(cert=good.cert, key_file=good.key_file), "ca"),
     ):
         with pytest.raises(TlsFault) as caught:
-            server_context(wrong)
+            server_context(invalid)
         assert caught.value.key == key
     assert good.digest() == files_digest(good)
     assert TlsFiles(ca=tmp_path / "missing").digest() == ""
@@ -422,6 +423,6 @@ def files_digest(of: TlsFiles) -> str:
     return of.digest()
 
 
-def test_a_listener_without_its_certificates_is_a_fault_of_ours() -> None:
+def test_tls_listener_without_a_context_raises_invariant_error() -> None:
     with pytest.raises(InvariantError):
         Listener("l", "::", 0, accept=Hall().accept, clock=SystemClock(), over=Medium.TLS)

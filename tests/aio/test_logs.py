@@ -1,4 +1,4 @@
-"""Log lines: for people where a person reads, for the journal where it collects."""
+"""Log output: human-readable lines for terminals and files, structured entries for journald."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Terminal(io.StringIO):
 
 @pytest.fixture
 def root() -> Iterator[logging.Logger]:
-    """The root logger, given back as it was."""
+    """The root logger, restored after the test."""
     logger = logging.getLogger()
     before = (logger.handlers[:], logger.level)
     yield logger
@@ -48,7 +48,7 @@ def line(stream: io.StringIO, root: logging.Logger) -> str:
 
 
 class Journald:
-    """A socket where journald's would be, and the entries that came."""
+    """A fake journald socket that receives log entries."""
 
     def __init__(self, path: Path) -> None:
         self.path = str(path)
@@ -57,7 +57,7 @@ class Journald:
         self.socket.setblocking(False)
 
     def entry(self) -> dict[str, str]:
-        """The next one, read as the protocol's document says."""
+        """Receive the next entry and parse it according to journald's native protocol."""
         data, fields = self.socket.recv(1 << 20), dict[str, str]()
         while data:
             head, _, data = data.partition(b"\n")
@@ -73,22 +73,22 @@ class Journald:
 
 @pytest.fixture
 def journald(tmp_path: Path) -> Iterator[Journald]:
-    """In place of the machine's own."""
-    made = Journald(tmp_path / "journald")
-    yield made
-    made.socket.close()
+    """A fake journald in place of the system's."""
+    fake = Journald(tmp_path / "journald")
+    yield fake
+    fake.socket.close()
 
 
 @pytest.fixture
 def collected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[TextIO]:
-    """Standard error as systemd connects it: $JOURNAL_STREAM says which file that is."""
+    """Standard error as systemd sets it up: $JOURNAL_STREAM identifies the file."""
     with (tmp_path / "stderr").open("w+") as stream:
-        found = os.fstat(stream.fileno())
-        monkeypatch.setenv("JOURNAL_STREAM", f"{found.st_dev}:{found.st_ino}")
+        stat = os.fstat(stream.fileno())
+        monkeypatch.setenv("JOURNAL_STREAM", f"{stat.st_dev}:{stat.st_ino}")
         yield stream
 
 
-def test_journald_gets_a_sentence_and_the_facts_as_fields(
+def test_journald_gets_a_message_and_structured_fields(
     root: logging.Logger, journald: Journald, collected: TextIO
 ) -> None:
     set_up_logs(stream=collected, journald=journald.path)
@@ -104,7 +104,7 @@ def test_journald_gets_a_sentence_and_the_facts_as_fields(
     }
 
 
-def test_an_exception_is_one_entry_of_several_lines(
+def test_exception_is_one_multi_line_entry(
     root: logging.Logger, journald: Journald, collected: TextIO
 ) -> None:
     set_up_logs(stream=collected, journald=journald.path)
@@ -118,7 +118,7 @@ def test_an_exception_is_one_entry_of_several_lines(
     assert (entry["PRIORITY"], entry["GATEWAY_TEXT"]) == ("3", "a\nb")
 
 
-def test_a_journald_that_takes_nothing_is_not_waited_for_and_the_gap_is_said(
+def test_blocked_journald_does_not_block_and_drops_are_reported(
     root: logging.Logger, journald: Journald, collected: TextIO
 ) -> None:
     set_up_logs(stream=collected, journald=journald.path)
@@ -128,21 +128,21 @@ def test_a_journald_that_takes_nothing_is_not_waited_for_and_the_gap_is_said(
         root.info("line", extra={"number": number})
     missing = handler.dropped
     assert missing > 0
-    taken = 0
+    received = 0
     with contextlib.suppress(BlockingIOError):
         while True:
-            assert journald.entry()["GATEWAY_NUMBER"] == str(taken)
-            taken += 1
-    assert taken + missing == 5000
+            assert journald.entry()["GATEWAY_NUMBER"] == str(received)
+            received += 1
+    assert received + missing == 5000
     root.info("line", extra={"number": 5000})
-    assert journald.entry()["MESSAGE"] == f"{missing} log lines are missing here: journald did not take them"
+    assert journald.entry()["MESSAGE"] == f"{missing} log lines were dropped: journald did not accept them"
     assert journald.entry()["GATEWAY_NUMBER"] == "5000"
     assert handler.dropped == 0
     (level,) = log_levels()
     assert (level.depth, level.lost) == (0, missing)
 
 
-def test_without_its_socket_the_journal_gets_json_with_the_priority(
+def test_missing_journald_socket_falls_back_to_json_with_priority(
     root: logging.Logger, collected: TextIO, tmp_path: Path
 ) -> None:
     set_up_logs(stream=collected, journald=str(tmp_path / "nowhere"))
@@ -155,7 +155,7 @@ def test_without_its_socket_the_journal_gets_json_with_the_priority(
     assert json.loads(text[3:]) == expected
 
 
-def test_a_file_gets_lines_for_people_although_the_variable_was_inherited(
+def test_file_gets_readable_lines_despite_inherited_journal_stream(
     root: logging.Logger, collected: TextIO, tmp_path: Path
 ) -> None:
     with (tmp_path / "log").open("w+") as stream:
@@ -166,7 +166,7 @@ def test_a_file_gets_lines_for_people_although_the_variable_was_inherited(
         assert stream.read().endswith(' WARNING link is down  link="plc 1"\n')
 
 
-def test_a_terminal_that_inherited_the_variable_gets_lines_for_people(
+def test_terminal_gets_readable_lines_despite_inherited_journal_stream(
     root: logging.Logger, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("JOURNAL_STREAM", "8:1")
@@ -176,7 +176,7 @@ def test_a_terminal_that_inherited_the_variable_gets_lines_for_people(
 
 
 class Stuck(io.StringIO):
-    """A terminal whose person pressed Ctrl-S."""
+    """A terminal that has been paused with Ctrl-S."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -187,7 +187,7 @@ class Stuck(io.StringIO):
         return super().write(text)
 
 
-def test_a_stream_that_stands_still_holds_up_nobody_and_what_is_dropped_is_said(
+def test_blocked_stream_does_not_block_and_drops_are_reported(
     root: logging.Logger, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("gateway.aio.log_writer.QUEUED_BYTES_MAX", 300)
@@ -199,21 +199,21 @@ def test_a_stream_that_stands_still_holds_up_nobody_and_what_is_dropped_is_said(
     (level,) = log_levels()
     assert 0 < level.depth <= level.limit == 300
     assert 0 < level.lost < 20
-    root.handlers[0].flush()  # gives up
+    root.handlers[0].flush()  # times out
     monkeypatch.setattr("gateway.aio.log_writer.DRAIN_S", 10)
     stream.goes_on.set()
     root.handlers[0].flush()
     root.warning("last")
     root.handlers[0].flush()
     text = stream.getvalue()
-    kept = len(re.findall("WARNING line", text))
-    assert kept == 20 - level.lost
-    told = re.findall(r"log lines were dropped: standard error took none  lines=(\d+)", text)
-    assert sum(map(int, told)) == level.lost, "at once, or in two parts where the thread began late"
+    written = len(re.findall("WARNING line", text))
+    assert written == 20 - level.lost
+    reported = re.findall(r"log lines were dropped: standard error was blocked  lines=(\d+)", text)
+    assert sum(map(int, reported)) == level.lost, "at once, or in two parts where the thread began late"
     assert "WARNING last\n" in text
 
 
-def test_a_stream_that_is_gone_is_counted(root: logging.Logger) -> None:
+def test_line_written_to_a_broken_pipe_is_counted_as_lost(root: logging.Logger) -> None:
     reader, writer = os.pipe()
     os.close(reader)
     with os.fdopen(writer, "w") as stream:
@@ -224,7 +224,7 @@ def test_a_stream_that_is_gone_is_counted(root: logging.Logger) -> None:
     assert (level.depth, level.lost) == (0, 1)
 
 
-def test_no_text_of_a_device_steers_the_terminal_that_shows_the_log() -> None:
+def test_control_characters_from_devices_are_escaped() -> None:
     record = logging.makeLogRecord({"msg": "identified", "levelname": "INFO", "device": "EM-3\x1b[31m\x9b2J"})
     line = TerminalLines(has_colour=False).format(record)
     assert line.isprintable()

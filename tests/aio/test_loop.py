@@ -1,4 +1,4 @@
-"""What libraries find on the gateway's loop."""
+"""The asyncio corrections that libraries get on the gateway's event loop."""
 
 import asyncio
 import gc
@@ -20,16 +20,16 @@ def as_it_was(monkeypatch):
     sys.setswitchinterval(interval_s)
 
 
-async def library_waits(answer, seconds):
-    return await asyncio.wait_for(answer, timeout=seconds)  # noqa: TID251 - as libraries do
+async def library_waits(awaitable, seconds):
+    return await asyncio.wait_for(awaitable, timeout=seconds)  # noqa: TID251 - as libraries do
 
 
-def test_a_task_that_is_stopped_as_its_answer_comes_ends():
+def test_task_cancelled_as_its_result_arrives_is_cancelled():
     async def main():
-        answer = asyncio.get_running_loop().create_future()
-        task = asyncio.create_task(library_waits(answer, 60))
+        response = asyncio.get_running_loop().create_future()
+        task = asyncio.create_task(library_waits(response, 60))
         await asyncio.sleep(0)
-        answer.set_result("an answer")
+        response.set_result("an answer")
         task.cancel()
         await asyncio.wait([task])
         return task.cancelled()
@@ -37,7 +37,7 @@ def test_a_task_that_is_stopped_as_its_answer_comes_ends():
     assert run(main())
 
 
-def test_answers_and_time_limits_come_as_ever():
+def test_wait_for_still_returns_results_and_times_out():
     async def main():
         never = asyncio.get_running_loop().create_future()
         with pytest.raises(TimeoutError):
@@ -48,7 +48,7 @@ def test_answers_and_time_limits_come_as_ever():
 
 
 @pytest.mark.parametrize("body_s", [0, 60])
-def test_time_limits_hold_after_a_child_of_a_task_group_has_failed(body_s):
+def test_timeouts_work_after_a_task_group_child_has_failed(body_s):
     async def child():
         await asyncio.sleep(0.001)
         raise ZeroDivisionError
@@ -68,15 +68,15 @@ def test_time_limits_hold_after_a_child_of_a_task_group_has_failed(body_s):
     assert run(main()) == 0
 
 
-def test_a_handshake_that_is_given_up_as_it_begins_logs_nothing(caplog):
+def test_tls_handshake_cancelled_at_its_start_logs_nothing(caplog):
     async def give_up_after(turns):
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         with socket.create_server(("127.0.0.1", 0)) as server:
             connect = asyncio.get_running_loop().create_connection
             task = asyncio.create_task(connect(asyncio.Protocol, *server.getsockname(), ssl=tls))
             await asyncio.sleep(0)
-            with server.accept()[0] as far:
-                far.shutdown(socket.SHUT_WR)
+            with server.accept()[0] as remote:
+                remote.shutdown(socket.SHUT_WR)
                 for _ in range(turns):
                     await asyncio.sleep(0)
                 task.cancel()
@@ -89,7 +89,7 @@ def test_a_handshake_that_is_given_up_as_it_begins_logs_nothing(caplog):
     assert not caplog.records
 
 
-def test_other_errors_that_nobody_asked_for_are_logged(caplog):
+def test_other_unretrieved_exceptions_are_logged(caplog):
     async def main():
         asyncio.get_running_loop().create_future().set_exception(ConnectionResetError())
 

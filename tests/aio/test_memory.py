@@ -1,4 +1,4 @@
-"""What the kernel says of free memory."""
+"""Reading the available memory from the kernel."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ import pytest
 from gateway.aio.memory import available_bytes
 
 
-def test_this_machine_says() -> None:
-    found = available_bytes()
-    assert found is not None
-    assert found > 1 << 20
+def test_available_memory_is_read_on_this_machine() -> None:
+    available = available_bytes()
+    assert available is not None
+    assert available > 1 << 20
 
 
 @pytest.mark.parametrize("text", ["", "MemTotal: 5 kB\n", "MemAvailable:\n", "MemAvailable: lots\n"])
-def test_where_it_does_not_say_nothing_is_assumed(tmp_path: Path, text: str) -> None:
+def test_missing_or_invalid_meminfo_gives_none(tmp_path: Path, text: str) -> None:
     path = tmp_path / "meminfo"
     path.write_text(text)
     assert available_bytes(path) is None

@@ -1,4 +1,4 @@
-"""Names of hosts: a name server that does not answer holds up nobody else."""
+"""Host name resolution: an unresponsive DNS server does not block other links."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ LOOPS = pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory
 
 
 class NameServer:
-    """Stands in for `socket.getaddrinfo`; names that end in `.slow` wait for `gate`."""
+    """A fake `socket.getaddrinfo`. Names that end in `.slow` wait for `gate`."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.asked: list[str] = []
@@ -38,7 +38,7 @@ class NameServer:
             return self._real("127.0.0.1", port, *more, **named)
         if host.endswith(".none"):
             raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
-        if host.endswith(".two"):  # nothing listens at the first
+        if host.endswith(".two"):  # nothing listens on the first address
             return [
                 *self._real("127.0.0.2", port, *more, **named),
                 *self._real("127.0.0.1", port, *more, **named),
@@ -52,7 +52,7 @@ def names(monkeypatch: pytest.MonkeyPatch) -> NameServer:
 
 
 @LOOPS
-def test_many_names_without_an_answer_hold_up_neither_another_nor_the_end(
+def test_hanging_lookups_block_neither_other_links_nor_shutdown(
     factory: Callable[[], asyncio.AbstractEventLoop], names: NameServer
 ) -> None:
     async def main() -> list[str]:
@@ -63,24 +63,26 @@ def test_many_names_without_an_answer_hold_up_neither_another_nor_the_end(
                 Endpoint("l", TcpOpener(f"{number}.slow", port), clock=SystemClock(), open_timeout_s=0.05)
                 for number in range(12)
             ]
-            fine = Endpoint("f", TcpOpener("localhost", port), clock=SystemClock())
+            healthy = Endpoint("f", TcpOpener("localhost", port), clock=SystemClock())
             owner = Listener()
             tasks = [loop.create_task(endpoint.keep(Listener())) for endpoint in stuck]
-            tasks.append(loop.create_task(fine.keep(owner)))
-            await until(lambda: fine.state.value == "up" and all(one.last_error for one in stuck))
+            tasks.append(loop.create_task(healthy.keep(owner)))
+            await until(
+                lambda: healthy.state.value == "up" and all(endpoint.last_error for endpoint in stuck)
+            )
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks)
-            return [one.last_error for one in stuck]
+            return [endpoint.last_error for endpoint in stuck]
 
     with asyncio.Runner(loop_factory=factory) as runner:
         reasons = runner.run(main())
-    assert not names.gate.is_set()  # the loop ended although nobody answered
-    assert reasons[3] == "no answer to the name 3.slow within 0.05 s"
+    assert not names.gate.is_set()  # the loop ended although the lookups never returned
+    assert reasons[3] == "no DNS response for 3.slow within 0.05 s"
     names.gate.set()
 
 
-def test_an_answer_that_came_too_late_is_what_the_next_attempt_uses(names: NameServer) -> None:
+def test_late_lookup_result_is_used_by_the_next_attempt(names: NameServer) -> None:
     async def main() -> None:
         lookup = Lookup("plc.slow", 502)
         with pytest.raises(TimeoutError):
@@ -90,7 +92,7 @@ def test_an_answer_that_came_too_late_is_what_the_next_attempt_uses(names: NameS
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.02):
                 await lookup.addresses()
-        assert names.asked == ["plc.slow"]  # one thread, however often it is tried
+        assert names.asked == ["plc.slow"]  # one lookup thread for all attempts
         names.gate.set()
         assert await lookup.addresses() == ["127.0.0.1"]
         under_way.append(lookup.is_under_way)
@@ -101,21 +103,21 @@ def test_an_answer_that_came_too_late_is_what_the_next_attempt_uses(names: NameS
     asyncio.run(main())
 
 
-def test_addresses_are_not_looked_up_and_names_that_cannot_be_are_said(names: NameServer) -> None:
+def test_ip_addresses_skip_the_lookup_and_invalid_names_raise(names: NameServer) -> None:
     async def main() -> None:
         for address in ("127.0.0.1", "::1", "fe80::1%lo"):
             assert await Lookup(address, 502).addresses() == [address]
         assert names.asked == []
         with pytest.raises(socket.gaierror):
             await Lookup("plc.none", 502).addresses()
-        with pytest.raises(OSError, match="cannot be the name of a host"):
+        with pytest.raises(OSError, match="is not a valid host name"):
             await Lookup("a" * 70 + ".example", 502).addresses()
 
     asyncio.run(main())
 
 
 @LOOPS
-def test_the_second_address_is_tried_and_a_name_that_is_not_there_is_said_in_words(
+def test_second_address_is_tried_and_unknown_name_is_reported(
     factory: Callable[[], asyncio.AbstractEventLoop], names: NameServer
 ) -> None:
     async def main() -> tuple[str, str]:
@@ -124,7 +126,7 @@ def test_the_second_address_is_tried_and_a_name_that_is_not_there_is_said_in_wor
             port = listener.getsockname()[1]
             two = Endpoint("t", TcpOpener("plc.two", port), clock=SystemClock())
             none = Endpoint("n", TcpOpener("plc.none", port), clock=SystemClock())
-            tasks = [loop.create_task(one.keep(Listener())) for one in (two, none)]
+            tasks = [loop.create_task(endpoint.keep(Listener())) for endpoint in (two, none)]
             await until(lambda: two.state.value == "up" and bool(none.last_error))
             for task in tasks:
                 task.cancel()
@@ -134,5 +136,5 @@ def test_the_second_address_is_tried_and_a_name_that_is_not_there_is_said_in_wor
     with asyncio.Runner(loop_factory=factory) as runner:
         address, reason = runner.run(main())
     assert address.startswith("plc.two:")
-    assert reason == "the host's name cannot be looked up: Name or service not known"
+    assert reason == "cannot resolve the host name: Name or service not known"
     assert set(names.asked) == {"plc.two", "plc.none"}

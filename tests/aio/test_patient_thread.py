@@ -1,4 +1,4 @@
-"""A thread for calls that may hang: in order, and nobody waits for its end."""
+"""The thread for calls that may hang runs them in order and does not delay shutdown."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from gateway.aio.patient_thread import PatientThread
 
 
-def test_calls_come_one_after_the_other_on_one_thread() -> None:
+def test_calls_run_in_order_on_one_thread() -> None:
     async def main() -> None:
         thread, seen = PatientThread("files"), []
 
@@ -28,11 +28,11 @@ def test_calls_come_one_after_the_other_on_one_thread() -> None:
     asyncio.run(main())
 
 
-def test_a_call_that_hangs_holds_up_neither_its_owner_nor_the_end() -> None:
-    let_go, done = threading.Event(), threading.Event()
+def test_hanging_call_blocks_neither_the_caller_nor_shutdown() -> None:
+    release, done = threading.Event(), threading.Event()
 
     def hang() -> None:
-        let_go.wait()
+        release.wait()
         done.set()
 
     async def main() -> PatientThread:
@@ -46,7 +46,7 @@ def test_a_call_that_hangs_holds_up_neither_its_owner_nor_the_end() -> None:
 
     thread = asyncio.run(main())  # the loop is closed before the call returns
     assert not done.is_set()
-    let_go.set()
+    release.set()
     assert thread._thread is not None
     thread._thread.join()
     assert done.is_set()

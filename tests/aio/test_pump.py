@@ -1,4 +1,4 @@
-"""The pump between a session and a transport: order of calls, pressure, deadlines, faults of ours."""
+"""The pump between a session and a transport: call order, backpressure, deadlines and internal errors."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ S = 1_000_000_000
 
 
 def pumped(script: Callable[[Pump, Listener, Wire], Awaitable[None]]) -> Listener:
-    """A pump with an open wire in virtual time."""
+    """Run a script against a connected pump in virtual time."""
     owner = Listener()
 
     async def main() -> None:
@@ -35,7 +35,7 @@ async def turn() -> None:
         await asyncio.sleep(0)
 
 
-def test_many_wakes_in_one_turn_are_one_look_and_one_write(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_wakes_in_one_iteration_are_coalesced_into_one_write(monkeypatch: pytest.MonkeyPatch) -> None:
     async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
         turns: list[int] = []
         to_send = owner.session.to_send
@@ -50,7 +50,7 @@ def test_many_wakes_in_one_turn_are_one_look_and_one_write(monkeypatch: pytest.M
     pumped(script)
 
 
-def test_what_an_event_asks_for_goes_out_before_the_next_turn() -> None:
+def test_data_queued_by_an_event_is_sent_in_the_same_iteration() -> None:
     async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
         owner.react = lambda what: owner.session.out.append(b"more") if what == b"in" else None
         pump.data_received(b"in")
@@ -59,7 +59,7 @@ def test_what_an_event_asks_for_goes_out_before_the_next_turn() -> None:
     pumped(script)
 
 
-def test_owner_hears_of_the_loss_before_the_session_fails_what_was_under_way() -> None:
+def test_owner_gets_link_down_before_pending_requests_fail() -> None:
     async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
         owner.session.on_loss = ["failed 1", "failed 2"]
         wire.reset()
@@ -68,7 +68,7 @@ def test_owner_hears_of_the_loss_before_the_session_fails_what_was_under_way() -
     assert pumped(script).told == ["up", ("down", "connection reset by peer"), "failed 1", "failed 2"]
 
 
-def test_nothing_is_written_while_the_peer_takes_nothing_and_all_of_it_after() -> None:
+def test_writing_pauses_while_the_peer_is_stalled_and_then_resumes() -> None:
     async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
         wire.is_stalled = True
         owner.session.out.append(b"x" * 300_000)
@@ -85,7 +85,7 @@ def test_nothing_is_written_while_the_peer_takes_nothing_and_all_of_it_after() -
     pumped(script)
 
 
-def test_deadlines_come_also_while_the_peer_takes_nothing() -> None:
+def test_deadlines_fire_while_the_peer_is_stalled() -> None:
     async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
         wire.is_stalled = True
         owner.session.out.append(b"x" * 300_000)
@@ -107,7 +107,7 @@ def test_a_deadline_that_moves_fires_once_and_on_time() -> None:
             owner.session.deadline = start + (second + 3) * S
             pump.wake()
             await asyncio.sleep(1)
-        owner.session.deadline = start + 6 * S  # and back
+        owner.session.deadline = start + 6 * S  # move it earlier again
         pump.wake()
         await asyncio.sleep(10)
         assert owner.session.fired == [start + 6 * S]
@@ -115,7 +115,7 @@ def test_a_deadline_that_moves_fires_once_and_on_time() -> None:
     assert "deadline" in pumped(script).told
 
 
-def test_drained_is_told_only_once_the_peer_took_it_all() -> None:
+def test_sent_is_called_only_when_the_buffer_has_drained() -> None:
     async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
         await asyncio.sleep(1)
         assert owner.session.drained == 0  # nothing was sent
@@ -140,7 +140,7 @@ def test_garbage_drops_the_link_with_its_reason_and_is_counted() -> None:
     pumped(script)
 
 
-def test_close_sends_the_farewell_and_waits_for_the_owner_to_hear() -> None:
+def test_close_sends_final_data_and_waits_for_link_down() -> None:
     async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
         await pump.close("stopping", timeout_s=1)
         assert wire.sent == [b"bye"]
@@ -150,7 +150,7 @@ def test_close_sends_the_farewell_and_waits_for_the_owner_to_hear() -> None:
     pumped(script)
 
 
-def test_close_ends_in_time_when_the_peer_takes_nothing() -> None:
+def test_close_times_out_if_the_peer_is_stalled() -> None:
     async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
         wire.is_stalled = True
         owner.session.out.append(b"x")
@@ -165,7 +165,7 @@ def test_close_ends_in_time_when_the_peer_takes_nothing() -> None:
     pumped(script)
 
 
-def test_close_cut_short_leaves_nothing_open() -> None:
+def test_cancelled_close_aborts_the_transport() -> None:
     async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
         wire.is_stalled = True
         owner.session.out.append(b"x")
@@ -180,7 +180,7 @@ def test_close_cut_short_leaves_nothing_open() -> None:
     pumped(script)
 
 
-def test_dropped_before_it_was_open_is_never_told_to_the_owner() -> None:
+def test_owner_is_not_notified_of_a_link_abandoned_before_it_opens() -> None:
     owner = Listener()
 
     async def main() -> None:
@@ -196,15 +196,15 @@ def test_dropped_before_it_was_open_is_never_told_to_the_owner() -> None:
 
 
 def boom(at: Any) -> Callable[[Any], None]:
-    def react(what: Any) -> None:
-        if what == at:
+    def react(event: Any) -> None:
+        if event == at:
             raise ZeroDivisionError(f"at {at}")
 
     return react
 
 
 @pytest.mark.parametrize("at", ["up", b"in", "deadline"])
-def test_a_fault_of_the_owner_ends_the_link_and_is_left_for_its_keeper(at: Any) -> None:
+def test_owner_exception_closes_the_link_and_is_stored(at: Any) -> None:
     owner = Listener()
     owner.react = boom(at)
 
@@ -216,7 +216,7 @@ def test_a_fault_of_the_owner_ends_the_link_and_is_left_for_its_keeper(at: Any) 
         if at == b"in":
             pump.data_received(b"in")
         reason = await pump.lost
-        assert "fault of the gateway" in reason
+        assert "internal error" in reason
         assert isinstance(pump.error, ZeroDivisionError)
         assert wire.closed_by == "abort"
 
@@ -225,7 +225,7 @@ def test_a_fault_of_the_owner_ends_the_link_and_is_left_for_its_keeper(at: Any) 
 
 
 @pytest.mark.parametrize("verb", ["to_send", "sent"])
-def test_a_fault_of_the_session_does_too(verb: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_session_exception_closes_the_link_and_is_stored(verb: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
         def fails(_now_ns: int) -> list[Any]:
             raise ZeroDivisionError(verb)
@@ -239,7 +239,7 @@ def test_a_fault_of_the_session_does_too(verb: str, monkeypatch: pytest.MonkeyPa
     pumped(script)
 
 
-def test_a_fault_while_the_loss_is_told_still_fails_what_was_under_way() -> None:
+def test_exception_in_link_down_still_fails_pending_requests() -> None:
     async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
         owner.session.on_loss = ["failed"]
         owner.react = boom(("down", "connection reset by peer"))
@@ -251,12 +251,12 @@ def test_a_fault_while_the_loss_is_told_still_fails_what_was_under_way() -> None
     pumped(script)
 
 
-def test_what_comes_in_many_pieces_is_gathered_and_understood_as_one() -> None:
+def test_gather_combines_chunks_into_one_receive() -> None:
     async def script(pump: Pump, owner: Listener, wire: Wire) -> None:
         for number in range(10):
             wire.feed_later(bytes([number]), 0.0001 * number)
         pump.gather(0.002)
-        pump.gather(0.002)  # it is under way
+        pump.gather(0.002)  # already gathering
         await asyncio.sleep(0.0019)
         assert owner.told == ["up"]
         await asyncio.sleep(0.001)
@@ -268,6 +268,6 @@ def test_what_comes_in_many_pieces_is_gathered_and_understood_as_one() -> None:
         wire.reset()
         await asyncio.sleep(0.01)
         assert pump.lost.done()
-        pump.gather(0.002)  # of a link that is gone
+        pump.gather(0.002)  # the link is already closed
 
     pumped(script)

@@ -1,4 +1,4 @@
-"""A serial port as a link: opened beside the loop, drained, unplugged and plugged in, and explained."""
+"""A serial port as a link: opening in a thread, draining, unplugging and replugging, and error messages."""
 
 from __future__ import annotations
 
@@ -77,31 +77,31 @@ def kept(
 
 
 @LOOPS
-def test_bytes_go_both_ways_and_all_values_of_a_byte_pass(
+def test_all_byte_values_pass_in_both_directions(
     factory: Callable[[], asyncio.AbstractEventLoop], port: Port
 ) -> None:
     owner, link = Listener(), endpoint(port.path)
-    every = bytes(range(256)) * 3  # XON, XOFF, NUL, CR, LF, DEL and 0xFF are bytes like any other
-    heard = bytearray()
+    every = bytes(range(256)) * 3  # XON, XOFF, NUL, CR, LF, DEL and 0xFF get no special treatment
+    received = bytearray()
 
     async def script() -> None:
         await until(lambda: link.state is LinkState.UP)
         owner.session.out.append(every)
         link.wake()
-        await until(lambda: heard.extend(port.heard()) or len(heard) >= len(every))
+        await until(lambda: received.extend(port.heard()) or len(received) >= len(every))
         port.say(every)
-        await until(lambda: sum(len(told) for told in owner.told if isinstance(told, bytes)) >= len(every))
+        await until(lambda: sum(len(event) for event in owner.told if isinstance(event, bytes)) >= len(every))
 
     kept(script, link, owner, factory)
-    assert bytes(heard) == every
-    assert b"".join(told for told in owner.told if isinstance(told, bytes)) == every
+    assert bytes(received) == every
+    assert b"".join(event for event in owner.told if isinstance(event, bytes)) == every
     assert owner.told[0] == "up"
     assert owner.told[-2:] == ["closing", ("down", "stopping")]
     assert (link.traffic.bytes_sent, link.traffic.bytes_received) == (len(every) + len(b"bye"), len(every))
 
 
 @LOOPS
-def test_an_adapter_that_is_unplugged_is_lost_once_and_back_once(
+def test_unplugging_and_replugging_are_each_logged_once(
     factory: Callable[[], asyncio.AbstractEventLoop], port: Port, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO, "gateway.link")
@@ -117,18 +117,18 @@ def test_an_adapter_that_is_unplugged_is_lost_once_and_back_once(
         await until(lambda: b"here again" in owner.told)
 
     kept(script, link, owner, factory)
-    lost, found = owner.told[1], owner.told[2]
+    lost, restored = owner.told[1], owner.told[2]
     assert lost[0] == "down"
-    assert lost[1].startswith("the port is gone: the adapter was unplugged")
-    assert found == "up"
+    assert lost[1].startswith("port disconnected: the adapter was unplugged")
+    assert restored == "up"
     assert [record.message for record in caplog.records] == [
         "link is up",
-        "link is down, trying again until it is back",
-        "link is back",
+        "link is down, reconnecting",
+        "link is up again",
     ]
 
 
-def test_a_port_that_hangs_while_it_is_opened_holds_up_nothing_and_is_closed_when_it_comes(
+def test_hanging_open_times_out_without_blocking_the_loop(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     gate, real, opened = threading.Event(), port_module._opened, []
@@ -144,13 +144,13 @@ def test_a_port_that_hangs_while_it_is_opened_holds_up_nothing_and_is_closed_whe
     async def script() -> None:
         turns = 0
 
-        def turned() -> bool:  # the loop goes on
+        def turned() -> bool:  # counts calls to show that the loop keeps running
             nonlocal turns
             turns += 1
-            return "hangs" in link.last_error and turns > 5
+            return "kernel driver" in link.last_error and turns > 5
 
         await until(turned)
-        assert link.last_error == f"no end to the opening of {port.path}: its driver hangs within 0.05 s"
+        assert link.last_error == f"no response from the kernel driver of {port.path} within 0.05 s"
 
     async def after() -> None:
         await script()
@@ -159,13 +159,13 @@ def test_a_port_that_hangs_while_it_is_opened_holds_up_nothing_and_is_closed_whe
     kept(after, link, owner)
     assert owner.told == []
     assert not opened
-    (opening,) = [thread for thread in threading.enumerate() if thread.name == f"opening of {port.path}"]
-    gate.set()  # nobody waits any more: the loop is gone
-    opening.join(patience(10))  # or it may lock the next test's pseudo-terminal of the same name
+    (opening,) = [thread for thread in threading.enumerate() if thread.name == f"open {port.path}"]
+    gate.set()  # the loop is closed, so nothing waits for the result
+    opening.join(patience(10))  # otherwise it may lock the next test's pseudo-terminal of the same name
     opened[0].close()
 
 
-def test_a_port_that_opens_too_late_is_what_the_next_attempt_uses(
+def test_port_that_opens_late_is_used_by_the_next_attempt(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     gate, real, calls = threading.Event(), port_module._opened, []
@@ -187,7 +187,7 @@ def test_a_port_that_opens_too_late_is_what_the_next_attempt_uses(
     assert len(calls) == 1
 
 
-def test_a_port_that_opens_after_the_end_is_closed(port: Port, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_port_that_opens_after_cancellation_is_closed(port: Port, monkeypatch: pytest.MonkeyPatch) -> None:
     gate, real, opened = threading.Event(), port_module._opened, []
 
     def slow(path: str, line: SerialLine) -> serial.Serial:
@@ -210,7 +210,7 @@ def test_a_port_that_opens_after_the_end_is_closed(port: Port, monkeypatch: pyte
 
 
 @LOOPS
-def test_a_port_that_takes_nothing_is_given_up_and_holds_up_nobody(
+def test_stalled_port_is_dropped_without_blocking(
     factory: Callable[[], asyncio.AbstractEventLoop], port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("gateway.aio.serial_transport.STALL_NS", S // 20)
@@ -218,18 +218,18 @@ def test_a_port_that_takes_nothing_is_given_up_and_holds_up_nobody(
 
     async def script() -> None:
         await until(lambda: link.state is LinkState.UP)
-        owner.session.out.append(bytes(100_000))  # nobody reads at the far end
+        owner.session.out.append(bytes(100_000))  # the peer does not read
         link.wake()
         await until(lambda: link.traffic.losses == 1)
 
     kept(script, link, owner, factory)
-    _down, reason = next(told for told in owner.told if isinstance(told, tuple))
-    assert reason.startswith("the port hangs: ")
-    assert "did not leave within 0.05 s" in reason
+    _down, reason = next(event for event in owner.told if isinstance(event, tuple))
+    assert reason.startswith("the port is stalled: ")
+    assert "are still unsent 0.05 s after they were due" in reason
     assert owner.session.drained == 0
 
 
-def test_a_second_owner_of_a_port_is_refused_with_the_name_of_the_first(port: Port) -> None:
+def test_second_link_to_the_same_port_is_rejected(port: Port) -> None:
     owner, link, other = Listener(), endpoint(port.path), endpoint(os.path.realpath(port.path))
 
     async def script() -> None:
@@ -240,17 +240,17 @@ def test_a_second_owner_of_a_port_is_refused_with_the_name_of_the_first(port: Po
         await asyncio.wait([task])
 
     kept(script, link, owner)
-    words = "the port is in use by this gateway itself: another link leads to it by another name"
-    assert other.last_error == words
+    expected = "the port is in use by this gateway: another link uses the same port under a different name"
+    assert other.last_error == expected
 
 
-def test_a_link_that_takes_over_a_port_waits_until_the_last_one_has_closed_it(
+def test_new_link_waits_until_the_previous_one_has_closed_the_port(
     port: Port, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     real = port_module._closed
 
     def slow(open_port: serial.Serial) -> None:
-        time.sleep(0.05)  # a driver that takes its time
+        time.sleep(0.05)  # a slow driver
         real(open_port)
 
     monkeypatch.setattr(port_module, "_closed", slow)
@@ -264,35 +264,35 @@ def test_a_link_that_takes_over_a_port_waits_until_the_last_one_has_closed_it(
         kept(script, link, Listener())
 
 
-def test_a_rate_that_no_table_has_is_set(port: Port) -> None:
+def test_non_standard_baud_rate_is_set(port: Port) -> None:
     link = endpoint(port.path, SerialLine(250_000))
 
     async def script() -> None:
         await until(lambda: link.state is LinkState.UP or bool(link.last_error))
         assert link.last_error == ""
         fd = os.open(port.path, os.O_RDONLY | os.O_NOCTTY | os.O_NONBLOCK) if os.geteuid() == 0 else port.far
-        found = port_module._TERMIOS2.unpack(fcntl.ioctl(fd, port_module._TCGETS2, bytes(44)))
+        attributes = port_module._TERMIOS2.unpack(fcntl.ioctl(fd, port_module._TCGETS2, bytes(44)))
         if fd != port.far:
             os.close(fd)
-            assert found[-2:] == (250_000, 250_000)
+            assert attributes[-2:] == (250_000, 250_000)
 
     kept(script, link, Listener())
 
 
-def test_settings_that_the_driver_refuses_are_said(port: Port) -> None:
+def test_settings_rejected_by_the_driver_are_reported(port: Port) -> None:
     link = endpoint(port.path, SerialLine(19200, 8, "E", 1))  # pseudo-terminals have no parity
 
     async def script() -> None:
         await until(lambda: bool(link.last_error))
 
     kept(script, link, Listener())
-    assert link.last_error in {  # the C library looks, too, but only where nothing else changed
-        "the port cannot do 19200-8E1: its driver made it 19200-8N1",
-        "the port cannot do 19200-8E1: its driver refuses these settings",
+    assert link.last_error in {  # the C library also checks, but only if nothing else changed
+        "the port does not support 19200-8E1: its driver set 19200-8N1",
+        "the port does not support 19200-8E1: its driver rejects these settings",
     }
 
 
-# What is wrong, in words
+# Error messages
 
 
 def opening(path: str, line: SerialLine = LINE) -> str:
@@ -301,7 +301,7 @@ def opening(path: str, line: SerialLine = LINE) -> str:
     return explain(caught.value, path, line)
 
 
-def test_a_port_that_is_not_there_lists_those_that_are(
+def test_missing_port_error_lists_the_available_ports(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     missing = str(tmp_path / "ttyUSB0")
@@ -312,12 +312,12 @@ def test_a_port_that_is_not_there_lists_those_that_are(
     (tmp_path / "by-id").mkdir()
     for number in range(10):
         (tmp_path / "by-id" / f"usb-FTDI_{number}").touch()
-    said = opening(missing)
-    assert f"there is {tmp_path}/by-id/usb-FTDI_0, " in said
-    assert said.endswith("usb-FTDI_7 and 2 more)")
+    message = opening(missing)
+    assert f"available: {tmp_path}/by-id/usb-FTDI_0, " in message
+    assert message.endswith("usb-FTDI_7 and 2 more)")
 
 
-def test_what_is_no_port_is_said(tmp_path: Path) -> None:
+def test_file_that_is_not_a_serial_port_is_reported(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     for path in (str(tmp_path / "file"), "/dev/null", str(tmp_path)):
         assert opening(path) == f"{path} is not a serial port"
@@ -335,14 +335,14 @@ def test_what_is_no_port_is_said(tmp_path: Path) -> None:
         (0o666, 0, "DeviceAllow="),
     ],
 )
-def test_a_forbidden_port_gets_advice_that_helps(monkeypatch, mode: int, group: int, words: str) -> None:
-    with monkeypatch.context() as patch:  # only root could make such ports, and root may open them
+def test_permission_error_includes_useful_advice(monkeypatch, mode: int, group: int, words: str) -> None:
+    with monkeypatch.context() as patch:  # only root can create such ports, and root can always open them
         patch.setattr(Path, "stat", lambda _: os.stat_result((mode, 0, 0, 1, 0, group, 0, 0, 0, 0)))
         patch.setattr(os, "geteuid", lambda: 1000)
         patch.setattr(os, "getegid", lambda: 1000)
         patch.setattr(os, "getgroups", list)
         output = explain(PermissionError(errno.EACCES, "Permission denied"), "/dev/ttyUSB0", LINE)
-    assert " may not open /dev/ttyUSB0" in output
+    assert " has no permission to open /dev/ttyUSB0" in output
     assert words in output
     assert ("usermod" in output) == ("usermod" in words)
 
@@ -350,42 +350,42 @@ def test_a_forbidden_port_gets_advice_that_helps(monkeypatch, mode: int, group: 
 @pytest.mark.parametrize(
     ("error", "words"),
     [
-        (OSError(errno.EIO, "Input/output error"), "the port does not answer: the adapter was unplugged"),
-        (ValueError("Failed to set custom baud rate (123): x"), "the port cannot do 115200 baud"),
-        (termios.error(errno.EINVAL, "Invalid argument"), "the port cannot do 115200-8N1"),
+        (OSError(errno.EIO, "Input/output error"), "the port does not respond: the adapter was unplugged"),
+        (ValueError("Failed to set custom baud rate (123): x"), "the port does not support 115200 baud"),
+        (termios.error(errno.EINVAL, "Invalid argument"), "the port does not support 115200-8N1"),
         (serial.SerialException(errno.EBUSY, "busy"), "the port is in use"),
     ],
 )
-def test_each_fault_has_its_words(error: Exception, words: str) -> None:
+def test_each_error_has_its_own_message(error: Exception, words: str) -> None:
     assert explain(error, "/dev/tty", LINE).startswith(words)
 
 
-def test_the_program_that_has_the_port_is_named() -> None:
+def test_process_that_holds_the_port_is_named() -> None:
     other_end, end = os.openpty()
     path = os.ttyname(end)
     with subprocess.Popen(["sleep", "600"], stdin=end) as holder:
         os.close(end)
-        said = explain(serial.SerialException(errno.EBUSY, "busy"), path, LINE)
+        message = explain(serial.SerialException(errno.EBUSY, "busy"), path, LINE)
         holder.kill()
     os.close(other_end)
-    assert said == f"the port is in use by sleep, process {holder.pid}"
+    assert message == f"the port is in use by sleep, process {holder.pid}"
 
 
-def test_a_rate_that_the_driver_changed_is_not_taken(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_baud_rate_changed_by_the_driver_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     def settings(_fd: int, _request: int, _argument: bytes) -> bytes:
         return port_module._TERMIOS2.pack(0, 0, termios.CS8, 0, bytes(20), 9600, 9600)
 
     monkeypatch.setattr(fcntl, "ioctl", settings)
-    with pytest.raises(OSError, match="the port cannot do 250000 baud: it runs at 9600"):
+    with pytest.raises(OSError, match="the port does not support 250000 baud: it runs at 9600"):
         port_module._check_line(0, SerialLine(250_000))
     port_module._check_line(0, SerialLine(9500))
 
 
-def test_each_parity_is_read_back_as_it_is_set() -> None:
+def test_each_parity_is_read_back_as_set() -> None:
     flags: list[int] = []
     for parity in "NEOMS":
         port = serial.Serial(parity=parity, bytesize=7, stopbits=2)
-        with pytest.MonkeyPatch.context() as patch:  # pyserial's own idea of the flags
+        with pytest.MonkeyPatch.context() as patch:  # capture the flags that pyserial sets
             patch.setattr(termios, "tcgetattr", lambda _fd: [0, 0, 0, 0, 0, 0, [b""] * 32])
             patch.setattr(termios, "tcsetattr", lambda _fd, _when, found: flags.append(found[2]))
             port.fd = 99
@@ -394,11 +394,11 @@ def test_each_parity_is_read_back_as_it_is_set() -> None:
         assert port_module._line_of(flags[-1], 9600) == SerialLine(9600, 7, parity, 2)
 
 
-# The time of the wire
+# Transmission time
 
 
 class Wire:
-    """What `SerialTransport` sees of the kernel, by script."""
+    """A scripted replacement for the kernel calls of `SerialTransport`."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.room = 1 << 20
@@ -408,14 +408,14 @@ class Wire:
         monkeypatch.setattr(fcntl, "ioctl", lambda *_: self.in_kernel.to_bytes(4, "little"))
 
     def _write(self, _fd: int, data: bytes) -> int:
-        taken = bytes(data[: self.room])
-        if not taken:
+        accepted = bytes(data[: self.room])
+        if not accepted:
             raise BlockingIOError
-        self.written += taken
-        return len(taken)
+        self.written += accepted
+        return len(accepted)
 
 
-def test_the_wire_has_drained_when_the_kernel_is_empty_and_the_time_of_the_characters_is_over(
+def test_drained_when_kernel_buffer_is_empty_and_transmission_time_has_passed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def main() -> None:
@@ -431,10 +431,10 @@ def test_the_wire_has_drained_when_the_kernel_is_empty_and_the_time_of_the_chara
         transport.write(bytes(8))
         assert wait() == pytest.approx(
             8 * 11 / 9600 + 0.002, abs=1e-6
-        )  # 11 bits a character, and the RS-485 turn
+        )  # 11 bits per character, plus the RS-485 turnaround
         await asyncio.sleep(8 * 11 / 9600 + 0.0021)
         assert wait() == 0
-        wire.in_kernel = 3  # it is late: the kernel knows
+        wire.in_kernel = 3  # late: the kernel still has unsent bytes
         assert wait() == pytest.approx(3 * 11 / 9600, abs=1e-6)
         wire.in_kernel = 0
         assert wait() == 0
@@ -460,7 +460,7 @@ def test_opening_does_not_wait_for_modem_lines_and_reading_does_not_block(port: 
     assert time.monotonic() - before < patience(2)
 
 
-# Has pseudo-terminals of its own, opens the one with this name, and keeps it until its input ends.
+# Mounts its own devpts, opens the pseudo-terminal with the given name, and holds it until stdin closes.
 IN_A_CONTAINER = """
 import os, subprocess, sys
 subprocess.run("mount -t devpts -o newinstance devpts /dev/pts".split(), check=True)
@@ -472,13 +472,16 @@ sys.stdin.read()
 """
 
 
-def test_a_container_with_a_pseudo_terminal_of_the_same_name_does_not_hold_ours() -> None:
+def test_same_named_pseudo_terminal_in_a_container_is_not_the_holder() -> None:
     if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode:
         pytest.skip("no mount namespace here: it takes root")
-    far, near = os.openpty()
+    remote, near = os.openpty()
     name = os.ttyname(near)
     os.close(near)
     command = ["unshare", "--mount", sys.executable, "-c", IN_A_CONTAINER, name]
-    with open(far, "rb"), subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other:
+    with (
+        open(remote, "rb"),
+        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other,
+    ):
         assert other.stdout.readline() == b"open\n"
         assert str(other.pid) not in port_module._by_whom(name)

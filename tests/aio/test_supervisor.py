@@ -1,4 +1,6 @@
-"""Tasks crash alone and are started again; what cannot be ends the group; the end comes in time."""
+"""A crashed task restarts without affecting others, an invariant error ends the group, and shutdown is
+prompt.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ from tests.virtual_time import now_ns, run
 S = 1_000_000_000
 
 
-def test_a_crash_leaves_the_others_running_and_is_started_again(caplog: pytest.LogCaptureFixture) -> None:
+def test_crashed_task_restarts_and_others_keep_running(caplog: pytest.LogCaptureFixture) -> None:
     starts: list[int] = []
     beats = 0
 
@@ -46,7 +48,7 @@ def test_a_crash_leaves_the_others_running_and_is_started_again(caplog: pytest.L
     assert "ZeroDivisionError" in caplog.text
 
 
-def test_what_ran_for_long_starts_again_soon() -> None:
+def test_backoff_resets_after_a_long_run() -> None:
     starts: list[int] = []
 
     async def crashes_each_hour() -> None:
@@ -64,7 +66,7 @@ def test_what_ran_for_long_starts_again_soon() -> None:
     assert max(waits) <= 0.51
 
 
-def test_an_invariant_that_does_not_hold_ends_the_group() -> None:
+def test_invariant_error_ends_the_group() -> None:
     ended: list[str] = []
 
     async def lives() -> None:
@@ -89,7 +91,7 @@ def test_an_invariant_that_does_not_hold_ends_the_group() -> None:
     assert ended == ["lives"]
 
 
-def test_launched_work_crashes_alone_too() -> None:
+def test_crash_of_launched_work_is_isolated() -> None:
     async def crashes() -> None:
         raise ZeroDivisionError
 
@@ -102,7 +104,7 @@ def test_launched_work_crashes_alone_too() -> None:
     run(main())
 
 
-def test_stop_waits_for_the_end_of_one_and_frees_its_name() -> None:
+def test_stop_waits_for_the_task_and_frees_its_name() -> None:
     async def main() -> None:
         ended: list[int] = []
 
@@ -128,7 +130,7 @@ def test_stop_waits_for_the_end_of_one_and_frees_its_name() -> None:
 
 
 @pytest.mark.parametrize("is_in_a_group", [True, False])
-def test_what_only_looks_like_a_stop_is_a_crash(is_in_a_group: bool) -> None:
+def test_spurious_cancellation_counts_as_a_crash(is_in_a_group: bool) -> None:
     """A child of a task group fails, or the task waits for something that was cancelled."""
     starts = 0
 
@@ -153,7 +155,7 @@ def test_what_only_looks_like_a_stop_is_a_crash(is_in_a_group: bool) -> None:
     assert starts > 3
 
 
-def test_a_crash_while_stopped_is_not_started_again() -> None:
+def test_task_that_crashes_while_stopping_is_not_restarted() -> None:
     starts = 0
 
     async def crashes_when_stopped() -> None:
@@ -175,7 +177,7 @@ def test_a_crash_while_stopped_is_not_started_again() -> None:
     assert starts == 1
 
 
-def test_the_end_waits_neither_for_tasks_nor_for_launched_work() -> None:
+def test_exit_cancels_tasks_and_launched_work_immediately() -> None:
     ended: list[str] = []
 
     async def forever(name: str) -> None:

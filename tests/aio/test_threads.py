@@ -1,4 +1,4 @@
-"""Work on a thread, and tasks that lose no turn of the loop."""
+"""Worker threads, and tasks that start or resume without an extra event loop iteration."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.patience import patience
 
 
 def run(main: Callable[[Worker], Coroutine[Any, Any, object]]) -> object:
-    async def whole() -> object:
+    async def with_worker() -> object:
         worker = Worker("test")
         try:
             async with asyncio.timeout(patience(10)):
@@ -23,21 +23,23 @@ def run(main: Callable[[Worker], Coroutine[Any, Any, object]]) -> object:
         finally:
             worker.close()
 
-    return asyncio.run(whole())
+    return asyncio.run(with_worker())
 
 
-def test_an_answer_and_an_exception_come_back() -> None:
+def test_results_and_exceptions_are_returned() -> None:
     async def main(worker: Worker) -> None:
         assert await worker.run(lambda: 6 * 7) == 42
         with pytest.raises(ZeroDivisionError):
             await worker.run(lambda: 1 // 0)
-        assert await asyncio.gather(*(worker.run(lambda one=one: one) for one in range(5))) == [*range(5)]
+        assert await asyncio.gather(*(worker.run(lambda number=number: number) for number in range(5))) == [
+            *range(5)
+        ]
 
     run(main)
 
 
-def test_a_task_goes_on_in_the_turn_in_which_its_answer_arrives() -> None:
-    """Whatever is done in that turn comes after it, not before."""
+def test_task_resumes_in_the_iteration_in_which_its_result_arrives() -> None:
+    """Other callbacks of that iteration run after the task, not before it."""
 
     async def main(worker: Worker) -> list[str]:
         order: list[str] = []
@@ -47,7 +49,8 @@ def test_a_task_goes_on_in_the_turn_in_which_its_answer_arrives() -> None:
             await worker.run(gate.wait)
             order.append("answer")
 
-        def after() -> None:  # on the thread, behind the answer: the same turn, or a later one
+        # runs on the thread after the first job; its callback runs in the same or a later iteration
+        def after() -> None:
             loop.call_soon_threadsafe(order.append, "next")
 
         task = asyncio.create_task(wait())
@@ -63,7 +66,7 @@ def test_a_task_goes_on_in_the_turn_in_which_its_answer_arrives() -> None:
     assert run(main) == ["answer", "next"]
 
 
-def test_who_is_cancelled_waits_no_more_and_others_do() -> None:
+def test_cancelled_jobs_are_skipped_and_others_still_run() -> None:
     async def main(worker: Worker) -> None:
         gate, done = threading.Event(), list[int]()
         first = asyncio.create_task(worker.run(gate.wait))
@@ -82,7 +85,7 @@ def test_who_is_cancelled_waits_no_more_and_others_do() -> None:
     run(main)
 
 
-def test_work_begins_at_once_and_ends_in_its_task() -> None:
+def test_eager_coroutine_starts_immediately_and_finishes_in_its_task() -> None:
     async def main(worker: Worker) -> None:
         order: list[str] = []
 
@@ -95,7 +98,7 @@ def test_work_begins_at_once_and_ends_in_its_task() -> None:
 
         rest = begun(work("a"))
         assert order == ["a begins"]
-        for _ in range(100):  # its answer is there before anybody waits for it
+        for _ in range(100):  # the result arrives before a task awaits it
             await asyncio.sleep(0.001)
         assert order == ["a begins"]
         await asyncio.create_task(rest)
@@ -104,9 +107,9 @@ def test_work_begins_at_once_and_ends_in_its_task() -> None:
     run(main)
 
 
-def test_what_begins_at_once_may_fail_end_or_be_cancelled() -> None:
+def test_eager_coroutine_can_fail_finish_or_be_cancelled() -> None:
     async def main(worker: Worker) -> None:
-        gate, told = threading.Event(), list[str]()
+        gate, events = threading.Event(), list[str]()
 
         async def fails() -> None:
             raise ValueError("at once")
@@ -115,13 +118,13 @@ def test_what_begins_at_once_may_fail_end_or_be_cancelled() -> None:
             await worker.run(lambda: 1 // 0)
 
         async def ends() -> None:
-            told.append("ended")
+            events.append("ended")
 
         async def waits() -> None:
             try:
                 await worker.run(gate.wait)
             except asyncio.CancelledError:
-                told.append("cancelled")
+                events.append("cancelled")
                 raise
 
         with pytest.raises(ValueError, match="at once"):
@@ -135,6 +138,6 @@ def test_what_begins_at_once_may_fail_end_or_be_cancelled() -> None:
         with pytest.raises(asyncio.CancelledError):
             await task
         gate.set()
-        assert told == ["ended", "cancelled"]
+        assert events == ["ended", "cancelled"]
 
     run(main)

@@ -1,4 +1,4 @@
-"""Large input leaves other callbacks their turn, and keeps its order."""
+"""Large input is processed in order and does not starve other callbacks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ DATA = random.Random(1).randbytes(256 << 10)
 
 
 class SlowClock(LoopClock):
-    """Each reading is 2 ms later, as if the session were busy in between."""
+    """A clock that advances 2 ms with each reading, as if the session were busy in between."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -37,7 +37,7 @@ class PausableWire(Wire):
 
 
 @pytest.mark.parametrize("ends_at_once", [False, True])
-def test_a_large_read_is_spread_over_several_turns(ends_at_once: bool) -> None:
+def test_large_read_is_spread_over_several_iterations(ends_at_once: bool) -> None:
     async def main() -> None:
         owner = Listener()
         pump = Pump(owner, clock=SlowClock(), loop=asyncio.get_running_loop(), traffic=Traffic())
@@ -58,12 +58,12 @@ def test_a_large_read_is_spread_over_several_turns(ends_at_once: bool) -> None:
 
 def test_a_small_message_does_not_overtake_a_large_one() -> None:
     async def main() -> None:
-        parser, found = OrderedParser(), []
+        parser, parsed = OrderedParser(), []
 
         async def parse(size: int) -> None:
-            found.append((size, await parser.parse(threading.get_ident, size) == threading.get_ident()))
+            parsed.append((size, await parser.parse(threading.get_ident, size) == threading.get_ident()))
 
         await asyncio.gather(parse(1), parse(INLINE_BYTES_MAX + 1), parse(2))
-        assert found == [(1, True), (INLINE_BYTES_MAX + 1, False), (2, True)]
+        assert parsed == [(1, True), (INLINE_BYTES_MAX + 1, False), (2, True)]
 
     asyncio.run(main())

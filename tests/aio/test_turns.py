@@ -1,4 +1,4 @@
-"""The next address with every attempt."""
+"""Each connection attempt uses the next address."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.virtual_time import run
 class FakeOpener:
     def __init__(self, address: str, tried: list[str]) -> None:
         self.address = address
-        self.awaited = f"answer of {address}"
+        self.awaited = f"response from {address}"
         self._tried = tried
 
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
@@ -25,7 +25,7 @@ class FakeOpener:
         self._tried.append(f"{self.address} released")
 
 
-def test_each_attempt_is_at_the_next_address_and_then_at_the_first_again() -> None:
+def test_attempts_rotate_through_the_addresses() -> None:
     async def main() -> None:
         tried: list[str] = []
         opener = TurnOpener([FakeOpener(name, tried) for name in ("a", "b")])
@@ -33,7 +33,7 @@ def test_each_attempt_is_at_the_next_address_and_then_at_the_first_again() -> No
         for name in ("a", "b", "a"):
             with pytest.raises(OSError, match="refused"):
                 await opener.open(lambda: pytest.fail("no pump is wanted"))
-            assert opener.awaited == f"answer of {name}"
+            assert opener.awaited == f"response from {name}"
         opener.release()
         assert tried == ["a", "b", "a", "a released", "b released"]
 

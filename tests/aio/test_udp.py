@@ -1,4 +1,4 @@
-"""Datagrams as a link: one for each item, from one peer only, and what ICMP says ends it."""
+"""UDP as a link: one datagram per item, only one peer, and an ICMP error closes the link."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ def peer(host: str = "127.0.0.1") -> socket.socket:
     return near
 
 
-async def next_of(far: socket.socket) -> tuple[bytes, Any]:
-    """uvloop has no `sock_recvfrom`."""
+async def next_of(remote: socket.socket) -> tuple[bytes, Any]:
+    """Receive the next datagram by polling, because uvloop has no `sock_recvfrom`."""
     while True:
         try:
-            return far.recvfrom(100)
+            return remote.recvfrom(100)
         except BlockingIOError:
             await asyncio.sleep(0.002)
 
@@ -44,24 +44,24 @@ def endpoint(host: str, port: int) -> Endpoint:
 
 @LOOPS
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
-def test_each_item_is_a_datagram_and_strangers_are_not_heard(
+def test_each_item_is_a_datagram_and_other_senders_are_ignored(
     factory: Callable[[], asyncio.AbstractEventLoop], host: str
 ) -> None:
     owner = Listener()
 
     async def main() -> None:
-        with peer(host) as far, peer(host) as stranger:
-            link = endpoint(host, far.getsockname()[1])
+        with peer(host) as remote, peer(host) as other_sender:
+            link = endpoint(host, remote.getsockname()[1])
             task = asyncio.get_running_loop().create_task(link.keep(owner))
             await until(lambda: link.state is LinkState.UP)
             owner.session.out += [b"one", b"", b"three"]
             link.wake()
-            said = [await next_of(far) for _ in range(3)]
-            assert [data for data, _ in said] == [b"one", b"", b"three"]
-            near = said[0][1]
-            stranger.sendto(b"STRANGER", near)
-            far.sendto(b"first", near)
-            far.sendto(b"second", near)
+            datagrams = [await next_of(remote) for _ in range(3)]
+            assert [data for data, _ in datagrams] == [b"one", b"", b"three"]
+            near = datagrams[0][1]
+            other_sender.sendto(b"STRANGER", near)
+            remote.sendto(b"first", near)
+            remote.sendto(b"second", near)
             await until(lambda: b"second" in owner.told)
             task.cancel()
             await asyncio.wait([task])
@@ -73,25 +73,25 @@ def test_each_item_is_a_datagram_and_strangers_are_not_heard(
 
 
 @LOOPS
-def test_nobody_there_is_said_once_and_back_only_when_something_is_heard(
+def test_unreachable_port_is_logged_once_and_recovers_on_the_first_datagram(
     factory: Callable[[], asyncio.AbstractEventLoop], caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO, "gateway.link")
     owner = Listener()
 
     async def main() -> None:
-        with peer() as far:
-            address = far.getsockname()
+        with peer() as remote:
+            address = remote.getsockname()
         link = endpoint("127.0.0.1", address[1])
         owner.react = lambda what: owner.session.out.append(b"hello") if what == "up" else None
         task = asyncio.get_running_loop().create_task(link.keep(owner))
         await until(lambda: link.traffic.losses >= 3)
-        assert link.last_error == "port unreachable: nothing listens there"
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as far:
-            far.bind(address)
-            far.setblocking(False)
-            _, near = await next_of(far)
-            far.sendto(b"here", near)
+        assert link.last_error == "port unreachable: nothing is listening on that port"
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as remote:
+            remote.bind(address)
+            remote.setblocking(False)
+            _, near = await next_of(remote)
+            remote.sendto(b"here", near)
             await until(lambda: b"here" in owner.told)
             task.cancel()
             await asyncio.wait([task])
@@ -99,6 +99,6 @@ def test_nobody_there_is_said_once_and_back_only_when_something_is_heard(
     with asyncio.Runner(loop_factory=factory) as runner:
         runner.run(main())
     assert [record.message for record in caplog.records] == [
-        "link is down, trying again until it is back",
-        "link is back",
+        "link is down, reconnecting",
+        "link is up again",
     ]

@@ -1,4 +1,4 @@
-"""A gateway that is told what it knows: for tests of everything that looks at one from outside."""
+"""A fake gateway with preset state, for testing the APIs and tools that read a gateway's status."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ TIME = "2026-05-01T12:00:00.123Z"
 
 
 def point(name: str, value: bool | float | str | None, **more: object) -> PointView:
-    """One point, good unless told otherwise."""
+    """Return a point view, with good quality by default."""
     fields: dict[str, object] = {
         "quality": "good",
         "time": TIME,
@@ -37,11 +37,11 @@ def point(name: str, value: bool | float | str | None, **more: object) -> PointV
         "age_s": 0.2,
         **more,
     }
-    return PointView(name=name, value=value, **fields)  # type: ignore[arg-type]  # tests give what they mean
+    return PointView(name=name, value=value, **fields)  # type: ignore[arg-type]  # tests pass the right types
 
 
 def plant_points() -> list[PointView]:
-    """The demo plant at one moment, with one dead sensor and one doubtful value."""
+    """Return a snapshot of the demo plant, with one dead sensor and one uncertain value."""
     return [
         point("boiler/burner", 45.1, unit="%"),
         point("boiler/water_temp", 65.2, unit="°C"),
@@ -72,7 +72,7 @@ def plant_points() -> list[PointView]:
 
 
 def plant_status(**more: object) -> Status:
-    """The status that goes with `plant_points`."""
+    """Return the status that matches `plant_points`."""
     fields: dict[str, object] = {
         "gateway": "demo",
         "site": "plant",
@@ -130,11 +130,11 @@ def plant_status(**more: object) -> Status:
         "notices": (Notice(time=TIME, level="warning", text="tank: ir:1..2 answers illegal data address"),),
         **more,
     }
-    return Status(**fields)  # type: ignore[arg-type]  # tests give what they mean
+    return Status(**fields)  # type: ignore[arg-type]  # tests pass the right types
 
 
 class FakeSource:
-    """A `StatusSource` made of attributes."""
+    """A `StatusSource` that serves the values of its attributes."""
 
     def __init__(self) -> None:
         self.is_ok = True
@@ -144,7 +144,7 @@ class FakeSource:
         self.points_may_be_made.set()
         self.asked_since: list[int] = []
         self.fault: Exception | None = None
-        self.watched = {"plc": 0}  # links → for how long frames are kept, in ns
+        self.watched = {"plc": 0}  # link → frame capture duration in ns
 
     def health(self) -> Health:
         if self.is_ok:
@@ -163,8 +163,8 @@ class FakeSource:
             self.points_may_be_made.wait(patience(10))
             if self.fault is not None:
                 raise self.fault
-            found = [point for point in self.point_list if point.changed > since or since == 0]
-            return Points(epoch=3, counter=9, points=found)
+            changed = [point for point in self.point_list if point.changed > since or since == 0]
+            return Points(epoch=3, counter=9, points=changed)
 
         return make
 

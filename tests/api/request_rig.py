@@ -12,7 +12,7 @@ from gateway.core.role import Role
 
 
 async def talk(server: HttpServer, data: bytes, *, chunk: int | None = None, eof: bool = True) -> bytes:
-    """Send bytes, read until the server closes."""
+    """Send raw bytes and return everything received until the server closes the connection."""
     reader, writer = await asyncio.open_connection(*server.address)
     step = chunk or max(len(data), 1)
     for start in range(0, len(data), step):
@@ -20,9 +20,9 @@ async def talk(server: HttpServer, data: bytes, *, chunk: int | None = None, eof
         await writer.drain()
     if eof:
         writer.write_eof()
-    answer = await reader.read()
+    response = await reader.read()
     writer.close()
-    return answer
+    return response
 
 
 def get(path: str, *, host: str = "localhost", method: str = "GET", more: str = "") -> bytes:

@@ -14,6 +14,6 @@ _API: Final = {
     if "api" in flags
 }
 RIGHTS: Final = {route: None if role == "anybody" else Role.of(role) for route, (role, _) in _API.items()}
-"""The role of each route that people can call below `/api/v1`, by method and path."""
+"""The role required for each route that users can call under `/api/v1`, by method and path."""
 FOR_READERS: Final = [route for route, (_, flags) in _API.items() if "reads_documents" in flags]
 FOR_DISPLAYS: Final = [route for route, (_, flags) in _API.items() if "for_displays" in flags]

@@ -64,7 +64,7 @@ def test_a_route_that_exits_or_returns_none_gives_500(
             return await Router(routes).answer(request)
 
     assert asyncio.run(main()).code == 500
-    assert caplog.messages == ["cannot answer a request"]
+    assert caplog.messages == ["request failed"]
 
 
 def test_an_exit_while_routes_are_loaded_gives_500() -> None:

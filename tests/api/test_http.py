@@ -1,4 +1,4 @@
-"""The HTTP service: what it answers, and what it does with clients that misbehave."""
+"""The HTTP service: its responses, and how it handles misbehaving clients."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def serve(scenario: Scenario, *, loop_factory: Callable[[], asyncio.AbstractEven
         runner.run(main())
 
 
-def test_a_client_that_takes_nothing_does_not_hold_up_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_that_does_not_read_does_not_block_shutdown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(V1Router, "answer", lambda *_args, **_more: Answer(200, bytes(32 << 20)))
     monkeypatch.setattr(http, "CLOSE_TIMEOUT_S", 0.05)
     aborted: list[object] = []
@@ -66,7 +66,7 @@ def test_a_client_that_takes_nothing_does_not_hold_up_the_end(monkeypatch: pytes
         assert server._server is not None
 
         async def wait_closed() -> None:
-            """As Python 3.12 and later do: until the last connection is gone, which it never is here."""
+            """Wait for the last connection to close, as Python 3.12 and later do. Here it never closes."""
             await asyncio.get_running_loop().create_future()
 
         monkeypatch.setattr(server._server, "wait_closed", wait_closed)
@@ -78,8 +78,8 @@ def test_a_client_that_takes_nothing_does_not_hold_up_the_end(monkeypatch: pytes
 
 
 def parse(data: bytes, *methods: bytes) -> list[tuple[int, dict[bytes, bytes], bytes]]:
-    """Answers in order, decoded by h11's client side."""
-    answers = []
+    """Parse consecutive responses with h11's client."""
+    responses = []
     client = h11.Connection(h11.CLIENT)
     client.receive_data(data)
     client.receive_data(b"")
@@ -98,13 +98,13 @@ def parse(data: bytes, *methods: bytes) -> list[tuple[int, dict[bytes, bytes], b
             else:
                 raise AssertionError(f"unexpected {event}")
         assert head is not None
-        answers.append((head.status_code, dict(head.headers), body))
+        responses.append((head.status_code, dict(head.headers), body))
         if client.our_state is h11.DONE and client.their_state is h11.DONE:
             client.start_next_cycle()
-    return answers
+    return responses
 
 
-def test_healthz_says_200_or_503_with_reasons() -> None:
+def test_healthz_returns_200_or_503_with_reasons() -> None:
     async def scenario(server: HttpServer, source: FakeSource) -> None:
         code, _, body = parse(await talk(server, get("/healthz")))[0]
         assert (code, json.loads(body)) == (200, {"ok": True, "reasons": [], "warnings": []})
@@ -118,7 +118,7 @@ def test_healthz_says_200_or_503_with_reasons() -> None:
     serve(scenario)
 
 
-def test_status_and_points_come_back_as_the_structs_they_were() -> None:
+def test_status_and_points_round_trip_through_json() -> None:
     async def scenario(server: HttpServer, source: FakeSource) -> None:
         code, headers, body = parse(await talk(server, get("/v1/status")))[0]
         assert (code, headers[b"content-type"]) == (200, b"application/json")
@@ -129,11 +129,11 @@ def test_status_and_points_come_back_as_the_structs_they_were() -> None:
     serve(scenario)
 
 
-def test_points_since_gives_what_changed() -> None:
+def test_points_since_returns_only_changed_points() -> None:
     async def scenario(server: HttpServer, source: FakeSource) -> None:
         source.point_list = [point("a/x", 1, changed=4), point("a/y", 2, changed=5)]
         _, _, body = parse(await talk(server, get("/v1/points?since=4")))[0]
-        assert [found.name for found in msgspec.json.decode(body, type=Points).points] == ["a/y"]
+        assert [view.name for view in msgspec.json.decode(body, type=Points).points] == ["a/y"]
         assert source.asked_since == [4]
 
     serve(scenario)
@@ -165,15 +165,15 @@ def test_points_since_gives_what_changed() -> None:
 def test_bad_requests_get_a_reason(request_bytes: bytes, code: int, words: str) -> None:
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
         method = request_bytes.split(b" ")[0] if request_bytes[:1] == b"D" else b"GET"
-        found, headers, body = parse(await talk(server, request_bytes), method)[0]
-        assert found == code
+        status, headers, body = parse(await talk(server, request_bytes), method)[0]
+        assert status == code
         assert headers[b"content-type"] == b"application/json"
         assert words in json.loads(body)["error"]
 
     serve(scenario)
 
 
-def test_a_request_arriving_byte_by_byte_is_answered() -> None:
+def test_request_arriving_byte_by_byte_gets_a_response() -> None:
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
         assert parse(await talk(server, get("/healthz"), chunk=1))[0][0] == 200
 
@@ -184,9 +184,9 @@ def test_pipelined_requests_are_answered_in_order_on_one_connection() -> None:
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
         paths = ["/healthz", "/v1/points?since=1", "/nothing", "/v1/points?since=2", "/healthz"]
         sent = b"".join(get(path) for path in paths)
-        answers = parse(await talk(server, sent), *[b"GET"] * len(paths))
-        assert [code for code, _, _ in answers] == [200, 200, 404, 200, 200]
-        assert b"ok" in answers[4][2]
+        responses = parse(await talk(server, sent), *[b"GET"] * len(paths))
+        assert [code for code, _, _ in responses] == [200, 200, 404, 200, 200]
+        assert b"ok" in responses[4][2]
 
     serve(scenario)
 
@@ -202,7 +202,7 @@ def test_head_has_the_headers_and_no_body() -> None:
 @pytest.mark.parametrize(
     "host", ["localhost:8080", "127.0.0.1", "127.0.0.1:80", "[::1]:8080", "[::1]", "LOCALHOST"]
 )
-def test_names_of_this_machine_are_served(host: str) -> None:
+def test_local_host_names_are_accepted(host: str) -> None:
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
         assert parse(await talk(server, get("/healthz", host=host)))[0][0] == 200
 
@@ -210,7 +210,7 @@ def test_names_of_this_machine_are_served(host: str) -> None:
 
 
 @reaches("gateway.api.http_connection.HEADER_TIMEOUT_S")
-def test_a_slow_header_is_cut_however_it_trickles(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_trickling_header_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http_connection, "HEADER_TIMEOUT_S", 0.2)
 
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
@@ -227,8 +227,9 @@ def test_a_slow_header_is_cut_however_it_trickles(monkeypatch: pytest.MonkeyPatc
         writer.write(b"GET /")
         other.write(b"GET /")
         trickle()
-        with contextlib.suppress(ConnectionError):  # what is written behind the end may cost the answer
-            await reader.read()  # it never ends while a byte buys more time
+        # data written after the close may cause a reset that discards the response
+        with contextlib.suppress(ConnectionError):
+            await reader.read()  # would never return if each byte extended the timeout
         is_open = False
         assert parse(await quiet.read())[0][0] == 408
         writer.close()
@@ -242,13 +243,13 @@ def test_an_idle_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
 
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
         assert await talk(server, b"", eof=False) == b""
-        answer = await talk(server, get("/healthz"), eof=False)
-        assert parse(answer)[0][0] == 200, "answered first, then closed for idleness"
+        response = await talk(server, get("/healthz"), eof=False)
+        assert parse(response)[0][0] == 200, "answered first, then closed for idleness"
 
     serve(scenario)
 
 
-def test_connections_that_ask_nothing_take_nobodys_place() -> None:
+def test_idle_connections_are_evicted_for_new_requests() -> None:
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
         pairs = [await asyncio.open_connection(*server.address) for _ in range(http.CONNECTIONS_MAX)]
         for reader, writer in reversed(pairs):  # the last one has been idle for the longest
@@ -270,18 +271,18 @@ def test_a_scanner_does_not_displace_a_client_that_keeps_its_connection() -> Non
         reader, writer = await asyncio.open_connection(*server.address)
         writer.write(get("/healthz"))
         await reader.readuntil(b"}")
-        silent = [await asyncio.open_connection(*server.address) for _ in range(6 * http.CONNECTIONS_MAX)]
+        idle = [await asyncio.open_connection(*server.address) for _ in range(6 * http.CONNECTIONS_MAX)]
         await until(lambda: server.load().turned_away >= http.CONNECTIONS_MAX)
         writer.write(get("/healthz"))
         await reader.readuntil(b" 200 ")
-        for _, other in (*silent, (reader, writer)):
+        for _, other in (*idle, (reader, writer)):
             other.close()
 
     serve(scenario)
 
 
 @reaches("gateway.api.http_connection.CONNECTIONS_MAX")
-def test_the_seventeenth_connection_is_told_so_where_all_are_being_answered(
+def test_excess_connection_gets_503_when_all_connections_are_busy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(V1Router, "answer", lambda *_args, **_more: Pending(is_brief=True))
@@ -291,7 +292,7 @@ def test_the_seventeenth_connection_is_told_so_where_all_are_being_answered(
         for _, writer in pairs:
             writer.write(get("/v1/history"))
         await until(lambda: len(server._connections) == http.CONNECTIONS_MAX)
-        await until(lambda: not any(one.is_idle for one in server._connections))
+        await until(lambda: not any(connection.is_idle for connection in server._connections))
         code, headers, _ = parse(await talk(server, b"", eof=False))[0]
         assert (code, headers[b"retry-after"]) == (503, b"1")
         assert server.refused_total == 1
@@ -301,18 +302,18 @@ def test_the_seventeenth_connection_is_told_so_where_all_are_being_answered(
     serve(scenario)
 
 
-def test_a_client_that_does_not_read_is_not_answered_without_end(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_responses_to_a_client_that_does_not_read_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http_connection, "IDLE_TIMEOUT_S", 0.3)
     monkeypatch.setattr(http_connection, "HEADER_TIMEOUT_S", 0.3)
 
     async def scenario(server: HttpServer, source: FakeSource) -> None:
         source.point_list = [point(f"d/{index}", "x" * 1000) for index in range(500)]
         reader, writer = await asyncio.open_connection(*server.address, limit=1024)
-        writer.transport.pause_reading()  # type: ignore[attr-defined]  # asyncio's own transport has it
+        writer.transport.pause_reading()  # type: ignore[attr-defined]  # asyncio's transport has this method
         writer.write(get("/v1/points") * 200)
-        while not source.asked_since:  # noqa: ASYNC110 - as above
+        while not source.asked_since:  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(0)
-        while server._connections:  # noqa: ASYNC110 - as above
+        while server._connections:  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(0.01)
         assert len(source.asked_since) < 100, "half a megabyte each must not pile up in memory"
         writer.transport.abort()
@@ -321,7 +322,7 @@ def test_a_client_that_does_not_read_is_not_answered_without_end(monkeypatch: py
     serve(scenario)
 
 
-def test_a_fault_of_one_page_is_logged_and_leaves_the_others(caplog: pytest.LogCaptureFixture) -> None:
+def test_error_in_one_route_is_logged_and_others_still_work(caplog: pytest.LogCaptureFixture) -> None:
     async def scenario(server: HttpServer, source: FakeSource) -> None:
         source.fault = KeyError("links")
         with caplog.at_level(logging.ERROR, logger="gateway.api"):
@@ -348,7 +349,7 @@ def test_close_ends_open_connections_and_frees_the_port() -> None:
     serve(scenario)
 
 
-def test_it_runs_on_uvloop_too() -> None:
+def test_server_runs_on_uvloop() -> None:
     uvloop = pytest.importorskip("uvloop")
 
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
@@ -374,12 +375,12 @@ PIECES = [b"GET ", b"/healthz", b" HTTP/1.1", b"\r\n", b"Host: ", b"localhost", 
     ),
     cut=st.integers(1, 40),
 )
-def test_any_bytes_get_answers_or_a_close_and_nothing_else(data: bytes, cut: int) -> None:
+def test_arbitrary_bytes_cause_only_responses_or_a_close(data: bytes, cut: int) -> None:
     async def main() -> None:
         worker = Worker("http")
         routes, wire = status_router(FakeSource(), worker), _Wire()
         connection = HttpConnection(routes, set(), worker, table=ConnectionTable(1), is_loopback=True)
-        connection.connection_made(wire)  # type: ignore[arg-type]  # only what is used
+        connection.connection_made(wire)  # type: ignore[arg-type]  # a partial fake
         for start in range(0, len(data), cut):
             if not wire.is_closed:
                 connection.data_received(data[start : start + cut])
@@ -390,15 +391,15 @@ def test_any_bytes_get_answers_or_a_close_and_nothing_else(data: bytes, cut: int
     asyncio.run(main())
 
 
-def test_pipelined_requests_leave_other_callbacks_their_turn(monkeypatch: pytest.MonkeyPatch) -> None:
-    ticks = itertools.count(step=1_000_000)  # each look at the clock takes a millisecond
+def test_pipelined_requests_do_not_starve_other_callbacks(monkeypatch: pytest.MonkeyPatch) -> None:
+    ticks = itertools.count(step=1_000_000)  # each clock reading takes a millisecond
     monkeypatch.setattr("gateway.api.http_connection.time", SimpleNamespace(monotonic_ns=ticks.__next__))
 
     async def main() -> None:
         worker = Worker("http")
         routes, wire = status_router(FakeSource(), worker), _Wire()
         connection = HttpConnection(routes, set(), worker, table=ConnectionTable(1), is_loopback=True)
-        connection.connection_made(wire)  # type: ignore[arg-type]  # only what is used
+        connection.connection_made(wire)  # type: ignore[arg-type]  # a partial fake
         connection.data_received(get("/healthz") * 20)
         assert 0 < wire.written.count(b"HTTP/1.1 200") < 20
         await until(lambda: wire.written.count(b"HTTP/1.1 200") == 20)
@@ -409,19 +410,19 @@ def test_pipelined_requests_leave_other_callbacks_their_turn(monkeypatch: pytest
 
 
 async def until(true: Callable[[], bool]) -> None:
-    while not true():  # noqa: ASYNC110 - what is looked at has no event
+    while not true():  # noqa: ASYNC110 - there is no event to wait for
         await asyncio.sleep(0)
 
 
-def test_long_work_holds_up_only_its_own_connection() -> None:
+def test_slow_request_blocks_only_its_own_connection() -> None:
     async def scenario(server: HttpServer, source: FakeSource) -> None:
         source.points_may_be_made.clear()
         reader, writer = await asyncio.open_connection(*server.address)
-        writer.write(get("/v1/points") + get("/healthz"))  # and a request behind it
+        writer.write(get("/v1/points") + get("/healthz"))  # with a second request pipelined after it
         ((code, _, _),) = parse(await talk(server, get("/healthz", more="Connection: close\r\n")))
-        assert code == 200, "another one is answered meanwhile"
+        assert code == 200, "other connections are served in the meantime"
         assert len(source.asked_since) == 1
-        writer.write_eof()  # the answer comes all the same
+        writer.write_eof()  # the responses are still sent
         source.points_may_be_made.set()
         (first, second) = parse(await reader.read(), b"GET", b"GET")
         assert b'"epoch":3' in first[2]
@@ -431,7 +432,7 @@ def test_long_work_holds_up_only_its_own_connection() -> None:
     serve(scenario)
 
 
-def test_who_does_not_wait_for_long_work_leaves_nothing_behind() -> None:
+def test_client_that_aborts_a_slow_request_leaks_nothing() -> None:
     async def scenario(server: HttpServer, source: FakeSource) -> None:
         source.points_may_be_made.clear()
         _reader, writer = await asyncio.open_connection(*server.address)
@@ -446,7 +447,7 @@ def test_who_does_not_wait_for_long_work_leaves_nothing_behind() -> None:
     serve(scenario)
 
 
-def test_a_fault_in_long_work_is_said() -> None:
+def test_error_in_a_slow_request_gives_500() -> None:
     async def scenario(server: HttpServer, source: FakeSource) -> None:
         source.fault = KeyError("points")
         ((code, _, body),) = parse(await talk(server, get("/v1/points", more="Connection: close\r\n")))
@@ -456,7 +457,7 @@ def test_a_fault_in_long_work_is_said() -> None:
     serve(scenario)
 
 
-def test_the_fake_is_what_the_protocol_asks_for() -> None:
+def test_fake_status_counts_all_points() -> None:
     assert plant_status().points.total == 17
 
 
@@ -464,18 +465,18 @@ def test_the_fake_is_what_the_protocol_asks_for() -> None:
 
 
 def asked(source: FakeSource, method: bytes, target: str, *, is_local: bool = True) -> tuple[int, object]:
-    answer = ask(
+    response = ask(
         status_router(source, Worker("http")),
         method.decode(),
         target,
         listener=Listener.LOOPBACK if is_local else Listener.NETWORK,
     )
-    return answer.code, json.loads(answer.body)
+    return response.code, json.loads(response.body)
 
 
-def test_frames_of_a_link_are_kept_and_read() -> None:
+def test_link_frames_are_captured_and_read() -> None:
     source = FakeSource()
-    assert asked(source, b"PUT", "/v1/links/plc/frames?for=90s")[1]["watched_s"] == 90.0  # type: ignore[index]  # an object of JSON
+    assert asked(source, b"PUT", "/v1/links/plc/frames?for=90s")[1]["watched_s"] == 90.0  # type: ignore[index]  # a JSON object
     assert source.watched == {"plc": 90 * 10**9}
     code, body = asked(source, b"GET", "/v1/links/plc/frames?since=2")
     assert code == 200
@@ -490,9 +491,9 @@ def test_frames_of_a_link_are_kept_and_read() -> None:
 @pytest.mark.parametrize(
     ("method", "target", "code", "words"),
     [
-        (b"PUT", "/v1/links/nope/frames", 404, "no link 'nope' with frames; /v1/status names all links"),
+        (b"PUT", "/v1/links/nope/frames", 404, "no link 'nope' with frames; /v1/status lists all links"),
         (b"GET", "/v1/links/a%20b/frames", 404, "'a b'"),
-        (b"PUT", "/v1/links/plc/frames?for=11m", 400, "10m at most"),
+        (b"PUT", "/v1/links/plc/frames?for=11m", 400, "at most 10m"),
         (b"PUT", "/v1/links/plc/frames?for=soon", 400, "such as 200ms"),
         (b"PUT", "/v1/links/plc/frames?since=1", 400, "unknown parameter 'since', expected for"),
         (b"GET", "/v1/links/plc/frames?for=1s", 400, "unknown parameter 'for', expected since"),
@@ -502,14 +503,14 @@ def test_frames_of_a_link_are_kept_and_read() -> None:
         (b"GET", "/v1/links//frames", 404, "/v1/links/NAME/frames"),
     ],
 )
-def test_frames_refused(method: bytes, target: str, code: int, words: str) -> None:
-    found, body = asked(FakeSource(), method, target)
-    assert found == code
+def test_invalid_frame_requests_are_rejected(method: bytes, target: str, code: int, words: str) -> None:
+    status, body = asked(FakeSource(), method, target)
+    assert status == code
     assert isinstance(body, dict)
     assert words in body["error"]
 
 
-def test_frames_are_shown_on_this_machine_only() -> None:
+def test_frames_are_served_only_on_loopback() -> None:
     source = FakeSource()
     for method in (b"GET", b"PUT"):
         code, _ = asked(source, method, "/v1/links/plc/frames", is_local=False)
@@ -520,8 +521,8 @@ def test_frames_are_shown_on_this_machine_only() -> None:
 def test_frames_over_a_connection() -> None:
     async def scenario(server: HttpServer, source: FakeSource) -> None:
         data = get("/v1/links/plc/frames?for=1s", method="PUT") + get("/v1/links/plc/frames?since=1")
-        answers = parse(await talk(server, data), b"PUT", b"GET")
-        assert [code for code, _, _ in answers] == [200, 200]
-        assert len(json.loads(answers[1][2])["frames"]) == 2
+        responses = parse(await talk(server, data), b"PUT", b"GET")
+        assert [code for code, _, _ in responses] == [200, 200]
+        assert len(json.loads(responses[1][2])["frames"]) == 2
 
     serve(scenario)

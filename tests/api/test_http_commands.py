@@ -1,4 +1,4 @@
-"""When a program that sends a command over HTTP is answered."""
+"""The timing of responses to commands that are sent over HTTP."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class _Callers(Callers):
 
 
 class _Service:
-    """A command service whose device takes its time."""
+    """A fake command service with a slow device."""
 
     def __init__(self, accepts_after_s: float, ends_after_s: float) -> None:
         self.callers = _Callers({}, ())
@@ -37,7 +37,7 @@ class _Service:
         self.unwritten += 1
 
     async def execute(
-        self, said: object, *, on_progress: Callable[[CommandResult], None], **_: object
+        self, command: object, *, on_progress: Callable[[CommandResult], None], **_: object
     ) -> CommandResult:
         accepts_s, ends_s = self.times
         await asyncio.sleep(accepts_s)
@@ -57,8 +57,8 @@ class _Clock:
 
 
 def answers(count: int, *, accepts_s: float, ends_s: float) -> list[tuple[float, int | None, Outcome]]:
-    """After how long, with which code and with which outcome `count` commands at once are answered."""
-    found: list[tuple[float, int | None, Outcome]] = []
+    """Send `count` concurrent commands and return the delay, status code and outcome of each response."""
+    results: list[tuple[float, int | None, Outcome]] = []
 
     async def main() -> None:
         loop, tasks = asyncio.get_running_loop(), []
@@ -70,38 +70,38 @@ def answers(count: int, *, accepts_s: float, ends_s: float) -> list[tuple[float,
         )
 
         def done(code: int | None, result: CommandResult) -> None:
-            found.append((round(loop.time() - began_s, 3), code, result.outcome))
+            results.append((round(loop.time() - began_s, 3), code, result.outcome))
 
         for _ in range(count):
             requests.execute("hmi", "d/t", b"1", done=done)
         await asyncio.gather(*tasks)
 
     run(main())
-    return found
+    return results
 
 
-def test_the_answer_waits_for_the_result() -> None:
+def test_response_waits_for_the_result() -> None:
     assert answers(1, accepts_s=1, ends_s=3) == [(3, None, Outcome.VERIFIED)]
 
 
-def test_a_command_that_takes_long_is_answered_with_how_far_it_is_and_only_once() -> None:
+def test_slow_command_gets_one_202_response() -> None:
     assert answers(1, accepts_s=1, ends_s=100) == [(WAIT_S, 202, Outcome.ACCEPTED)]
 
 
-def test_nothing_is_said_before_the_command_is_on_disk() -> None:
+def test_no_response_before_the_command_is_on_disk() -> None:
     assert answers(1, accepts_s=50, ends_s=100) == [(50, 202, Outcome.ACCEPTED)]
 
 
 @reaches("gateway.api.http_commands.WAITING_MAX")
-def test_many_that_wait_leave_connections_to_others() -> None:
-    found = answers(WAITING_MAX + 2, accepts_s=1, ends_s=3)
-    assert found[:2] == [(1, 202, Outcome.ACCEPTED)] * 2
-    assert found[2:] == [(3, None, Outcome.VERIFIED)] * WAITING_MAX
+def test_waiting_requests_are_limited() -> None:
+    results = answers(WAITING_MAX + 2, accepts_s=1, ends_s=3)
+    assert results[:2] == [(1, 202, Outcome.ACCEPTED)] * 2
+    assert results[2:] == [(3, None, Outcome.VERIFIED)] * WAITING_MAX
 
 
 @reaches("gateway.api.http_commands.FORBIDDEN_WRITTEN_MAX")
-def test_a_flood_without_a_token_does_not_wear_out_the_disk() -> None:
-    service, clock, answered = _Service(0, 0), _Clock(), []
+def test_unauthenticated_flood_causes_limited_disk_writes() -> None:
+    service, clock, responded = _Service(0, 0), _Clock(), []
 
     async def main() -> None:
         tasks: list[asyncio.Task[None]] = []
@@ -111,9 +111,9 @@ def test_a_flood_without_a_token_does_not_wear_out_the_disk() -> None:
         for _ in range(2):
             clock.now_ns += 61 * 10**9
             for _ in range(FORBIDDEN_WRITTEN_MAX + 5):
-                requests.forbid("d/t", "10.0.0.5", done=lambda: answered.append(1))
+                requests.forbid("d/t", "10.0.0.5", done=lambda: responded.append(1))
         await asyncio.gather(*tasks)
 
     run(main())
     assert (service.written, service.unwritten) == (2 * FORBIDDEN_WRITTEN_MAX, 10)
-    assert len(answered) == 2 * FORBIDDEN_WRITTEN_MAX + 10
+    assert len(responded) == 2 * FORBIDDEN_WRITTEN_MAX + 10

@@ -24,7 +24,9 @@ HEAD = b"POST /watch HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length:
 
 
 def upload(port: int, tls: ssl.SSLContext | None, *, is_chunked: bool) -> int:
-    """Send 4 MiB after the response has been sent, as a client does that reads only at the end."""
+    """Send 4 MiB after the response has been sent, like a client that reads only when its
+    upload is complete.
+    """
     client = (
         http.client.HTTPConnection("127.0.0.1", port, timeout=patience(10))
         if tls is None
@@ -62,7 +64,7 @@ def test_an_early_response_reaches_the_client(
             await until_empty(site)
 
     run(scenario, loop)
-    assert warnings(caplog) == ["a request is refused"] * is_full
+    assert warnings(caplog) == ["request rejected"] * is_full
 
 
 @LOOPS

@@ -1,4 +1,4 @@
-"""`/metrics` is text that Prometheus reads, with honest names and no tags in labels."""
+"""`/metrics` is valid Prometheus text, with conventional names and no tags in labels."""
 
 from __future__ import annotations
 
@@ -24,29 +24,29 @@ def scrape(source: FakeSource) -> dict[tuple[str, tuple[tuple[str, str], ...]], 
     }
 
 
-def test_the_library_is_not_loaded_before_somebody_scrapes() -> None:
+def test_prometheus_library_is_not_loaded_before_a_scrape() -> None:
     loaded = modules_loaded_by("import gateway.runtime.runtime, gateway.api.host_routes")
     assert_not_loaded(["prometheus_client"], loaded)
 
 
-def test_the_status_is_there() -> None:
-    found = scrape(FakeSource())
-    assert found["gateway_points", (("quality", "bad"),)] == 2
-    assert found["gateway_link_requests_total", (("link", "plc"),)] == 400
-    assert found["gateway_link_state", (("link", "plc"), ("state", "up"))] == 1
-    assert found["gateway_link_state", (("link", "plc"), ("state", "down"))] == 0
-    assert found["gateway_link_exceptions_total", (("code", "2"), ("link", "plc"))] == 5
-    assert found["gateway_link_utilisation_percent", (("link", "plc"),)] == 37.5
-    assert found["gateway_device_ok", (("device", "tank"), ("link", "plc"))] == 0
-    assert found["gateway_device_scans_total", (("device", "boiler"), ("link", "plc"))] == 210
-    assert found["gateway_uplink_backlog_batches", (("uplink", "local"),)] == 3
-    assert found["gateway_uplink_acknowledged_messages_total", (("uplink", "local"),)] == 4007
-    assert found["gateway_journal_size_bytes", ()] == 1_234_567
-    assert found["gateway_commands_total", (("outcome", "verified"),)] == 1
-    assert found["gateway_loop_lag_seconds", ()] == 0.002
+def test_status_is_exposed_as_metrics() -> None:
+    samples = scrape(FakeSource())
+    assert samples["gateway_points", (("quality", "bad"),)] == 2
+    assert samples["gateway_link_requests_total", (("link", "plc"),)] == 400
+    assert samples["gateway_link_state", (("link", "plc"), ("state", "up"))] == 1
+    assert samples["gateway_link_state", (("link", "plc"), ("state", "down"))] == 0
+    assert samples["gateway_link_exceptions_total", (("code", "2"), ("link", "plc"))] == 5
+    assert samples["gateway_link_utilisation_percent", (("link", "plc"),)] == 37.5
+    assert samples["gateway_device_ok", (("device", "tank"), ("link", "plc"))] == 0
+    assert samples["gateway_device_scans_total", (("device", "boiler"), ("link", "plc"))] == 210
+    assert samples["gateway_uplink_backlog_batches", (("uplink", "local"),)] == 3
+    assert samples["gateway_uplink_acknowledged_messages_total", (("uplink", "local"),)] == 4007
+    assert samples["gateway_journal_size_bytes", ()] == 1_234_567
+    assert samples["gateway_commands_total", (("outcome", "verified"),)] == 1
+    assert samples["gateway_loop_lag_seconds", ()] == 0.002
 
 
-def test_what_a_line_carries_and_what_was_held_back_is_there() -> None:
+def test_uplink_bandwidth_and_budget_metrics_are_exposed() -> None:
     source = FakeSource()
     (uplink,) = source.status_now.uplinks
     slow = msgspec.structs.replace(
@@ -58,17 +58,19 @@ def test_what_a_line_carries_and_what_was_held_back_is_there() -> None:
         budget=BudgetStatus(used_bytes=5_000_000, limit_bytes=500_000_000, ends="2026-02-01T00:00:00Z"),
     )
     source.status_now = plant_status(uplinks=(uplink, msgspec.structs.replace(slow, name="cloud")))
-    found, of = scrape(source), ("uplink", "cloud")
-    states = {state: found["gateway_uplink_line_state", (("state", state), of)] for state in ("good", "bad")}
+    samples, of = scrape(source), ("uplink", "cloud")
+    states = {
+        state: samples["gateway_uplink_line_state", (("state", state), of)] for state in ("good", "bad")
+    }
     assert states == {"good": 0, "bad": 1}
-    assert found["gateway_uplink_line_bytes_per_second", (of,)] == 2_500
-    assert ("gateway_uplink_line_bytes_per_second", (("uplink", "local"),)) not in found, "not known yet"
-    assert found["gateway_uplink_need_bytes_per_second", (of,)] == 4_100
-    assert found["gateway_uplink_spared_values_total", (of,)] == 12
-    assert found["gateway_uplink_budget_used_bytes", (of,)] == 5_000_000
+    assert samples["gateway_uplink_line_bytes_per_second", (of,)] == 2_500
+    assert ("gateway_uplink_line_bytes_per_second", (("uplink", "local"),)) not in samples, "not measured yet"
+    assert samples["gateway_uplink_need_bytes_per_second", (of,)] == 4_100
+    assert samples["gateway_uplink_spared_values_total", (of,)] == 12
+    assert samples["gateway_uplink_budget_used_bytes", (of,)] == 5_000_000
 
 
-def test_it_is_read_at_the_scrape_and_not_before() -> None:
+def test_values_are_read_at_scrape_time() -> None:
     source = FakeSource()
     exposition = Exposition(source)
     before, _ = exposition.write("")
@@ -78,13 +80,13 @@ def test_it_is_read_at_the_scrape_and_not_before() -> None:
     assert b"gateway_uptime_seconds 1234.5" in after
 
 
-def test_openmetrics_is_given_to_who_asks_for_it() -> None:
+def test_openmetrics_is_served_on_request() -> None:
     body, content_type = Exposition(FakeSource()).write("application/openmetrics-text; version=1.0.0")
     assert content_type.startswith("application/openmetrics-text")
     assert body.endswith(b"# EOF\n")
 
 
-def test_names_follow_the_rule_and_no_tag_is_a_label() -> None:
+def test_names_follow_conventions_and_no_tag_is_a_label() -> None:
     allowed = {
         "kind",
         "component",
@@ -110,22 +112,22 @@ def test_names_follow_the_rule_and_no_tag_is_a_label() -> None:
             assert {label for label, _ in sample.labels} <= allowed
 
 
-def test_a_gateway_without_links_and_limits_is_fine() -> None:
+def test_gateway_without_links_or_limits_can_be_scraped() -> None:
     source = FakeSource()
     source.status_now = plant_status(links=(), uplinks=(), journal=JournalStatus(state="off"))
-    found = scrape(source)
-    assert ("gateway_journal_limit_bytes", ()) not in found
-    assert found["gateway_journal_state", (("state", "off"),)] == 1
+    samples = scrape(source)
+    assert ("gateway_journal_limit_bytes", ()) not in samples
+    assert samples["gateway_journal_state", (("state", "off"),)] == 1
 
 
-def test_names_from_the_configuration_cannot_break_the_text() -> None:
+def test_label_values_are_escaped() -> None:
     source = FakeSource()
     link = msgspec.structs.replace(source.status_now.links[0], name='a"b\\c\nd', devices=())
     source.status_now = plant_status(links=(link,))
     assert scrape(source)["gateway_link_requests_total", (("link", 'a"b\\c\nd'),)] == 400
 
 
-def test_a_cluster_is_measured_where_there_is_one() -> None:
+def test_cluster_metrics_exist_only_with_a_cluster() -> None:
     member = MemberView(number=1, address="10.0.0.1:7400", role="voter", is_connected=True)
     view = ClusterView(
         name="north",
@@ -138,8 +140,8 @@ def test_a_cluster_is_measured_where_there_is_one() -> None:
         members=(member,),
     )
     families = cluster_families(view)
-    found = {family.name: family.samples[0].value for family in families if family.samples}
-    assert found["gateway_cluster_up"] == found["gateway_cluster_leader_known"] == 1
-    assert found["gateway_cluster_leader"] == 0
-    assert found["gateway_cluster_behind_entries"] == 2
+    samples = {family.name: family.samples[0].value for family in families if family.samples}
+    assert samples["gateway_cluster_up"] == samples["gateway_cluster_leader_known"] == 1
+    assert samples["gateway_cluster_leader"] == 0
+    assert samples["gateway_cluster_behind_entries"] == 2
     assert "gateway_cluster_up" not in {family.name for family in families_of(plant_status())}

@@ -16,7 +16,7 @@ from gateway.api.server_tls import ServerTls
 
 
 @pytest.mark.long
-def test_an_rsa_certificate_replaces_the_self_made_one_of_another_key_type(tmp_path):
+def test_rsa_certificate_replaces_a_generated_one_with_another_key_type(tmp_path):
     key = rsa.generate_private_key(65537, 2048)
     name, now = x509.Name.from_rfc4514_string("CN=localhost"), datetime.datetime.now(datetime.UTC)
     day, pem = datetime.timedelta(days=1), serialization.Encoding.PEM
@@ -34,9 +34,9 @@ def test_an_rsa_certificate_replaces_the_self_made_one_of_another_key_type(tmp_p
             _, writer = await asyncio.open_connection(
                 *server.sockets[0].getsockname(), ssl=trusting(pem=certificate), server_hostname="localhost"
             )
-            found = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
+            offered = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
             writer.close()
             await writer.wait_closed()
-            return ssl.DER_cert_to_PEM_cert(found).encode()
+            return ssl.DER_cert_to_PEM_cert(offered).encode()
 
     assert asyncio.run(served()) == certificate

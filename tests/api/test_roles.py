@@ -1,4 +1,4 @@
-"""The routes of a running gateway: who may call each and where, and routes that features add."""
+"""The routes of a running gateway: their roles and listeners, and the routes that features add."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ async def running(folder: Path) -> AsyncIterator[tuple[Gateway, Any, Any]]:
     task = asyncio.create_task(gateway.run(load(config, kinds())))
     try:
         async with asyncio.timeout(patience(20)):
-            while not (gateway._is_started or task.done()):  # noqa: ASYNC110 - it has no event
+            while not (gateway._is_started or task.done()):  # noqa: ASYNC110 - there is no event to wait for
                 await asyncio.sleep(0.005)
         [http], [management] = (gateway.services.find(kind) for kind in (HttpService, ManagementService))
         yield gateway, http, management
@@ -70,13 +70,13 @@ def lines_of(routes: Iterable[Route], root: str) -> set[str]:
     lines = set()
     for route in routes:
         role = "anybody" if route.role is None else route.role.word
-        words = [str(listener.name).lower() for listener in route.served & LISTENERS[root]]
-        words += [flag for flag in FLAGS if getattr(route, flag)]
-        lines.add(f"{route.method:<6} {full_path(route, root):<50} {role:<13} {' '.join(words)}")
+        columns = [str(listener.name).lower() for listener in route.served & LISTENERS[root]]
+        columns += [flag for flag in FLAGS if getattr(route, flag)]
+        lines.add(f"{route.method:<6} {full_path(route, root):<50} {role:<13} {' '.join(columns)}")
     return lines
 
 
-def test_the_table_of_roles(tmp_path: Path) -> None:
+def test_routes_match_the_role_table(tmp_path: Path) -> None:
     """After a deliberate change, copy the printed table to `roles.txt`."""
 
     async def main() -> set[str]:
@@ -100,7 +100,7 @@ class Greeting(msgspec.Struct):
     text: str
 
 
-def test_outside_routes_are_described_and_faults_are_warnings(
+def test_third_party_routes_are_described_and_errors_become_warnings(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def route(path: str, gives: type) -> list[Route]:

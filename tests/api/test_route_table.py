@@ -1,4 +1,4 @@
-"""Routes are served only where they are declared, and those of features are loaded on first use."""
+"""Routes are served only on their declared listeners, and feature routes are loaded on first use."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def test_a_route_needs_a_role_that_its_listeners_can_check() -> None:
         Route(method="GET", path="/new", handle=route().handle, summary="")  # type: ignore[call-arg]  # no role
     with pytest.raises(TypeError, match="found the role 'viewer', expected a Role"):
         route(role="viewer")
-    with pytest.raises(TypeError, match="GET /hello needs more than a viewer"):
+    with pytest.raises(TypeError, match="GET /hello requires a role above viewer"):
         route(role=Role.OPERATOR)
 
 
@@ -74,9 +74,9 @@ def test_bad_declarations_are_reported_with_the_feature(routes: list[Route], fau
 
 
 def test_a_malformed_prefix_is_reported() -> None:
-    [fault] = router_of([], [FeatureRoutes("hello", ("/hello",), list)]).table.faults
-    assert "feature hello" in fault
-    assert "found the prefix '/hello'" in fault
+    [error] = router_of([], [FeatureRoutes("hello", ("/hello",), list)]).table.faults
+    assert "feature hello" in error
+    assert "found the prefix '/hello'" in error
 
 
 def test_a_handler_that_raises_is_logged_with_its_feature(caplog: pytest.LogCaptureFixture) -> None:
@@ -89,7 +89,7 @@ def test_a_handler_that_raises_is_logged_with_its_feature(caplog: pytest.LogCapt
     assert [vars(record)["feature"] for record in caplog.records] == ["hello"]
 
 
-def test_a_client_that_leaves_cancels_a_future_but_not_a_change() -> None:
+def test_client_disconnect_cancels_a_future_but_not_a_change() -> None:
     async def main() -> None:
         future, changed = asyncio.get_running_loop().create_future(), asyncio.Event()
 

@@ -24,7 +24,7 @@ async def closed(link: Link) -> None:
 
 
 @LOOPS
-def test_silent_connections_make_room_and_streams_stay(
+def test_idle_connections_are_evicted_and_streams_stay_open(
     loop: Any, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(web_server, "REPORT_S", 0)
@@ -32,8 +32,8 @@ def test_silent_connections_make_room_and_streams_stay(
     async def scenario() -> None:
         async with serving(6) as site, connect(f"ws://127.0.0.1:{site.port}/live", proxy=None) as tab:
             _, watch = await site.get("/watch")
-            silent = [await site.open(b"GET / HT" * (number % 2)) for number in range(30)]
-            await closed(silent[25])
+            idle = [await site.open(b"GET / HT" * (number % 2)) for number in range(30)]
+            await closed(idle[25])
             await site.reported.wait()
             load = site.server.load()
             assert (load.connections, load.limit, load.turned_away) == (6, 6, 26)
@@ -45,7 +45,7 @@ def test_silent_connections_make_room_and_streams_stay(
         assert site.server.requests == 0
 
     run(scenario, loop)
-    assert warnings(caplog) == ["a connection is closed to make room"]
+    assert warnings(caplog) == ["connection evicted to free a slot"]
 
 
 @LOOPS
@@ -62,8 +62,8 @@ def test_connections_count_before_the_tls_handshake(
         async with serving(4, tls.context) as site:
             for _ in range(5):
                 await closed(await site.open(b"GET / HTTP/1.1\r\n\r\n"))
-            silent = [await site.open() for _ in range(10)]
-            await closed(silent[5])
+            idle = [await site.open() for _ in range(10)]
+            await closed(idle[5])
             assert (await site.get(**secure))[0] == b"200"
             async with connect(f"wss://127.0.0.1:{site.port}/live", proxy=None, **secure) as tab:
                 await tab.send("hello")
@@ -71,10 +71,10 @@ def test_connections_count_before_the_tls_handshake(
         assert site.server.load().connections == 0
 
     run(scenario, loop)
-    assert warnings(caplog) == ["a TLS handshake failed", "a connection is closed to make room"]
+    assert warnings(caplog) == ["TLS handshake failed", "connection evicted to free a slot"]
 
 
-def test_a_server_full_of_streams_refuses() -> None:
+def test_server_full_of_streams_returns_503() -> None:
     async def scenario() -> None:
         async with serving(2) as site:
             for _ in range(2):

@@ -1,4 +1,4 @@
-"""Serves routes on `/v1` without a whole gateway."""
+"""Serves routes on `/v1` without a complete gateway."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def send(
 
 
 def ask(router: V1Router, method: str, target: str, **sender: Any) -> Answer:
-    """As `send`, outside an event loop."""
+    """Like `send`, but for use outside an event loop."""
 
     async def main() -> Answer:
         return await send(router, method, target, **sender)

@@ -24,7 +24,7 @@ from tests.patience import patience
 
 
 class _Wire:
-    """A transport that keeps what was written."""
+    """A transport that records the data written to it."""
 
     def __init__(self) -> None:
         self.written = bytearray()
@@ -127,4 +127,8 @@ def run(scenario: Callable[[], Awaitable[None]], loop: Any = uvloop.new_event_lo
 
 
 def warnings(caplog: pytest.LogCaptureFixture) -> list[str]:
-    return [one.getMessage().partition(" (")[0] for one in caplog.records if one.levelno >= logging.WARNING]
+    return [
+        record.getMessage().partition(" (")[0]
+        for record in caplog.records
+        if record.levelno >= logging.WARNING
+    ]

@@ -1,4 +1,4 @@
-"""The service under test as it is seen from outside, and what of its life is judged at the end."""
+"""The service under test, observed from outside, and the final check of its delivered values."""
 
 from __future__ import annotations
 
@@ -48,39 +48,39 @@ STATUS: Final = "import urllib.request as r; print(r.urlopen('http://127.0.0.1/v
 
 
 class Table:
-    """What was checked, line by line, while it happens."""
+    """Runs checks and prints one line for each as it finishes."""
 
     def __init__(self) -> None:
         self.failed: list[str] = []
         self.unchecked: list[str] = []
 
-    def check(self, what: str, work: Callable[[], str]) -> None:
-        """`work` returns the fact that shows it, or raises `AssertionError`."""
-        began = time.monotonic()
+    def check(self, label: str, work: Callable[[], str]) -> None:
+        """Run one check. `work` returns a summary of the evidence, or raises `AssertionError`."""
+        started = time.monotonic()
         try:
             fact, verdict = work(), "ok"
-        except Exception as error:  # noqa: BLE001 - the other lines are still worth knowing
+        except Exception as error:  # noqa: BLE001 - the remaining checks should still run
             fact, verdict = str(error) or repr(error), "FAILED"
-            self.failed.append(what)
-        print(f"  {verdict:<7}{what:<34} {time.monotonic() - began:5.1f} s  {fact}", flush=True)
+            self.failed.append(label)
+        print(f"  {verdict:<7}{label:<34} {time.monotonic() - started:5.1f} s  {fact}", flush=True)
 
-    def skip(self, what: str, why: str) -> None:
-        """It could not be looked at here."""
-        self.unchecked.append(what)
-        print(f"  {'-':<7}{what:<34}          not checked: {why}", flush=True)
+    def skip(self, label: str, reason: str) -> None:
+        """Record a check that cannot run on this machine."""
+        self.unchecked.append(label)
+        print(f"  {'-':<7}{label:<34}          not checked: {reason}", flush=True)
 
 
 class Appliance:
-    """The service under test, and what is around it."""
+    """The service under test and its environment."""
 
     def __init__(self, machine: Machine) -> None:
         self.machine: Final = machine
-        self.killed_at: list[tuple[int, int]] = []  # (epoch, seq) that were committed when it was killed
+        self.killed_at: list[tuple[int, int]] = []  # the committed (epoch, seq) at each kill
 
-    # Around it
+    # The environment
 
     def surround(self) -> None:
-        """Plant, broker and a subscriber whose session the broker keeps."""
+        """Start the plant, the broker and a subscriber with a persistent session."""
         run, root = self.machine.run, self.machine.root
         shutil.copy(HERE / "plant.py", root / "srv/plant.py")
         (root / "etc/mosquitto/conf.d/appliance.conf").write_text(BROKER)
@@ -103,25 +103,25 @@ class Appliance:
         secret.chmod(0o600)
 
     def heard(self) -> list[dict[str, Any]]:
-        """Every message at the subscriber."""
+        """Return all messages that the subscriber has received."""
         path = self.machine.root / "srv/heard"
         text = path.read_text() if path.exists() else ""
         return [json.loads(line) for line in text.splitlines()[: None if text.endswith("\n") else -1]]
 
-    # It
+    # The service
 
     def status(self) -> dict[str, Any]:
-        """What it says of itself; empty while it does not answer."""
+        """Return the gateway's status, or an empty dict if it does not respond."""
         text = self.machine.run("python3", "-c", STATUS, check=False)
         return json.loads(text) if text.startswith("{") else {}
 
     def pid(self) -> int:
-        """Of the running service, 0 while it is down."""
+        """Return the process ID of the service, or 0 if it is down."""
         show = self.machine.show
         return int(show("MainPID")) if show("ActiveState") in {"active", "reloading"} else 0
 
     def is_up(self, gateway: str) -> None:
-        """Wait until `service status` says that link and uplink are up."""
+        """Wait until `service status` reports that the link and the uplink are up."""
         until(
             lambda: self.machine.run(gateway, "service", "status", check=False).startswith(
                 "edge-gateway runs: links 1 of 1 up, uplinks 1 of 1 up"
@@ -131,49 +131,51 @@ class Appliance:
         )
 
     def is_well(self, gateway: str) -> None:
-        """The same, and it warns of nothing."""
+        """Like `is_up`, but also require that there are no warnings."""
         self.is_up(gateway)
         self.machine.run(gateway, "service", "status")
 
     def flows(self) -> bool:
-        """Whether three more values arrive."""
+        """Wait until three more values have arrived."""
         before = len(self.heard())
         until(lambda: len(self.heard()) > before + 2, "values at the subscriber", within_s=WAIT_S)
         return True
 
     def committed(self) -> tuple[int, int]:
-        """What is surely on disk: (epoch, number)."""
-        journal = until(self.status, "it answers", within_s=WAIT_S)["journal"]
+        """Return the (epoch, seq) of the last record that is committed to disk."""
+        journal = until(self.status, "the gateway responds", within_s=WAIT_S)["journal"]
         return journal["committed_epoch"], journal["committed_seq"]
 
     def comes_back(self, before: int) -> int:
-        """The pid of the next run."""
+        """Wait for the service to restart, and return its new process ID."""
         until(lambda: self.pid() not in {0, before}, "it runs again", within_s=WAIT_S)
         return self.pid()
 
     def watchdog_bit(self, since: str) -> bool:
-        """Whether systemd's watchdog ended it."""
+        """Return whether systemd's watchdog has killed the service since `since`."""
         return "Watchdog timeout" in self.machine.log("--since", since)
 
     def backlog(self) -> int:
-        """About how many values wait for the broker."""
-        uplinks = until(self.status, "it answers", within_s=WAIT_S)["uplinks"]
+        """Return the approximate number of values queued for the broker."""
+        uplinks = until(self.status, "the gateway responds", within_s=WAIT_S)["uplinks"]
         return int(sum(uplink["backlog"] for uplink in uplinks))
 
     def now(self) -> str:
-        """As journalctl reads it."""
+        """Return the machine's time in the format that journalctl accepts."""
         return self.machine.run("date", "+%Y-%m-%d %H:%M:%S").strip()
 
 
 def judge(messages: list[dict[str, Any]], killed_at: list[tuple[int, int]]) -> str:
-    """Nothing lost, nothing invented, nothing twice under another number. Raises `AssertionError`."""
+    """Assert that no value was lost, invented or repeated under another sequence number. Return a summary."""
     epochs: dict[int, dict[int, int]] = {}
     for message in messages:
         if message["q"] != "good":
             continue
         numbers = epochs.setdefault(message["e"], {})
-        known = numbers.setdefault(message["n"], message["v"])
-        assert known == message["v"], f"number {message['n']} has two values: {known} and {message['v']}"
+        first_value = numbers.setdefault(message["n"], message["v"])
+        assert first_value == message["v"], (
+            f"number {message['n']} has two values: {first_value} and {message['v']}"
+        )
     values: set[int] = set()
     for epoch, numbers in sorted(epochs.items()):
         counts = numbers.values()
@@ -184,5 +186,5 @@ def judge(messages: list[dict[str, Any]], killed_at: list[tuple[int, int]]) -> s
     for epoch, seq in killed_at:
         last = max(epochs.get(epoch, {0: 0}))
         assert last >= seq, f"epoch {epoch}: {seq} was committed, {last} is the last that arrived"
-    again = len(messages) - sum(map(len, epochs.values()))
-    return f"{len(values)} values in {len(epochs)} epochs, none lost, {again} of them twice or not good"
+    extra = len(messages) - sum(map(len, epochs.values()))
+    return f"{len(values)} values in {len(epochs)} epochs, none lost, {extra} of them twice or not good"

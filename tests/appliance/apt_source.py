@@ -1,4 +1,4 @@
-"""The signed apt repository of `script/package`, as the machine's own apt sees it over HTTP."""
+"""The signed apt repository of `script/package`, accessed by the machine's apt over HTTP."""
 
 from __future__ import annotations
 
@@ -27,24 +27,24 @@ Signed-By: /etc/apt/keyrings/edge-gateway.asc
 
 @contextlib.contextmanager
 def signing_keys() -> Iterator[None]:
-    """Give this process and its children a keyring of their own, with two new keys."""
-    with tempfile.TemporaryDirectory(prefix="gnupg-") as home:
-        os.environ["GNUPGHOME"] = home
+    """Give this process and its children a temporary keyring with two new keys."""
+    with tempfile.TemporaryDirectory(prefix="gnupg-") as gnupg_dir:
+        os.environ["GNUPGHOME"] = gnupg_dir
         try:
             for name in (KEY, OTHER_KEY):
                 generate = ["--passphrase", "", "--quick-generate-key", name, "ed25519", "sign", "never"]
                 subprocess.run(["gpg", "--batch", *generate], check=True, capture_output=True)
             yield
         finally:
-            subprocess.run(["gpgconf", "--homedir", home, "--kill", "gpg-agent"], check=False)
+            subprocess.run(["gpgconf", "--homedir", gnupg_dir, "--kill", "gpg-agent"], check=False)
             del os.environ["GNUPGHOME"]
 
 
 class AptSource:
-    """Each check returns the fact that shows it."""
+    """Checks of the apt repository. Each returns a summary of the evidence."""
 
     def __init__(self, machine: Machine, work: Path) -> None:
-        """Build the usual package into a repository on the machine, which need not run yet."""
+        """Build the standard package into a repository on the machine, which need not be running yet."""
         self._machine: Final = machine
         self._folder: Final = machine.root / "srv/apt"
         self._index: Final = self._folder / "dists" / SUITE
@@ -65,7 +65,7 @@ class AptSource:
         return f"{run('apt-get', '--version').splitlines()[0]} has no warning"
 
     def refuses_changes(self) -> str:
-        for file, words in (
+        for file, expected in (
             (self._package, "Hash Sum mismatch"),
             (
                 self._index / "main" / f"binary-{self._package.stem.rpartition('_')[2]}/Packages",
@@ -79,7 +79,7 @@ class AptSource:
             )
             file.write_bytes(changed if changed != original else original[:-1] + bytes([original[-1] ^ 1]))
             try:
-                self._is_refused(words)
+                self._is_refused(expected)
             finally:
                 file.write_bytes(original)
         self._sign(OTHER_KEY).check_returncode()
@@ -93,10 +93,10 @@ class AptSource:
         self._sign(KEY, self._built).check_returncode()
         with self._built.open("ab") as other:
             other.write(b"\n")
-        refusal = self._sign(KEY, self._built)
-        assert "exists with other contents" in refusal.stderr, refusal
-        refusal = self._sign("nobody@example.org")
-        assert "found 0 secret keys" in refusal.stderr, refusal
+        result = self._sign(KEY, self._built)
+        assert "exists with other contents" in result.stderr, result
+        result = self._sign("nobody@example.org")
+        assert "found 0 secret keys" in result.stderr, result
         return "other contents under the same version are refused, and so is an unknown key"
 
     def installs(self) -> str:
@@ -113,8 +113,8 @@ class AptSource:
         self._machine.run("find", "/var/lib/apt/lists", "-type", "f", "-delete")
         return self._machine.run("apt-get", "update", "-oAcquire::Retries=0", check=False)
 
-    def _is_refused(self, words: str) -> None:
+    def _is_refused(self, expected: str) -> None:
         install = ("apt-get", "-y", "--no-install-recommends", "install", "edge-gateway")
         output = self._update() + self._machine.run(*install, check=False)
-        assert words in output, output
+        assert expected in output, output
         assert not (self._machine.root / "opt/edge-gateway").exists(), output

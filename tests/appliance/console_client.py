@@ -1,4 +1,4 @@
-"""Inside the machine: requests to the console, trusting only the authority in /srv/authority.pem.
+"""Runs inside the machine and sends requests to the console, trusting only /srv/authority.pem.
 
 The arguments are a token and a JSON list of [method, path, body]. It prints a JSON list of [status, body].
 """

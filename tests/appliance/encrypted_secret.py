@@ -1,4 +1,6 @@
-"""An upgrade of a gateway whose secret comes by `LoadCredentialEncrypted=`, as docs/appliance.md shows it."""
+"""Upgrades a gateway whose secret is loaded by `LoadCredentialEncrypted=`, as described in
+docs/appliance.md.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +12,9 @@ SECRET: Final = "/etc/edge-gateway/credentials/mqtt-password"
 ENCRYPTED: Final = "/etc/credstore.encrypted/mqtt-password"
 
 
-def upgrades_with_an_encrypted_secret(it: Appliance) -> str:
-    run = it.machine.run
-    drop_in = it.machine.root / "etc/systemd/system/edge-gateway.service.d/secret.conf"
+def upgrades_with_an_encrypted_secret(appliance: Appliance) -> str:
+    run = appliance.machine.run
+    drop_in = appliance.machine.root / "etc/systemd/system/edge-gateway.service.d/secret.conf"
     run("mkdir", "-p", "/etc/credstore.encrypted")
     run("systemd-creds", "encrypt", "--with-key=host", SECRET, ENCRYPTED)
     run("rm", SECRET)
@@ -20,15 +22,15 @@ def upgrades_with_an_encrypted_secret(it: Appliance) -> str:
     try:
         run("systemctl", "daemon-reload")
         run("systemctl", "restart", "edge-gateway")
-        it.flows()
-        before = it.pid()
+        appliance.flows()
+        before = appliance.pid()
         output = run("dpkg", "-i", "/srv/2.deb")
-        assert it.pid() not in {0, before}, output
-        it.flows()
-        it.is_up("gateway")
+        assert appliance.pid() not in {0, before}, output
+        appliance.flows()
+        appliance.is_up("gateway")
     finally:
         drop_in.unlink()
-        it.configure()
+        appliance.configure()
         run("systemctl", "daemon-reload")
         run("systemctl", "restart", "edge-gateway")
     return "the check finds the secret, and the new version runs"

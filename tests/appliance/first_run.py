@@ -1,4 +1,6 @@
-"""A new Debian installs the usual package from a signed apt repository, and runs the demo and the plant."""
+"""A fresh Debian installs the standard package from a signed apt repository and runs the demo
+and the plant.
+"""
 
 from __future__ import annotations
 

@@ -38,14 +38,14 @@ def main(package: str) -> int:
     old_package, table = released_package(RELEASE, "--extras", "storage,fleet"), Table()
     with running_site(old_package) as site:
         old, new = add_package(site, old_package), add_package(site, Path(package))
-        for what, step in {
+        for label, step in {
             f"the package of {RELEASE}": site.install,
             "pairing": lambda: site.pairs(status_names_fleet=False),  # that line is newer than the release
             "update": lambda: update_to(site, new, has_features=True),
             "back": lambda: update_to(site, old, has_features=False),
             "all of this lost nothing": Updates(site).loses_nothing,
         }.items():
-            table.check(what, step)
+            table.check(label, step)
             if table.failed:
                 print(site.machine.log("-n", "100", "-o", "short", unit="edge-gateway*"))
                 break

@@ -1,4 +1,4 @@
-"""A gateway on which every kind of stored state exists, and the means to look at it as its users do."""
+"""A gateway with every kind of stored state, and helpers to inspect it as its users do."""
 
 from __future__ import annotations
 
@@ -16,9 +16,7 @@ from tests.appliance.run import PROGRAM
 
 USER_PASSWORD: Final = "long enough 1"
 SERVER: Final = "https://127.0.0.1:7443"
-MEMBER: Final = (
-    "/srv/member"  # the state of another gateway of the fleet, which the replacement does not affect
-)
+MEMBER: Final = "/srv/member"  # state of another gateway in the fleet, which the replacement does not affect
 BACKLOG: Final = 50
 HL7: Final = "MSH|^~\\&|WARD|H|LAB|H|20260101120000||ORM^O01|{}|P|2.5\rPID|1||4711||Doe^Jane\r"
 SEND_HL7: Final = """
@@ -63,9 +61,12 @@ fleet:
 
 
 class FullSite(FleetMember):
-    """Its attributes are what people and programs outside of the machine keep."""
+    """A fully configured gateway.
 
-    token = ""  # of an administrator's program
+    The attributes hold the credentials that users and programs keep elsewhere.
+    """
+
+    token = ""  # an API token with the administrator role
     application_secret = ""
     enrolment_token = ""
 
@@ -82,9 +83,9 @@ class FullSite(FleetMember):
         return json.loads(self.machine.run("python3", "/srv/console_client.py", token, json.dumps(requests)))
 
     def request(self, method: str, path: str, body: Any = None, token: str | None = None) -> Any:
-        ((status, answer),) = self.requests([(method, path, body)], token)
-        assert 200 <= status < 300, f"{method} {path}: {status} {answer}"
-        return answer
+        ((status, response),) = self.requests([(method, path, body)], token)
+        assert 200 <= status < 300, f"{method} {path}: {status} {response}"
+        return response
 
     def log_in(self, name: str) -> str:
         return self.request("POST", "/session", {"name": name, "password": USER_PASSWORD}, "")["secret"]
@@ -96,15 +97,15 @@ class FullSite(FleetMember):
         except AssertionError as error:
             raise AssertionError(f"{error}: {self.requests(entry, '')}") from None
 
-    def wait_for(self, words: str, *command: str) -> None:
-        """Repeat a command of the gateway until it prints these words."""
+    def wait_for(self, text: str, *command: str) -> None:
+        """Repeat a gateway command until its output contains `text`."""
         try:
-            until(lambda: words in self.gateway(*command, check=False), repr(words), within_s=WAIT_S)
+            until(lambda: text in self.gateway(*command, check=False), repr(text), within_s=WAIT_S)
         except AssertionError as error:
             raise AssertionError(f"{error}: {self.gateway(*command, check=False)}") from None
 
-    def gateway(self, *words: str, check: bool = True) -> str:
-        return self.machine.run("gateway", *words, check=check)
+    def gateway(self, *arguments: str, check: bool = True) -> str:
+        return self.machine.run("gateway", *arguments, check=check)
 
     def start_member(self) -> None:
         self.machine.run("systemd-run", "--unit=member", "gateway", "fleet", "agent", "--state", MEMBER)
@@ -154,7 +155,7 @@ class FullSite(FleetMember):
         self.machine.run("/opt/edge-gateway/bin/python", "-c", PROGRAM, self.application_secret)
 
     def keeps_a_fleet(self) -> str:
-        self.wait_for("No gateway waits", "fleet", "admit")
+        self.wait_for("No gateways are waiting", "fleet", "admit")
         create = f"gateway fleet token create --group plants --url {SERVER} 2>/dev/null"
         self.machine.run("sh", "-c", f"umask 077; {create} >/srv/token; mkdir {MEMBER}")
         self.gateway("fleet", "pair", "--token-file", "/srv/token", "--name", "well-3", "--state", MEMBER)
@@ -170,9 +171,11 @@ class FullSite(FleetMember):
         self.machine.run("systemctl", "stop", "mosquitto")
         until(lambda: self.backlog() >= BACKLOG, "a backlog", within_s=WAIT_S)
 
-        def is_down() -> bool:  # only after a grace period; from then on the state is stable
+        def is_down() -> bool:  # reported only after a grace period, and stable from then on
             components = self.request("GET", "/status")["components"]
-            return any(part["state"] == "down" and "not connected" in part["reason"] for part in components)
+            return any(
+                part["state"] == "down" and "has been disconnected" in part["reason"] for part in components
+            )
 
         until(is_down, "the uplink is reported as down", within_s=WAIT_S)
-        return f"{self.backlog()} values wait"
+        return f"{self.backlog()} values are queued"

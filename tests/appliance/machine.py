@@ -1,4 +1,4 @@
-"""A whole machine: a Debian root booted by systemd-nspawn, ended with everything in it."""
+"""A test machine: a Debian root that systemd-nspawn boots, and that is shut down with all its processes."""
 
 from __future__ import annotations
 
@@ -19,13 +19,14 @@ from tests.patience import Limit
 
 T = TypeVar("T")
 
-RELEASES: Final = {"12": ("bookworm", "3.11"), "13": ("trixie", "3.13")}  # with their suite and Python
+# Debian version → suite and Python version
+RELEASES: Final = {"12": ("bookworm", "3.11"), "13": ("trixie", "3.13")}
 SUITE, PYTHON_SERIES = RELEASES[os.environ.get("DEBIAN", "12")]
 PACKAGES: Final = (
     "systemd-sysv,dbus,python3,ca-certificates,mosquitto,mosquitto-clients,e2fsprogs,procps,rauc,rauc-service"
 )
 BOOT_S: Final = 60.0
-COMMAND_S: Final = 300.0  # dpkg, on a machine that others use too
+COMMAND_S: Final = 300.0  # long enough for dpkg on a shared machine
 LOOK_S: Final = 0.1
 PROGRAMS: Final = {
     "debootstrap": "debootstrap",
@@ -38,36 +39,39 @@ PROGRAMS: Final = {
 
 
 def missing() -> list[str]:
-    """Debian packages whose programs are not here."""
+    """Return the Debian packages whose programs are not installed."""
     programs = PROGRAMS | ({"gpg": "gpg", "gpg-agent": "gpg-agent"} if os.environ.get("LONG") else {})
     return sorted({package for program, package in programs.items() if shutil.which(program) is None})
 
 
-def until(true: Callable[[], T], what: str, *, within_s: float) -> T:
-    """The first truthy result; raises `AssertionError` with `what`."""
+def until(true: Callable[[], T], description: str, *, within_s: float) -> T:
+    """Poll `true` and return its first truthy result.
+
+    On timeout, raise `AssertionError` with `description`.
+    """
     limit = Limit(within_s)
     while True:
-        if found := true():
-            return found
+        if result := true():
+            return result
         if limit.passed():
-            raise AssertionError(f"not within {within_s:g} s: {what}")
+            raise AssertionError(f"not within {within_s:g} s: {description}")
         time.sleep(LOOK_S)
 
 
 def cache_directory() -> Path:
-    """For what takes minutes to make and never changes."""
+    """Return the cache directory for files that take minutes to build and never change."""
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "edge-gateway"
     cache.mkdir(parents=True, exist_ok=True)
     return cache
 
 
 def cached_root() -> tuple[Path, float]:
-    """A fresh Debian root, made once, and the seconds that took."""
+    """Return a fresh Debian root, which is built once and cached, and the seconds spent building it."""
     cache = cache_directory()
     root = cache / f"{SUITE}-appliance-{zlib.crc32(PACKAGES.encode()):08x}"
     if root.is_dir():
         return root, 0.0
-    began = time.monotonic()
+    started = time.monotonic()
     partial = Path(tempfile.mkdtemp(prefix=f"{root.name}.", dir=cache))
     partial.chmod(0o755)
     command = ["debootstrap", "--variant=minbase", f"--include={PACKAGES}", SUITE, str(partial)]
@@ -77,9 +81,9 @@ def cached_root() -> tuple[Path, float]:
         raise AssertionError(f"debootstrap {SUITE}: {(done.stdout + done.stderr)[-600:]}")
     try:
         partial.rename(root)
-    except OSError:  # somebody else was faster
+    except OSError:  # another process finished first
         shutil.rmtree(partial)
-    return root, time.monotonic() - began
+    return root, time.monotonic() - started
 
 
 def python_for_package() -> str:
@@ -98,7 +102,7 @@ def python_for_package() -> str:
 
 
 class Machine:
-    """Boots a copy of a root; a network of its own with loopback only."""
+    """Boots a copy of a root, in a private network that has only loopback."""
 
     def __init__(self, root: Path, work: Path) -> None:
         self.root: Final = work / "root"
@@ -108,10 +112,10 @@ class Machine:
         self._leader = 0
         self._disk: Path | None = None
         self._is_frozen = False
-        self.disk_reason = ""  # why there is no disk that can be frozen
+        self.disk_reason = ""  # why no freezable disk is available
 
     def make_disk(self, size_mb: int = 400) -> None:
-        """A disk of its own, to be frozen; `disk_reason` says why where this kernel gives none."""
+        """Create a separate disk that can be frozen. If that fails, `disk_reason` says why."""
         image, mount = self._work / "disk.img", self._work / "disk"
         mount.mkdir()
         for command in (
@@ -127,22 +131,25 @@ class Machine:
 
     @property
     def has_disk(self) -> bool:
-        """Whether there is one."""
+        """Whether `make_disk` has succeeded."""
         return self._disk is not None
 
     def freeze(self) -> None:
-        """From now on nothing is written there and no writer returns."""
+        """Freeze the disk, so that all writes to it block."""
         subprocess.run(["fsfreeze", "--freeze", str(self._disk)], check=True, timeout=20)
         self._is_frozen = True
 
     def thaw(self) -> None:
-        """It goes on."""
+        """Unfreeze the disk."""
         if self._is_frozen:
             subprocess.run(["fsfreeze", "--unfreeze", str(self._disk)], check=True, timeout=20)
             self._is_frozen = False
 
     def boot(self, *options: str, disk_at: str = "", is_waited_for: bool = True) -> None:
-        """Returns once systemd has started everything, or only takes commands. `options`: of nspawn."""
+        """Boot, passing `options` to systemd-nspawn.
+
+        Wait until systemd has started everything or, if `is_waited_for` is false, until it accepts commands.
+        """
         binds = [f"--bind={self._disk}:{disk_at}"] if self._disk is not None else []
         up = {"running", "degraded"} if is_waited_for else {"running", "degraded", "starting"}
         log = (self._work / "boot.log").open("wb")
@@ -158,16 +165,19 @@ class Machine:
             assert self._nspawn is not None
             if self._nspawn.poll() is not None:
                 raise AssertionError(f"it does not boot: {(self._work / 'boot.log').read_text()[-600:]}")
-            found = children.read_text().split()
-            if not found:
+            pids = children.read_text().split()
+            if not pids:
                 return False
-            self._leader = int(found[0])
+            self._leader = int(pids[0])
             return self.run("systemctl", "is-system-running", check=False).strip() in up
 
         until(is_up, "the machine is up", within_s=BOOT_S)
 
     def run(self, *command: str, check: bool = True, within_s: float = COMMAND_S) -> str:
-        """What a command inside says; raises `AssertionError` where it fails and `check` is set."""
+        """Run a command in the machine and return its output.
+
+        Raises `AssertionError` on failure if `check` is set.
+        """
         enter = ["nsenter", "-t", str(self._leader), "-m", "-u", "-i", "-n", "-p", "-r", "-w", "--"]
         clean = ["env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LC_ALL=C.UTF-8",
                  "DEBIAN_FRONTEND=noninteractive"]  # fmt: skip
@@ -178,32 +188,32 @@ class Machine:
             raise AssertionError(f"{' '.join(command)}: exit {done.returncode}\n{done.stdout}{done.stderr}")
         return done.stdout + done.stderr
 
-    def apt(self, *words: str) -> None:
-        """Nobody answers questions. The machine has no network, so it gets nothing that is recommended."""
-        self.run("sh", "-c", 'exec apt-get -y --no-install-recommends "$@" </dev/null', "sh", *words)
+    def apt(self, *arguments: str) -> None:
+        """Run apt-get non-interactively, without recommended packages because the machine has no network."""
+        self.run("sh", "-c", 'exec apt-get -y --no-install-recommends "$@" </dev/null', "sh", *arguments)
 
     def show(self, name: str, unit: str = "edge-gateway") -> str:
-        """One property of a unit."""
+        """Return one property of a unit."""
         return self.run("systemctl", "show", unit, f"-p{name}", "--value").strip()
 
     def log(self, *more: str, unit: str = "edge-gateway") -> str:
-        """Of the gateway, as an operator reads it; all that was said before this call."""
+        """Return a unit's log as an operator sees it, including everything logged before this call."""
         self.run("journalctl", "--sync")
         return self.run("journalctl", "-u", unit, "-o", "cat", "--no-pager", *more, check=False)
 
     def kill(self) -> None:
-        """Every process of the machine ends at once, with its init."""
+        """Kill the machine's init, which ends all its processes immediately."""
         assert self._nspawn is not None
         os.kill(self._leader, signal.SIGKILL)
         self._nspawn.wait(COMMAND_S)
 
     @property
     def is_on(self) -> bool:
-        """False also after it has asked for a reboot."""
+        """Whether the machine is running. False after it has requested a reboot."""
         return self._nspawn is not None and self._nspawn.poll() is None
 
     def end(self) -> None:
-        """Off, whatever state it is in."""
+        """Shut the machine down, whatever its state."""
         if self._disk is not None:
             self.thaw()
         if self._nspawn is not None and self._nspawn.poll() is None:

@@ -1,4 +1,4 @@
-"""The appliance in a fleet that it keeps itself: all units of the fleet run on the one machine."""
+"""The appliance as a member of its own fleet: all fleet units run on one machine."""
 
 from __future__ import annotations
 
@@ -21,37 +21,37 @@ fleet:
 UNITS: Final = ("edge-gateway-agent", "edge-gateway-fleet-server", "edge-gateway-installer")
 HOME: Final = "opt/edge-gateway"
 ENDS: Final = {"kept", "refused", "failed", "returned", "retrying"}
-UPDATE_S: Final = 150.0  # the installer waits 90 s for a release that does not come up
+UPDATE_S: Final = 150.0  # the installer waits 90 s for a release that does not start
 
 
 class FleetMember(Appliance):
-    """Checks return the fact that shows them."""
+    """Fleet checks. Each returns a summary of the evidence."""
 
     @cached_property
     def repository(self) -> SignedRepository:
-        """Written from outside, as an engineer's machine would copy it there."""
+        """The fleet repository. It is written from outside, as if copied from an engineer's machine."""
         return SignedRepository(self.machine.root / "srv/repository")
 
     def linked(self, link: str = "current") -> str:
-        """The release to which a link points."""
+        """Return the release to which a symbolic link points."""
         return (self.machine.root / HOME / link).readlink().name
 
     def release_of(self, unit: str = "edge-gateway") -> str:
-        """Which release a unit's process runs; empty for none."""
+        """Return the release that a unit's process is running, or an empty string if there is none."""
         pid = self.machine.show("MainPID", unit)
-        found = re.match(
+        match = re.match(
             r"/opt/edge-gateway/releases/(\w+)/", self.machine.run("cat", f"/proc/{pid}/cmdline", check=False)
         )
-        return found[1] if found else ""
+        return match[1] if match else ""
 
     def update_of(self, rollout: int) -> dict[str, Any]:
-        """What the installer says of a roll-out; empty while it says nothing."""
+        """Return the installer's status of a roll-out, or an empty dict if it has none yet."""
         path = self.machine.root / "var/lib/edge-gateway-updates/status.json"
         updates = json.loads(path.read_text())["updates"] if path.exists() else []
         return next((update for update in updates if update["rollout"] == rollout), {})
 
     def outcome(self, rollout: int, expected: str) -> str:
-        """Waits for the end of a roll-out, and returns its reason."""
+        """Wait for a roll-out to end in the `expected` phase, and return its reason."""
         until(lambda: self.update_of(rollout).get("phase") in ENDS, "the update ends", within_s=UPDATE_S)
         update = self.update_of(rollout)
         assert update["phase"] == expected, update
@@ -67,7 +67,7 @@ class FleetMember(Appliance):
         self.configure(FLEET)
         run("systemctl", "reload", "edge-gateway")
         until(
-            lambda: "No gateway waits" in run("gateway", "fleet", "admit", check=False),
+            lambda: "No gateway" in run("gateway", "fleet", "admit", check=False),
             "the server",
             within_s=WAIT_S,
         )
@@ -92,8 +92,8 @@ class FleetMember(Appliance):
         rollout = self.repository.roll_out("maps", "encoders", "1", files, policy=Policy(watch_s=1))
         self.outcome(rollout.number, "kept")
         names = [f"{unit}.{kind}" for unit in UNITS for kind in ("service", "path")]
-        found = self.machine.run("systemd-analyze", "verify", "--man=no", *names).strip()
-        assert found == "", found
+        output = self.machine.run("systemd-analyze", "verify", "--man=no", *names).strip()
+        assert output == "", output
         return "through fleet server, agent and installer, each in its unit"
 
     def console_state(self) -> str:
@@ -116,10 +116,10 @@ class FleetMember(Appliance):
             assert "other code" not in log + run("gateway", "--version", check=False)
             run("gateway", "fleet", "release", "allow-unsigned", "--for", "5m", "--by", "erik")
             run("systemctl", "restart", "edge-gateway")
-            assert "code that nobody signed runs, as erik allowed" in self.machine.log("-p", "warning")
+            assert "running unsigned code, which erik allowed" in self.machine.log("-p", "warning")
             until(lambda: self.console_state() == "active", "the console runs again", within_s=WAIT_S)
-            assert "as erik allowed for a test" in run("gateway", "service", "status", check=False)
-            until(lambda: "as erik allowed" in str(self.status()), "the agent tells of it", within_s=WAIT_S)
+            assert "erik allowed it for testing" in run("gateway", "service", "status", check=False)
+            until(lambda: "erik allowed" in str(self.status()), "the agent reports it", within_s=WAIT_S)
         finally:
             added.unlink()
         run("gateway", "fleet", "release", "forbid-unsigned")

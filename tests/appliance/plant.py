@@ -1,6 +1,6 @@
-"""Inside the machine: a Modbus unit whose holding registers 0 and 1 count how often they were read.
+"""Runs inside the machine: a Modbus unit whose holding registers 0 and 1 count how often they were read.
 
-Needs nothing but Python, so that it outlives the package under test.
+It needs only Python, so it keeps running when the package under test is removed.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ HEAD = struct.Struct(">HHHBB")  # MBAP header and function, Modbus Messaging on 
 
 
 class Unit(asyncio.Protocol):
-    """One connection; the count is everybody's."""
+    """One connection. The counter is shared by all connections."""
 
     count = 0
 
@@ -26,7 +26,7 @@ class Unit(asyncio.Protocol):
             transaction, _, length, unit, function = HEAD.unpack_from(self.buffer)
             request, self.buffer = self.buffer[: 6 + length], self.buffer[6 + length :]
             start, registers = struct.unpack_from(">HH", request, 8)
-            if function == 6:  # a write is confirmed and changes nothing
+            if function == 6:  # a write is acknowledged but ignored
                 self.transport.write(request)
                 continue
             if function != 3:
@@ -48,7 +48,7 @@ async def main() -> None:
 
 
 def ready() -> None:
-    """It listens."""
+    """Create the file that signals that the server is listening."""
     Path(sys.argv[2]).touch()
 
 

@@ -50,7 +50,7 @@ def runs_read_only(site: FullSite) -> str:
     )
     run("systemctl", "start", "edge-gateway-console", check=False)
     site.wait_for(f"{CONSOLE} is on a read-only file system", "service", "status")
-    site.wait_for("the console fails", "service", "status")
+    site.wait_for("the console is failing", "service", "status")
     log = site.machine.log("-b", unit="edge-gateway-console")
     assert "Read-only file system" in log, log
     assert "Traceback" not in log, log

@@ -1,6 +1,6 @@
-"""From the last release's Debian package to today's, back, and forward again: `script/test all appliance`.
+"""Upgrades from a released Debian package to the current one, back, and again: `script/test all appliance`.
 
-At each change values wait for the broker, and the history and the audit have grown.
+At each version change, values are queued for the broker, and the history and the audit log have grown.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ devices:
       sp: {at: "hr:2", type: uint16, write: {}}
       run: {at: "hr:3", type: uint16, write: {}}
 """
-# With what the release does not know: an alarm, aggregates over time, documents.
+# Adds features that the release lacks: an alarm, aggregates over time, and documents.
 NEW_CONFIG: Final = f"""{OLD_CONFIG}\
       level: {{at: "hr:4", type: uint16, alarm: {{high: 5}}}}
       peak: {{expr: max(count), over: 10s}}
@@ -65,25 +65,25 @@ documents:
 
 def released_package(commit: str, *options: str) -> Path:
     """Return the package of a released commit, built once by its own `script/package` with `options`."""
-    kept = cache_directory() / f"released-{commit}-python3.{sys.version_info[1]}.deb"
-    if not kept.exists():
+    cached = cache_directory() / f"released-{commit}-python3.{sys.version_info[1]}.deb"
+    if not cached.exists():
         with tempfile.TemporaryDirectory() as work:
             archive = subprocess.run(["git", "archive", commit], cwd=ROOT, stdout=subprocess.PIPE, check=True)
             subprocess.run(["tar", "-xC", work], input=archive.stdout, check=True)
             environment = os.environ | {"PYTHON": sys.executable}
             subprocess.run([f"{work}/script/package", "--fast", *options], env=environment, check=True)
             (built,) = Path(work, "dist").glob("*.deb")
-            Path(shutil.move(built, kept.with_suffix(".partial"))).rename(kept)
-    return kept
+            Path(shutil.move(built, cached.with_suffix(".partial"))).rename(cached)
+    return cached
 
 
 def without_new_reasons(row: dict[str, Any]) -> dict[str, Any]:
-    """A row of the history as the release shows it."""
+    """Return a history row as the release shows it."""
     return row | {"quality": row["quality"].removesuffix("/partial")}
 
 
 class Versions(Appliance):
-    """What is checked, in this order. Each returns the fact that shows it."""
+    """The checks, in order. Each returns a summary of the evidence."""
 
     def __init__(self, machine: Machine) -> None:
         super().__init__(machine)
@@ -110,7 +110,7 @@ class Versions(Appliance):
         return fact
 
     def uses_what_is_new(self) -> str:
-        """Leaves an alarm, aggregates and a document waiting."""
+        """Use the new features, leaving an alarm, aggregates and a document queued."""
         run = self.machine.run
         run("systemctl", "stop", "mosquitto")
         run("install", "-d", "-o", "edge-gateway", "/var/lib/edge-gateway/in", "/var/lib/edge-gateway/out")
@@ -124,7 +124,7 @@ class Versions(Appliance):
             lambda: "pump/level:high" in run("gateway", "alarms", check=False), "the alarm", within_s=WAIT_S
         )
         until(lambda: len(self.history("pump/peak")) > 2, "aggregates", within_s=WAIT_S)
-        return "an alarm, aggregates and a document wait; there is a user"
+        return "an alarm, aggregates and a document are queued; a user exists"
 
     def goes_back(self) -> str:
         peaks = self.history("pump/peak")
@@ -132,18 +132,20 @@ class Versions(Appliance):
         fact = self.change_to("/srv/old.deb")
         units = self.machine.run("systemctl", "list-units", "--all", "--no-legend", "edge-gateway-*")
         left = [line for line in units.splitlines() if "not-found inactive dead" not in line]
-        assert not left, units  # systemd may remember the name of one that is gone
+        assert not left, units  # systemd may still list a unit that was removed
         links = self.machine.run("find", "/etc/systemd/system", "-name", "edge-gateway-*")
         assert links == "", links
         expected = [without_new_reasons(row) for row in peaks]
         assert expected != peaks, "no aggregate was partial"
-        shown = self.history("pump/peak")[: len(peaks)]
-        assert shown == expected, f"the history shows {shown}, expected {expected}"
-        delivered = {(one["n"], one["v"], one["q"]) for one in self.more("more/pump/peak")}
+        actual = self.history("pump/peak")[: len(peaks)]
+        assert actual == expected, f"the history shows {actual}, expected {expected}"
+        delivered = {(message["n"], message["v"], message["q"]) for message in self.more("more/pump/peak")}
         lost = {(row["n"], row["value"], row["quality"]) for row in expected} - delivered
         assert not lost, f"{lost} are not among {delivered}"
         assert self.more("more/alarm") == [], "the release has sent an alarm"
-        assert "a rule that is no longer configured" in self.machine.log(), "no word of the alarm that waits"
+        assert "a rule that is no longer configured" in self.machine.log(), (
+            "the queued alarm is not mentioned in the log"
+        )
         return f"{fact}; {len(peaks)} aggregates delivered"
 
     def returns(self) -> str:
@@ -158,7 +160,7 @@ class Versions(Appliance):
         assert [file.read_text() for file in delivered] == ["a report"]
         alarms = until(lambda: self.more("more/alarm"), "the alarm at the broker", within_s=WAIT_S)
         assert alarms[0]["name"] == "pump/level:high"
-        assert alarms[0]["changed"] < returned, "the message that waited did not come"
+        assert alarms[0]["changed"] < returned, "the queued message was not delivered"
         return f"{fact}; user, document and alarm are there"
 
     def loses_nothing(self) -> str:
@@ -174,7 +176,9 @@ class Versions(Appliance):
         return "nothing is left of either version"
 
     def change_to(self, package: str) -> str:
-        """Install it over the running version, as the manual says, and compare the state before and after."""
+        """Install a package over the running version, as the manual describes, and compare the state before
+        and after.
+        """
         run = self.machine.run
         run("systemctl", "stop", "mosquitto")
         until(lambda: self.backlog() >= BACKLOG, "a backlog", within_s=WAIT_S)
@@ -186,7 +190,7 @@ class Versions(Appliance):
         )
         self.killed_at.append(self.committed())
         self.machine.apt("install", "--allow-downgrades", package)
-        after = until(self.status, "it answers", within_s=WAIT_S)
+        after = until(self.status, "the gateway responds", within_s=WAIT_S)
         assert after["version"] != before["version"], f"version {before['version']} still runs"
         assert after["epoch"] == before["epoch"] + 1, f"epoch {before['epoch']}, then {after['epoch']}"
         assert (self.machine.root / "etc/edge-gateway/gateway.yaml").read_text() == OLD_CONFIG
@@ -201,7 +205,9 @@ class Versions(Appliance):
         return f"to {after['version']}: {waiting} waiting values, {len(history)} in the history, audit kept"
 
     def takes_commands(self) -> None:
-        """A new one is carried out. Those of earlier versions are answered, and not sent again."""
+        """Check that a new command is executed, and that earlier ones get a response without being sent
+        again.
+        """
         self.is_well("gateway")
         self.commands.append(f"command-{len(self.commands)}")
         for name in self.commands:
@@ -211,8 +217,8 @@ class Versions(Appliance):
             )
             until(
                 lambda seen=seen, name=name: any(
-                    one["id"] == name and one["outcome"] in {"sent", "verified"}
-                    for one in self.more("more/done/pump/sp")[seen:]
+                    message["id"] == name and message["outcome"] in {"sent", "verified"}
+                    for message in self.more("more/done/pump/sp")[seen:]
                 ),
                 f"the answer to {name}",
                 within_s=WAIT_S,
@@ -220,43 +226,43 @@ class Versions(Appliance):
         lines = [
             line for name, text in self.audit().items() if "commands-" in name for line in text.splitlines()
         ]
-        accepted = [one["id"] for one in map(json.loads, lines) if one["outcome"] == "accepted"]
+        accepted = [record["id"] for record in map(json.loads, lines) if record["outcome"] == "accepted"]
         assert accepted == self.commands, accepted
 
     def history(self, tag: str) -> list[dict[str, Any]]:
-        """Its values, without the gaps between runs."""
-        said = self.machine.run("gateway", "history", tag, "--format", "jsonl", "--url", "http://127.0.0.1")
-        return [row for row in map(json.loads, said.splitlines()) if row["kind"] != "gap"]
+        """Return a tag's history, without the gaps between runs."""
+        output = self.machine.run("gateway", "history", tag, "--format", "jsonl", "--url", "http://127.0.0.1")
+        return [row for row in map(json.loads, output.splitlines()) if row["kind"] != "gap"]
 
     def audit(self) -> dict[str, str]:
         return {file.name: file.read_text() for file in sorted(self.state.glob("audit/*.jsonl"))}
 
     def more(self, topic: str) -> list[dict[str, Any]]:
-        """What has arrived beside the plant's values."""
+        """Return the messages received on a topic under `more/`."""
         lines = [line.split(" ", 1) for line in (self.machine.root / "srv/more").read_text().split("\n")[:-1]]
         return [json.loads(payload) for name, payload in lines if name == topic]
 
 
 def main(package: str) -> int:
-    """`package`: today's."""
+    """Run the checks. `package` is the current version."""
     old, table = released_package(RELEASED), Table()
     with tempfile.TemporaryDirectory(prefix="edge-gateway-released-") as work:
         machine = Machine(cached_root()[0], Path(work))
         shutil.copy(old, machine.root / "srv/old.deb")
         shutil.copy(package, machine.root / "srv/new.deb")
-        it = Versions(machine)
+        versions = Versions(machine)
         try:
             machine.boot()
-            for what, step in {
-                f"the package of {RELEASED}": it.released_runs,
-                "upgrade": it.upgrades,
-                "new features": it.uses_what_is_new,
-                "back": it.goes_back,
-                "upgrade again": it.returns,
-                "all of this lost nothing": it.loses_nothing,
-                "purge": it.purges,
+            for label, step in {
+                f"the package of {RELEASED}": versions.released_runs,
+                "upgrade": versions.upgrades,
+                "new features": versions.uses_what_is_new,
+                "back": versions.goes_back,
+                "upgrade again": versions.returns,
+                "all of this lost nothing": versions.loses_nothing,
+                "purge": versions.purges,
             }.items():
-                table.check(what, step)
+                table.check(label, step)
                 if table.failed:
                     print(machine.log("-n", "40", unit="edge-gateway*"))
                     break

@@ -20,17 +20,17 @@ from tests.appliance.read_only import read_only_options, runs_read_only
 from tests.appliance.user_view import View, differences, flatten, look
 
 PASSPHRASE: Final = ("--passphrase-file", "/srv/passphrase")
-# What outlives the machine: the backup, the browser's trust, the engineer's repository, another gateway.
+# Files that outlive the machine: the backup, the browser's trust, the engineer's repository, another gateway.
 ELSEWHERE: Final = ("srv/backup", "srv/passphrase", "srv/authority.pem", "srv/repository", MEMBER.lstrip("/"))
 
 
 class Replacement:
-    """The steps, in order. Each returns the fact that shows it."""
+    """The steps, in order. Each returns a summary of the evidence."""
 
     def __init__(self, old: FullSite, new: FullSite) -> None:
         self.old: Final = old
         self.new: Final = new
-        self.period: list[str] = []  # it ends shortly before the backup
+        self.period: list[str] = []  # the compared period, which ends shortly before the backup
         self.view: View = {}
         self.committed = (0, 0)
 
@@ -53,7 +53,7 @@ class Replacement:
         )
         new.token, new.application_secret = old.token, old.application_secret
         uids = [site.machine.root.joinpath("var/lib/edge-gateway").stat().st_uid for site in (old, new)]
-        assert uids[0] != uids[1], "the service user must have another number here"
+        assert uids[0] != uids[1], "the service user must have a different UID here"
         broker_log = new.machine.root / "var/log/mosquitto/mosquitto.log"
         until(lambda: "as subscriber" in broker_log.read_text(), "the subscriber's session", within_s=WAIT_S)
         run("systemctl", "stop", "mosquitto", "edge-gateway")
@@ -69,17 +69,19 @@ class Replacement:
         printed: list[str] = []
 
         def is_same() -> bool:
-            found = differences(self.view, look(self.new, *self.period))
-            if found != printed:  # at once, because the timeout is minutes on a busy machine
-                print(*(f"         not yet equal: {line}" for line in found), sep="\n", flush=True)
-                printed[:] = found
-            return not found
+            changes = differences(self.view, look(self.new, *self.period))
+            if changes != printed:  # print now, because the timeout takes minutes on a busy machine
+                print(*(f"         not yet equal: {line}" for line in changes), sep="\n", flush=True)
+                printed[:] = changes
+            return not changes
 
         until(is_same, "the same view; the differences are above", within_s=WAIT_S)
         return f"{len(dict(flatten(self.view)))} fields of {len(self.view)} routes and commands are equal"
 
     def keeps_the_age(self) -> str:
-        """The age is running time, so it continues from the backup and omits the time without a gateway."""
+        """Check the backlog's age, which is running time: it continues from the backup and omits the
+        downtime.
+        """
         before_s = self.view["/journal"]["body"]["uplinks"][0]["oldest_s"]
         after_s = self.new.request("GET", "/journal")["uplinks"][0]["oldest_s"]
         fact = f"{before_s:.0f} s before the backup, {after_s:.0f} s after the restore"
@@ -136,8 +138,8 @@ class Replacement:
         new.wait_for("edge-gateway runs: links 0 of 0 up", "service", "status")
         files = [
             file
-            for place in ("etc", "var/lib")
-            for file in root.glob(f"{place}/edge-gateway*/**/*")
+            for parent in ("etc", "var/lib")
+            for file in root.glob(f"{parent}/edge-gateway*/**/*")
             if file.is_file()
         ]
         traces = (PASSWORD.encode(), b"PRIVATE KEY", b"pump/count", b"anna")
@@ -179,7 +181,8 @@ def main(package: str) -> int:
             log = old.machine.log("-n", "60", unit="edge-gateway*")
         if not table.failed:
             with booted(new):
-                new.machine.run("useradd", "--system", "other")  # takes the number of the original's user
+                # takes the UID that the service user had on the original
+                new.machine.run("useradd", "--system", "other")
                 table.check("the replacement installs", partial(new.install, Path(package)))
                 table.check("restore", steps.restores)
                 table.check("users see the same", steps.looks_the_same)

@@ -1,7 +1,8 @@
-"""The package on a machine, from its installation to its purge: `script/test-appliance`.
+"""Tests the package on a machine, from installation to purge: `script/test-appliance`.
 
-Everything is looked at from outside: systemctl, journalctl, dpkg, a mosquitto and its subscriber. The plant
-counts its reads, so that a value that was lost, invented or sent twice under another number is seen.
+Everything is observed from outside, through systemctl, journalctl, dpkg, mosquitto and a subscriber. The
+plant counts its reads, which reveals any value that is lost, invented or sent twice under another sequence
+number.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from tests.appliance.machine import Machine, cached_root, until
 from tests.appliance.member import FleetMember
 
 WATCHDOG_S: Final = 5
-BACKLOG: Final = 60  # values that wait when the package is upgraded
+BACKLOG: Final = 60  # values queued when the package is upgraded
 CHANGE: Final = """
 import json, sys, time, urllib.error, urllib.request as r
 
@@ -73,14 +74,14 @@ with grpc.insecure_channel("127.0.0.1:7410") as channel:
 
 
 class Life(FleetMember):
-    """What is checked, in the order of a life. Each returns the fact that shows it."""
+    """The checks, in lifecycle order. Each returns a summary of the evidence."""
 
     def installs(self) -> str:
         self.machine.run("dpkg", "-i", "/srv/1.deb")
         assert self.machine.show("ActiveState") == "active", self.machine.log()
         assert self.machine.run("systemctl", "is-enabled", "edge-gateway").strip() == "enabled"
         assert self.machine.run("dpkg", "--verify", "edge-gateway").strip() == "", (
-            "files are not those of the package"
+            "the files do not match the package"
         )
         return self.machine.show("StatusText") or "active, enabled, harmless as it comes"
 
@@ -95,8 +96,8 @@ class Life(FleetMember):
         return f"{len(commands)} commands and {len(pages)} page that its configuration names"
 
     def is_hardened(self) -> str:
-        found = self.machine.run("systemd-analyze", "verify", "--man=no", "edge-gateway.service").strip()
-        assert found == "", found
+        output = self.machine.run("systemd-analyze", "verify", "--man=no", "edge-gateway.service").strip()
+        assert output == "", output
         line = (
             self.machine.run("systemd-analyze", "security", "--no-pager", "edge-gateway")
             .strip()
@@ -104,13 +105,13 @@ class Life(FleetMember):
         )
         level = float(line.split(":")[1].split()[0])
         assert level <= 2.0, line
-        who = self.machine.run("ps", "-o", "user=,supgrp=", "-p", str(self.pid())).split()
-        assert who[0].startswith("edge-ga"), who
-        assert "dialout" in who[1], who
+        process_info = self.machine.run("ps", "-o", "user=,supgrp=", "-p", str(self.pid())).split()
+        assert process_info[0].startswith("edge-ga"), process_info
+        assert "dialout" in process_info[1], process_info
         return f"exposure {level}, verify clean, user edge-gateway in dialout"
 
     def serves_pages(self) -> str:
-        """By a program that can read nothing of the gateway's."""
+        """Check that the console is served by a process that cannot read the gateway's files."""
         self.machine.run("systemctl", "is-active", "edge-gateway-console")
 
         def page() -> str:
@@ -122,7 +123,7 @@ class Life(FleetMember):
         until(lambda: 'type="password"' in page(), "a page to log in", within_s=WAIT_S)
         until(lambda: "gw" in page(), "the gateway's name on it", within_s=WAIT_S)
         pid = self.machine.run("systemctl", "show", "-P", "MainPID", "edge-gateway-console").strip()
-        for place in ("etc/edge-gateway/gateway.yaml", "var/lib/edge-gateway/journal"):
+        for path in ("etc/edge-gateway/gateway.yaml", "var/lib/edge-gateway/journal"):
             inside = [
                 "nsenter",
                 "-t",
@@ -133,19 +134,21 @@ class Life(FleetMember):
                 "edge-gateway-console",
                 "--",
                 "ls",
-                f"/{place}",
+                f"/{path}",
             ]
-            said = self.machine.run(*inside, check=False)
-            assert "Permission denied" in said or "No such file" in said, said
-        found = self.machine.run(
+            output_text = self.machine.run(*inside, check=False)
+            assert "Permission denied" in output_text or "No such file" in output_text, output_text
+        output = self.machine.run(
             "systemd-analyze", "verify", "--man=no", "edge-gateway-console.service"
         ).strip()
-        assert found == "", found
+        assert output == "", output
         kilobytes = int(self.machine.run("ps", "-o", "rss=", "-p", pid))
-        return f"a user of its own that sees no configuration and no value, {kilobytes // 1000} MB"
+        return f"a dedicated user that sees no configuration or values, {kilobytes // 1000} MB"
 
     def serves_programs(self) -> str:
-        """From the section on until it is gone, by a service that can read nothing of the gateway's."""
+        """Check that the storage service runs as a separate user, and only while its section
+        is configured.
+        """
         run, unit = self.machine.run, "edge-gateway-storage"
         assert self.machine.show("ActiveState", unit) == "inactive", "it runs without its section"
         self.configure(f"{STORE}storage:\n")
@@ -159,14 +162,16 @@ class Life(FleetMember):
         run("/opt/edge-gateway/bin/python", "-c", PROGRAM, secret[1])
         assert "42" in run("gateway", "cluster", "get", "recipe")
         pid = self.machine.show("MainPID", unit)
-        who = run("ps", "-o", "user:32=,rss=", "-p", pid).split()
-        assert who[0] == unit, who
-        found = run("systemd-analyze", "verify", "--man=no", f"{unit}.service", f"{unit}.path").strip()
-        assert found == "", found
+        process_info = run("ps", "-o", "user:32=,rss=", "-p", pid).split()
+        assert process_info[0] == unit, process_info
+        output = run("systemd-analyze", "verify", "--man=no", f"{unit}.service", f"{unit}.path").strip()
+        assert output == "", output
         self.configure(STORE)
         run("systemctl", "reload", "edge-gateway")
         until(lambda: self.machine.show("ActiveState", unit) == "inactive", "its end", within_s=WAIT_S)
-        return f"while `storage` is in the configuration, as a user of its own, {int(who[1]) // 1000} MB"
+        return (
+            f"while `storage` is in the configuration, as a dedicated user, {int(process_info[1]) // 1000} MB"
+        )
 
     def delivers(self) -> str:
         self.configure()
@@ -183,11 +188,11 @@ class Life(FleetMember):
             ["cat", "/etc/edge-gateway/credentials/mqtt-password"],
             ["cat", "/run/credentials/edge-gateway.service/gateway_mqtt-password"],
         ):
-            said = self.machine.run("runuser", "-u", "nobody", "--", *command, check=False)
-            assert "Permission denied" in said, said
+            output_text = self.machine.run("runuser", "-u", "nobody", "--", *command, check=False)
+            assert "Permission denied" in output_text, output_text
         secret = "/etc/edge-gateway/credentials/mqtt-password"
-        said = self.machine.run("runuser", "-u", "edge-gateway", "--", "cat", secret, check=False)
-        assert "Permission denied" in said, said
+        output_text = self.machine.run("runuser", "-u", "edge-gateway", "--", "cat", secret, check=False)
+        assert "Permission denied" in output_text, output_text
         mode = self.machine.run("stat", "-c", "%a %U", "/var/lib/edge-gateway").strip()
         assert mode == "700 edge-gateway", mode
         return "its own user cannot read the file, nobody else the credential or the values"
@@ -196,8 +201,9 @@ class Life(FleetMember):
         password = "long enough 1"
         add = f"printf '%s\\n' '{password}' | gateway user add erik --role engineer"
         self.machine.run("sh", "-c", add)
-        said = self.machine.run("python3", "-c", CHANGE, password)
-        assert said.split() == ["202", "202", "409"], said  # applied, confirmed; root's secret stays
+        output_text = self.machine.run("python3", "-c", CHANGE, password)
+        # applied, confirmed, root's secret not replaced
+        assert output_text.split() == ["202", "202", "409"], output_text
         text = (self.machine.root / "etc/edge-gateway/gateway.yaml").read_text()
         assert text == CONFIG + "# by erik\n", text
         inside = ("nsenter", "--mount", "--target", str(self.pid()), "runuser", "-u", "edge-gateway", "--")
@@ -206,12 +212,12 @@ class Life(FleetMember):
             ["mv", "/etc/edge-gateway/credentials", "/etc/edge-gateway/others"],
             ["touch", "/usr/share/x"],
         ):
-            said = self.machine.run(*inside, *command, check=False)
-            assert "cannot" in said, f"{command}: {said or 'done'}"
+            output_text = self.machine.run(*inside, *command, check=False)
+            assert "cannot" in output_text, f"{command}: {output_text or 'done'}"
         self.configure()
         self.machine.run("systemctl", "reload", "edge-gateway")
         self.flows()
-        return "over the console, confirmed; its service can write nothing else in /etc, and no secret"
+        return "through the console, confirmed; its service can write nothing else in /etc, and no secret"
 
     def logs(self) -> str:
         lines = self.machine.run("journalctl", "-u", "edge-gateway", "-o", "json", "--no-pager").splitlines()
@@ -220,18 +226,18 @@ class Life(FleetMember):
         assert runs, lines[-3:]
         assert runs[-1]["GATEWAY_POINTS"] == "1"
         assert runs[-1]["PRIORITY"] == "6"
-        said = self.machine.run(
+        output_text = self.machine.run(
             "journalctl", "GATEWAY_GATEWAY=gw1", "-u", "edge-gateway", "-o", "cat", "--no-pager"
         )
-        assert "gateway runs" in said
-        return said.splitlines()[-1][:90]
+        assert "gateway runs" in output_text
+        return output_text.splitlines()[-1][:90]
 
     def survives_sigkill(self) -> str:
         before, epoch = self.pid(), self.status()["epoch"]
         self.killed_at.append(self.committed())
         self.machine.run("kill", "-KILL", str(before))
         self.comes_back(before)
-        after = until(self.status, "it answers", within_s=WAIT_S)["epoch"]
+        after = until(self.status, "the gateway responds", within_s=WAIT_S)["epoch"]
         assert after == epoch + 1, f"epoch {epoch}, then {after}"
         self.flows()
         return f"epoch {epoch} + 1, {self.machine.show('NRestarts')} restart"
@@ -254,7 +260,7 @@ class Life(FleetMember):
             until(lambda: self.watchdog_bit(since), "the watchdog bites", within_s=WAIT_S)
         finally:
             self.machine.thaw()
-        assert "the journal does not answer: its disk hangs" in self.machine.log("--since", since)
+        assert "the journal is not responding: disk I/O is hanging" in self.machine.log("--since", since)
         self.comes_back(before)
         self.flows()
         return "said which lane, the watchdog bit, it went on once the disk did"
@@ -263,10 +269,10 @@ class Life(FleetMember):
         self.machine.run("systemctl", "stop", "mosquitto")
         until(lambda: self.backlog() >= BACKLOG, "a backlog", within_s=WAIT_S)
         epoch, waiting = self.status()["epoch"], self.backlog()
-        time.sleep(1.1)  # journalctl counts in seconds
+        time.sleep(1.1)  # journalctl's --since has a resolution of one second
         since = self.now()
         self.machine.run("dpkg", "-i", "/srv/2.deb")
-        after = until(self.status, "it answers", within_s=WAIT_S)["epoch"]
+        after = until(self.status, "the gateway responds", within_s=WAIT_S)["epoch"]
         starts = self.machine.log("--since", since).count("gateway runs  ")
         assert starts == 1, f"{starts} starts"
         assert after == epoch + 1, f"epoch {epoch}, then {after}"
@@ -288,14 +294,14 @@ class Life(FleetMember):
             "the fault in the status",
             within_s=WAIT_S,
         )
-        assert "the old one stays" in self.machine.log("-n", "20")
+        assert "the previous one stays active" in self.machine.log("-n", "20")
         output = self.machine.run("gateway", "service", "status", check=False)
-        assert "the configuration on disk is refused" in output, output
-        assert self.pid() == before, "a reload with a fault must change nothing"
+        assert "the configuration on disk was rejected" in output, output
+        assert self.pid() == before, "a failed reload must change nothing"
         output = self.machine.run("dpkg", "-i", "/srv/1.deb")
         assert "the version before goes on running" in output, output
         output = self.machine.run("gateway", "service", "status", check=False)
-        assert "the previous version still runs" in output, output
+        assert "the previous version is still running" in output, output
         assert self.linked() != release, "the package did not become the current release"
         assert self.pid() == before, "an update must not stop what runs over a configuration it refuses"
         self.machine.run("systemctl", "restart", "edge-gateway", check=False)
@@ -305,7 +311,7 @@ class Life(FleetMember):
             "the fault is not an error in the log"
         )
         output = self.machine.run("gateway", "service", "status", check=False)
-        assert "the configuration is wrong" in output, output
+        assert "the configuration is invalid" in output, output
         self.configure()
         self.machine.run("systemctl", "start", "edge-gateway")
         self.flows()
@@ -350,8 +356,8 @@ class Life(FleetMember):
         (site / "gateway.yaml").write_text(CONFIG)
         (site / "credentials/mqtt-password").write_text(PASSWORD)
         (site / "credentials").chmod(0o700)
-        said = self.machine.run(gateway, "service", "install", "/srv/site", "--dry-run")
-        assert "nothing was changed" in said, said
+        output_text = self.machine.run(gateway, "service", "install", "/srv/site", "--dry-run")
+        assert "nothing was changed" in output_text, output_text
         assert left(self.machine) == "", "the dry run changed something"
         self.machine.run(gateway, "service", "install", "/srv/site")
         self.flows()
@@ -367,69 +373,69 @@ class Life(FleetMember):
 
 
 def check_all(machine: Machine, table: Table, packages: list[Path]) -> None:
-    """In the order of a life."""
-    it = Life(machine)
+    """Run the checks in lifecycle order."""
+    life = Life(machine)
     for number, package in enumerate(packages, 1):
         shutil.copy(package, machine.root / f"srv/{number}.deb")
-    it.surround()
-    table.check("the package installs and starts", it.installs)
+    life.surround()
+    table.check("the package installs and starts", life.installs)
     if table.failed:
         return
-    table.check("its own texts", it.follows_its_own_texts)
-    table.check("hardened", it.is_hardened)
-    table.check("the web console", it.serves_pages)
-    table.check("the storage platform", it.serves_programs)
-    table.check("values flow", it.delivers)
+    table.check("its own texts", life.follows_its_own_texts)
+    table.check("hardened", life.is_hardened)
+    table.check("the web console", life.serves_pages)
+    table.check("the storage platform", life.serves_programs)
+    table.check("values flow", life.delivers)
     if table.failed:
         print(machine.log())
         return
-    table.check("secrets", it.keeps_secrets)
-    table.check("a new configuration", it.changes_its_configuration)
-    table.check("logs in journald", it.logs)
-    table.check("SIGKILL", it.survives_sigkill)
-    table.check("the event loop is blocked", it.survives_a_blocked_loop)
+    table.check("secrets", life.keeps_secrets)
+    table.check("a new configuration", life.changes_its_configuration)
+    table.check("logs in journald", life.logs)
+    table.check("SIGKILL", life.survives_sigkill)
+    table.check("the event loop is blocked", life.survives_a_blocked_loop)
     if machine.has_disk:
-        table.check("the disk hangs", it.survives_a_hanging_disk)
+        table.check("the disk hangs", life.survives_a_hanging_disk)
     else:
         table.skip("the disk hangs", machine.disk_reason)
     if len(packages) == 1:
-        table.check("all of this lost nothing", it.loses_nothing)
+        table.check("all of this lost nothing", life.loses_nothing)
     else:
-        check_later_life(it, table)
+        check_later_life(life, table)
     if table.failed:
         print(machine.log("-n", "80", unit="edge-gateway*"))
 
 
-def check_later_life(it: Life, table: Table) -> None:
-    """From the first upgrade to the purge."""
-    table.check("upgrade with a backlog", it.upgrades)
-    table.check("an encrypted secret, upgraded", partial(upgrades_with_an_encrypted_secret, it))
-    table.check("pairing with a fleet", it.pairs)
-    table.check("an update from the fleet", it.takes_maps)
-    table.check("a wrong configuration", it.refuses_nonsense)
-    table.check("all of this lost nothing", it.loses_nothing)
-    table.check("remove", it.removes)
-    table.check("purge", it.purges)
-    table.check("a service from a venv", it.serves_from_a_venv)
+def check_later_life(life: Life, table: Table) -> None:
+    """Run the checks from the first upgrade to the purge."""
+    table.check("upgrade with a backlog", life.upgrades)
+    table.check("an encrypted secret, upgraded", partial(upgrades_with_an_encrypted_secret, life))
+    table.check("pairing with a fleet", life.pairs)
+    table.check("an update from the fleet", life.takes_maps)
+    table.check("a wrong configuration", life.refuses_nonsense)
+    table.check("all of this lost nothing", life.loses_nothing)
+    table.check("remove", life.removes)
+    table.check("purge", life.purges)
+    table.check("a service from a venv", life.serves_from_a_venv)
 
 
 def left(machine: Machine) -> str:
-    """What of the gateway is still there: files, user, group."""
-    found = machine.run(
+    """Return the gateway's files, users and groups that remain on the machine."""
+    files = machine.run(
         "find", "/", "-xdev", "(", "-path", "/srv", "-o", "-path", "/proc", "-o", "-path", "/sys", ")",
         "-prune", "-o", "-name", "*edge-gateway*", "-print", check=False,
     )  # fmt: skip
     names = ("edge-gateway", "edge-gateway-console", "edge-gateway-storage")
     users = machine.run("getent", "passwd", *names, check=False)
     groups = machine.run("getent", "group", *names, check=False)
-    return (found + users + groups).strip()
+    return (files + users + groups).strip()
 
 
 def main(packages: list[str]) -> int:
-    """`packages`: the version to install and, for the whole life, the one to upgrade to."""
-    began = time.monotonic()
-    root, made_s = cached_root()
-    print(f"  root {root}" + (f" made in {made_s:.0f} s" if made_s else " (cached)"), flush=True)
+    """Run the checks. `packages` are the version to install and, optionally, the version to upgrade to."""
+    started = time.monotonic()
+    root, build_s = cached_root()
+    print(f"  root {root}" + (f" made in {build_s:.0f} s" if build_s else " (cached)"), flush=True)
     table = Table()
     with tempfile.TemporaryDirectory(prefix="edge-gateway-appliance-") as work:
         machine = Machine(root, Path(work))
@@ -439,7 +445,7 @@ def main(packages: list[str]) -> int:
             check_all(machine, table, [Path(package) for package in packages])
         finally:
             machine.end()
-    seconds = time.monotonic() - began
+    seconds = time.monotonic() - started
     verdict = f"FAILED: {', '.join(table.failed)}" if table.failed else "passed"
     unchecked = f", not checked: {', '.join(table.unchecked)}" if table.unchecked else ""
     print(f"test-appliance: {verdict}{unchecked}, {seconds:.0f} s")

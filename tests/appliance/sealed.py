@@ -1,6 +1,7 @@
-"""The real RAUC in the machine, with the gateway's handler and unit. The test plays the boot loader.
+"""The real RAUC in the machine, with the gateway's handler and unit. The test acts as the boot loader.
 
-The two slots are files, and the machine always boots the same root: in a bad image the gateway is masked.
+The two slots are files, and the machine always boots the same root. Masking the gateway simulates a bad
+image.
 """
 
 from __future__ import annotations
@@ -53,14 +54,18 @@ ExecStart=/opt/edge-gateway/bin/gateway fleet rauc confirm --watch 10s --patienc
 """,
     "srv/rauc/bundle/manifest.raucm": "[update]\ncompatible=test\n[image.rootfs]\nfilename=root.img\n",
     "srv/rauc/bundle/root.img": "the new image\n",
-    **{f"srv/rauc/{slot}.{what}": text for slot in "AB" for what, text in (("img", ""), ("state", "good"))},
+    **{
+        f"srv/rauc/{slot}.{suffix}": text
+        for slot in "AB"
+        for suffix, text in (("img", ""), ("state", "good"))
+    },
     "srv/rauc/primary": "A",
     "srv/rauc/marks": "",
 }
 
 
 class SealedImages:
-    """In order. Each returns the fact that shows it."""
+    """The checks, in order. Each returns a summary of the evidence."""
 
     def __init__(self, site: Site) -> None:
         self.site: Final = site
@@ -78,11 +83,12 @@ class SealedImages:
             "rauc bundle --cert=certificate.pem --key=key.pem bundle image.raucb",
         ):
             subprocess.run(command.split(), cwd=self.folder, check=True, capture_output=True)
-        self.site.options += [f"--bind={device}" for device in Path("/dev").glob("loop*")]  # for the bundle
+        # RAUC needs loop devices to mount the bundle
+        self.site.options += [f"--bind={device}" for device in Path("/dev").glob("loop*")]
         self.machine.run("systemctl", "enable", "edge-gateway-rauc")
 
     def boot(self) -> str:
-        """The primary slot, unless it is marked bad. Returns its name."""
+        """Boot the primary slot, or the other one if it is marked bad. Return the slot's name."""
         self.machine.end()
         slot = (self.folder / "primary").read_text().strip()
         if (self.folder / f"{slot}.state").read_text().strip() == "bad":
@@ -99,7 +105,7 @@ class SealedImages:
         return self.machine.run("rauc", "install", "/srv/rauc/image.raucb", check=False)
 
     def is_limited(self) -> bool:
-        """Whether the gateway was told to write the formats of the image before."""
+        """Return whether the gateway is restricted to writing the formats of the previous image."""
         pid = until(self.site.pid, "the gateway runs", within_s=WAIT_S)
         return "EDGE_GATEWAY_FORMATS=log=" in self.machine.run("cat", f"/proc/{pid}/environ")
 
@@ -108,12 +114,12 @@ class SealedImages:
         assert (self.boot(), self.mark()) == ("A", "A good")
         assert not self.is_limited()
         self.site.flows()
-        assert "succeeded" in (said := self.install()), said
+        assert "succeeded" in (output := self.install()), output
         assert (self.folder / "B.img").read_text() == "the new image\n"
         assert self.boot() == "B"
         assert self.is_limited()
-        assert "Pre-install handler error" in (said := self.install()), said
-        assert "still on trial" in self.machine.log(unit="rauc")
+        assert "Pre-install handler error" in (output := self.install()), output
+        assert "still on probation" in self.machine.log(unit="rauc")
         assert self.mark() == "B good"
         return "marked good after the watch; no other image is written meanwhile"
 
@@ -123,10 +129,10 @@ class SealedImages:
             "its end",
             within_s=WAIT_S,
         )
-        assert "succeeded" in (said := self.install()), said
+        assert "succeeded" in (output := self.install()), output
         self.machine.run("systemctl", "mask", "edge-gateway")
         assert (self.boot(), self.mark()) == ("A", "A bad")
-        until(lambda: not self.machine.is_on, "it asks for a reboot", within_s=WAIT_S)
+        until(lambda: not self.machine.is_on, "it requests a reboot", within_s=WAIT_S)
         (self.machine.root / "etc/systemd/system/edge-gateway.service").unlink()
         assert (self.boot(), self.mark()) == ("B", "B good")
         self.site.flows()

@@ -1,6 +1,6 @@
-"""A machine whose power can be cut, with plant, broker and subscriber outside of it.
+"""A machine whose power can be cut, with the plant, the broker and the subscriber outside it.
 
-Its whole root is a disk of its own. A cut kills every process and throws away what that disk had not synced.
+Its root is on a separate disk. A power cut kills every process and discards the disk's unsynced data.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ from tests.appliance.member import FleetMember
 
 DISK_MB: Final = 2500
 LOOP_MAJOR: Final = 7
-# <linux/ext4.h>: the file system stops at once, and neither its data nor its journal are written out.
+# <linux/ext4.h>: shut the file system down immediately, without flushing its data or its journal.
 EXT4_IOC_SHUTDOWN: Final = 0x8004587D
 EXT4_GOING_FLAGS_NOLOGFLUSH: Final = 2
 BROKER: Final = "listener 1883 127.0.0.1\nallow_anonymous true\nmax_queued_messages 0\nlog_type error\n"
 
 
 class Site(FleetMember):
-    """Made by `running_site`."""
+    """A fleet member whose power can be cut. Created by `running_site`."""
 
     def __init__(self, machine: Machine, work: Path, network: str, package: Path) -> None:
         super().__init__(machine)
@@ -44,7 +44,7 @@ class Site(FleetMember):
         self.options = [f"--network-namespace-path={network}"]
 
     def heard(self) -> list[dict[str, Any]]:
-        """As `Appliance.heard`. `at`: when the subscriber got it, in seconds."""
+        """Like `Appliance.heard`, with the time of reception in seconds added as `at`."""
         lines = (self.work / "heard").read_text().split("\n")[:-1]
         return [
             json.loads(payload) | {"at": float(at)} for at, payload in (line.split(" ", 1) for line in lines)
@@ -59,7 +59,7 @@ class Site(FleetMember):
         return "values flow"
 
     def cut_power(self) -> None:
-        """The machine stays off, and its disk can be looked at."""
+        """Cut the power. The machine stays off, and its disk can be inspected."""
         self.machine.kill()
         disk = os.open(self.machine.root, os.O_RDONLY)
         try:
@@ -69,7 +69,8 @@ class Site(FleetMember):
         finally:
             os.close(disk)
         subprocess.run(["umount", self.machine.root], check=True)
-        # While another mount namespace has it, `mount` would return the file system that was shut down.
+        # While another mount namespace holds the disk, `mount` would return the file system that was shut
+        # down.
         in_use = ["losetup", "--associated", self.work / "root.img"]
         until(lambda: not subprocess.check_output(in_use), "the disk is free", within_s=WAIT_S)
         _mount(self.work)
@@ -78,11 +79,11 @@ class Site(FleetMember):
         self.machine.boot(*self.options, is_waited_for=False)
 
     def sync(self) -> None:
-        """What the test has written there survives a cut."""
+        """Sync the machine's disk, so that the test's writes survive a power cut."""
         subprocess.run(["sync", "--file-system", self.machine.root], check=True)
 
     def add_release(self, version: str, *, before: str = "", newer_log: bool = False) -> None:
-        """The package's release under another version. `before`: code that its commands run first."""
+        """Add the package's release under another version. `before` is code that its commands run first."""
         packaged = self.work / "package"
         modules = describe_release(packaged if packaged.exists() else self.package, self.work)[0]
         folder = self.work / "release"
@@ -104,31 +105,33 @@ class Site(FleetMember):
         shutil.rmtree(folder)
 
     def publish(self, version: str, *, watch_s: int = 3) -> int:
-        """Returns the number of the roll-out."""
+        """Publish a release and return the number of the roll-out."""
         self.sync()
         rollout = self.repository.publish("release", "gateway", version, policy=Policy(watch_s=watch_s))
         self.sync()
         return rollout.number
 
     def version(self, link: str = "current") -> str:
-        """Of the release to which a link points."""
+        """Return the version of the release to which a symbolic link points."""
         path = self.machine.root / "opt/edge-gateway" / link / "release.json"
         return str(json.loads(path.read_text())["version"])
 
     def runs(self, version: str) -> None:
-        """Waits until the gateway runs this version and delivers; it must be kept."""
+        """Assert that this version is current and confirmed, and wait until the gateway runs it and delivers
+        values.
+        """
         assert (self.version(), self.version("last-good")) == (version, version)
         until(lambda: self.release_of() == self.linked(), f"version {version} runs", within_s=WAIT_S)
         self.flows()
 
     def standstill_s(self, since: int) -> float:
-        """The longest time without a value at the subscriber, from its message number `since` on."""
+        """Return the longest gap between values at the subscriber, from message number `since` onwards."""
         times = [message["at"] for message in self.heard()[since - 1 :] if message["q"] == "good"]
         return max(later - earlier for earlier, later in itertools.pairwise(times))
 
 
 def _edit(module: Path, old: str, new: str) -> None:
-    """Its compiled form goes, and its other hard links stay as they are."""
+    """Edit a module without changing its other hard links, and delete its bytecode."""
     text = module.read_text()
     assert old in text, f"{module} has no {old!r}"
     for file in (module, *module.parent.glob(f"__pycache__/{module.stem}.*")):
@@ -142,7 +145,7 @@ def _mount(work: Path) -> None:
 
 @contextlib.contextmanager
 def running_site(package: Path) -> Iterator[Site]:
-    """Booted, without the package yet. All of it shares one network that has only loopback."""
+    """Yield a booted site without the package. All its parts share one network that has only loopback."""
     root = cached_root()[0]
     with contextlib.ExitStack() as stack:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="edge-gateway-site-")))
@@ -165,7 +168,7 @@ def running_site(package: Path) -> Iterator[Site]:
             "the broker",
             within_s=WAIT_S,
         )
-        with (work / "heard").open("w") as heard:
+        with (work / "heard").open("w") as output:
             start(
                 *inside,
                 "mosquitto_sub",
@@ -177,7 +180,7 @@ def running_site(package: Path) -> Iterator[Site]:
                 "plant/#",
                 "-F",
                 "%U %p",
-                stdout=heard,
+                stdout=output,
             )
 
         (work / "root").mkdir()

@@ -1,4 +1,4 @@
-"""Releases on a booted machine, good and bad, with power cuts: `script/test all appliance`."""
+"""Good and bad releases on a booted machine, with power cuts: `script/test all appliance`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.appliance.site import Site, running_site
 from tests.fleet.releases.packages import write_wheel
 from tests.patience import Limit
 
-CRASHES: Final = "sys.exit('this release crashes')"  # its installer and its agent, too
+CRASHES: Final = "sys.exit('this release crashes')"  # this also crashes its installer and its agent
 HANGS: Final = "import time\nwhile 'run' in sys.argv: time.sleep(1)"
 HAS_NO_AGENT: Final = "if 'agent' in sys.argv: sys.exit('this agent crashes')"
 DELIVERS_NOTHING: Final = """\
@@ -32,7 +32,7 @@ LOOK_S: Final = 0.0005  # some steps take a few milliseconds
 
 
 class Updates:
-    """In order. Each returns the fact that shows it."""
+    """The checks, in order. Each returns a summary of the evidence."""
 
     def __init__(self, site: Site) -> None:
         self.site: Final = site
@@ -45,7 +45,7 @@ class Updates:
     def joins(self) -> str:
         alone = self.megabytes()
         self.site.pairs()
-        self.site.add_release("")  # the base of deltas
+        self.site.add_release("")  # the base for deltas
         return f"{alone:.0f} MB with the package alone, {self.megabytes():.0f} MB with its release"
 
     def updates(self) -> str:
@@ -60,8 +60,8 @@ class Updates:
         assert site.linked("previous") == first
         for command in ("/usr/bin/gateway", "/opt/edge-gateway/bin/gateway"):
             assert self.machine.run(command, "fleet", "release", "status").startswith("release   2 (")
-        pieces = (self.machine.root / "var/lib/edge-gateway/fleet/inbox/pieces").glob("*/*")
-        assert sum(piece.stat().st_size for piece in pieces) < 100_000, "it fetched more than a delta"
+        chunks = (self.machine.root / "var/lib/edge-gateway/fleet/inbox/pieces").glob("*/*")
+        assert sum(chunk.stat().st_size for chunk in chunks) < 100_000, "it fetched more than a delta"
         return f"all units follow; {self.megabytes():.0f} MB with two releases"
 
     def takes_a_driver(self) -> str:
@@ -77,51 +77,53 @@ class Updates:
     def has_driver(self) -> None:
         assert self.machine.run(f"/{HOME}/current/bin/python", "-c", "import hwmon") == "sensors\n"
 
-    def fails(self, version: str, words: str, *, before: str, newer_log: bool = False) -> str:
+    def fails(self, version: str, expected: str, *, before: str, newer_log: bool = False) -> str:
         site, good = self.site, self.site.version()
         site.add_release(version, before=before, newer_log=newer_log)
         reason = site.outcome(site.publish(version), "failed")
-        assert words in reason, reason
+        assert expected in reason, reason
         site.runs(good)
         return reason
 
     def returns_with_the_journal(self) -> str:
         site, before = self.site, len(self.site.heard())
-        reason = self.fails("5", "delivers no values", before=DELIVERS_NOTHING, newer_log=True)
+        reason = self.fails("5", "is not delivering values", before=DELIVERS_NOTHING, newer_log=True)
         until(lambda: site.backlog() == 0, "the backlog is delivered", within_s=WAIT_S)
         late = [message for message in site.heard()[before:] if message["at"] - message["t"] / 1000 > 10]
-        assert len(late) > 100, f"only {len(late)} values of the release on trial came"
+        assert len(late) > 100, f"only {len(late)} values of the release on probation arrived"
         return f"{reason}; the old release delivered {len(late)} values that the new one wrote"
 
     def step(self) -> str:
-        """What the installer has noted that it does next."""
+        """Return the next step that the installer has recorded."""
         try:
             text = (self.machine.root / "var/lib/edge-gateway-updates/installer/record").read_text()
         except FileNotFoundError:
             return ""
         return str((json.loads(text.partition("\n")[2]).get("job") or {}).get("step", ""))
 
-    def cut(self, what: str, is_there: Callable[[], object]) -> str:
-        """Cut the power at the first sight of a step, and boot."""
+    def cut(self, label: str, is_reached: Callable[[], object]) -> str:
+        """Cut the power as soon as `is_reached` is true, then boot."""
         limit = Limit(UPDATE_S)
-        while not is_there():
-            assert not limit.passed(), f"the moment for a cut did not come: {what}"
+        while not is_reached():
+            assert not limit.passed(), f"the step for the power cut was never reached: {label}"
             time.sleep(LOOK_S)
         self.site.cut_power()
-        found = self.step()
+        step = self.step()
         self.site.power_on()
-        return f"{what} ({found})" if found else what
+        return f"{label} ({step})" if step else label
 
     def survives_cuts_while_it_prepares(self) -> str:
         site, releases = self.site, self.home / "releases"
-        known = {*releases.iterdir()}
+        existing = {*releases.iterdir()}
         site.add_release("6")
         rollout = site.publish("6")
         cuts = [
             self.cut("requested", (self.machine.root / "var/lib/edge-gateway/fleet/request.json").exists),
             self.cut("unpacking", (self.home / "store/incoming").exists),
             self.cut("linking", lambda: any(releases.glob(".*.new/lib"))),
-            self.cut("checking", lambda: any(len(path.name) == 64 for path in {*releases.iterdir()} - known)),
+            self.cut(
+                "checking", lambda: any(len(path.name) == 64 for path in {*releases.iterdir()} - existing)
+            ),
             self.cut("switching", lambda: self.step() in {"switch", "watch"}),
         ]
         site.outcome(rollout, "kept")
@@ -133,14 +135,18 @@ class Updates:
         site, good = self.site, self.site.linked()
         rollout = site.publish("2", watch_s=10)
         cuts = [self.cut("switched", lambda: site.linked() != good)]
-        until(lambda: site.pid() and site.release_of() == site.linked() != good, "the trial", within_s=WAIT_S)
+        until(
+            lambda: site.pid() and site.release_of() == site.linked() != good,
+            "the probation",
+            within_s=WAIT_S,
+        )
         assert site.release_of("edge-gateway-installer") == good, "the installer is not the last good one"
         cuts.append(self.cut("keeping", lambda: self.step() == "keep" or site.linked("last-good") != good))
         site.outcome(rollout, "kept")
         site.runs("2")
         rollout = site.publish("6", watch_s=10)
         until(lambda: site.update_of(rollout).get("phase") == "watching", "the watch", within_s=UPDATE_S)
-        until(lambda: site.pid() and site.release_of() == site.linked(), "the trial", within_s=WAIT_S)
+        until(lambda: site.pid() and site.release_of() == site.linked(), "the probation", within_s=WAIT_S)
         site.flows()
         site.killed_at.append(site.committed())
         cuts.append(self.cut("watching", lambda: True))
@@ -152,7 +158,7 @@ class Updates:
         site, good = self.site, self.site.version()
         rollout = site.publish("3")
         cuts = [
-            self.cut("going back", lambda: self.step() in {"go_back", "compare"}),
+            self.cut("rolling back", lambda: self.step() in {"go_back", "compare"}),
             self.cut("comparing", lambda: self.step() == "compare"),
         ]
         site.outcome(rollout, "failed")
@@ -176,12 +182,12 @@ class Updates:
 
     def refuses_an_altered_file(self) -> str:
         module = next((self.home / "current").glob("lib/*/site-packages/gateway/cli/__pycache__/main.*"))
-        with module.open("ab") as file:  # in place, so the package and all releases have it
+        with module.open("ab") as file:  # modified in place, so it affects the package and all releases
             file.write(b"\0")
         self.machine.run("systemctl", "restart", "edge-gateway", check=False)
         assert self.machine.show("ExecMainStatus") == "77"
-        said = self.machine.log("-p", "err", "-n", "5")
-        assert f"{module.name} is altered" in said, said
+        log = self.machine.log("-p", "err", "-n", "5")
+        assert f"{module.name} was altered" in log, log
         return "exit 77, and the log names the file"
 
     def takes_the_package(self) -> str:
@@ -190,9 +196,10 @@ class Updates:
         version = self.machine.run("dpkg-query", "-W", "-f=${Version}", "edge-gateway")
         site.runs(version)
         self.has_driver()
-        site.is_up("gateway")  # it rightly goes on warning of the roll-out that has failed
+        site.is_up("gateway")  # it correctly keeps warning about the failed roll-out
         until(
-            lambda: version in self.machine.run("gateway", "fleet", "status", check=False),  # 1, likewise
+            # exits with 1 for the same reason
+            lambda: version in self.machine.run("gateway", "fleet", "status", check=False),
             "the fleet knows",
             within_s=WAIT_S,
         )
@@ -211,41 +218,41 @@ class Updates:
 
 
 def main(package: str, *only: str) -> int:
-    """`only`: words of the checks to run after joining; default: all."""
-    began, table = time.monotonic(), Table()
+    """Run the checks. After pairing, run only those whose label contains a word in `only` (default: all)."""
+    started, table = time.monotonic(), Table()
     with running_site(Path(package)) as site:
-        it, sealed = Updates(site), SealedImages(site)
+        updates, sealed = Updates(site), SealedImages(site)
         checks = {
             "only signed code runs": site.runs_only_signed_code,
-            "a new release": it.updates,
-            "a driver": it.takes_a_driver,
-            "a release that crashes": lambda: it.fails("3", "started 3 times", before=CRASHES),
-            "a release that hangs": lambda: it.fails("4", "does not run", before=HANGS),
-            "a release whose agent crashes": lambda: it.fails(
+            "a new release": updates.updates,
+            "a driver": updates.takes_a_driver,
+            "a release that crashes": lambda: updates.fails("3", "started 3 times", before=CRASHES),
+            "a release that hangs": lambda: updates.fails("4", "is not running", before=HANGS),
+            "a release whose agent crashes": lambda: updates.fails(
                 "4.1", "no further update", before=HAS_NO_AGENT
             ),
-            "a release that delivers nothing": it.returns_with_the_journal,
-            "power cuts while it prepares": it.survives_cuts_while_it_prepares,
-            "power cuts on trial": it.survives_cuts_on_trial,
-            "power cuts on the way back": it.survives_cuts_on_the_way_back,
-            "the launcher returns by itself": it.returns_without_the_installer,
-            "an altered file": it.refuses_an_altered_file,
-            "the package over releases": it.takes_the_package,
+            "a release that delivers nothing": updates.returns_with_the_journal,
+            "power cuts while it prepares": updates.survives_cuts_while_it_prepares,
+            "power cuts on trial": updates.survives_cuts_on_trial,
+            "power cuts during the rollback": updates.survives_cuts_on_the_way_back,
+            "the launcher returns by itself": updates.returns_without_the_installer,
+            "an altered file": updates.refuses_an_altered_file,
+            "the package over releases": updates.takes_the_package,
             "RAUC: a good image": sealed.keeps_a_good_image,
             "RAUC: a bad image": sealed.gives_up_a_bad_image,
-            "all of this lost nothing": it.loses_nothing,
-            "purge": it.purges,
+            "all of this lost nothing": updates.loses_nothing,
+            "purge": updates.purges,
         }
         chosen = {
-            what: check for what, check in checks.items() if not only or any(word in what for word in only)
+            label: check for label, check in checks.items() if not only or any(word in label for word in only)
         }
-        for what, check in {"the package": site.install, "pairing": it.joins, **chosen}.items():
-            table.check(what, check)
+        for label, check in {"the package": site.install, "pairing": updates.joins, **chosen}.items():
+            table.check(label, check)
             if table.failed:
                 print(site.machine.log("-n", "100", "-o", "short", unit="edge-gateway*"))
                 break
     verdict = f"FAILED: {table.failed[0]}" if table.failed else "passed"
-    print(f"test-appliance, updates: {verdict}, {time.monotonic() - began:.0f} s")
+    print(f"test-appliance, updates: {verdict}, {time.monotonic() - started:.0f} s")
     return 1 if table.failed else 0
 
 

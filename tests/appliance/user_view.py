@@ -1,4 +1,4 @@
-"""Everything that a user can see of a gateway, as a flat table that two machines can be compared by."""
+"""Everything that a user can see of a gateway, as a flat table for comparing two machines."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any, Final
 from tests.api.roles import RIGHTS
 from tests.appliance.full_site import FullSite
 
-# Every GET route without a parameter is compared, also a new one, unless it is listed here.
+# Every GET route without a parameter is compared, including new ones, unless it is listed here.
 NOT_COMPARED: Final = {
     "/live": "a WebSocket with the values of /tags",
     "/logs": "of this process",
@@ -29,7 +29,7 @@ QUERIES: Final = {
 }
 COMMANDS: Final = ("user list", "app list", "release", "cluster get recipe", "fleet token list")
 FILES: Final = ("find", "/etc/edge-gateway", "-printf", r"%p %u:%g %m\n")
-# Fields that describe the running process or the present moment, and differ after any restart.
+# Fields that describe the running process or the current time, and so differ after any restart.
 VOLATILE: Final = re.compile(
     r"""
       (_total|_per_s|_percent|_bytes|age_s|oldest_s|uptime_s|now|now_ms|used_ms)$  # counters, rates and ages
@@ -50,14 +50,14 @@ VOLATILE: Final = re.compile(
     """,
     re.VERBOSE,
 )
-OUTAGE: Final = re.compile(r"(?<=is not connected for )[^:]+")  # a duration that begins again at each start
-FIELDS_MIN: Final = 1000  # fewer mean that a pattern above hides too much
+OUTAGE: Final = re.compile(r"(?<=has been disconnected for )[^:]+")  # resets at each start
+FIELDS_MIN: Final = 1000  # fewer would mean that a pattern above hides too much
 
 View = dict[str, Any]
 
 
 def look(site: FullSite, start: str, end: str) -> View:
-    """`start` and `end` limit the history that is compared."""
+    """Return everything that a user can see. `start` and `end` limit the history that is included."""
     routes = [route.removeprefix("GET ") for route in RIGHTS if route.startswith("GET ") and "{" not in route]
     paths = {
         path: path + QUERIES.get(path, "").format(start=start, end=end)

@@ -33,7 +33,7 @@ PASSWORD = "long enough 1"
 
 
 class Calendar(SystemClock):
-    """The machine's clock, some days on."""
+    """The system clock, advanced by `days`."""
 
     def __init__(self) -> None:
         self.days = 0.0
@@ -43,7 +43,7 @@ class Calendar(SystemClock):
 
 
 class Gate:
-    """Requests as the console hands them over."""
+    """Sends requests to the access routes in the same way as the console."""
 
     def __init__(self, state: Path) -> None:
         self.disk = FaultyFileSystem()
@@ -57,16 +57,18 @@ class Gate:
         method, path = route.split()
         try:
             caller = await self.access.caller(credential, peer)
-        except Refused as refused:
-            return refused.problem.status, msgspec.to_builtins(refused.problem)
+        except Refused as rejection:
+            return rejection.problem.status, msgspec.to_builtins(rejection.problem)
         body = b"" if content is None else json.dumps(content).encode()
-        found: Answer = await self.router.answer(Request(caller=caller, method=method, path=path, body=body))
-        return found.code, json.loads(found.body or b"null")
+        response: Answer = await self.router.answer(
+            Request(caller=caller, method=method, path=path, body=body)
+        )
+        return response.code, json.loads(response.body or b"null")
 
     async def log_in(self, name: str) -> str:
-        code, said = await self.ask("POST /session", {"name": name, "password": PASSWORD})
-        assert code == 200, said
-        return str(said["secret"])
+        code, session = await self.ask("POST /session", {"name": name, "password": PASSWORD})
+        assert code == 200, session
+        return str(session["secret"])
 
     def audited(self, stem: str = "access") -> list[AccessLine]:
         texts = [
@@ -78,14 +80,14 @@ class Gate:
 
 
 class ClockOfThreads(LoopClock):
-    """Threads know the time of day too."""
+    """A virtual clock with a fixed wall time, which worker threads can also read."""
 
     def wall_ns(self) -> int:
         return 1_700_000_000_000_000_000
 
 
 class Rig:
-    """The routes, as a gateway under systemd has them."""
+    """The configuration and secret routes, set up as for a gateway under systemd."""
 
     def __init__(self, folder: Path) -> None:
         self.given, self.home, self.state = folder / "given", folder / "etc", folder / "state"
@@ -97,32 +99,35 @@ class Rig:
         self.files = ConfigurationFiles(RealFileSystem(), self.home, self.state)
 
     def routes(self) -> dict[str, Route]:
-        """Of secrets by method, and that which applies. Made anew, since each run has a loop of its own."""
+        """Return the secret routes by method, plus the apply route.
+
+        They are rebuilt for each run's event loop.
+        """
         clock, worker = ClockOfThreads(), Worker("test")
         log = AccessLog(self.audit, clock=SystemClock(), worker=Worker("audit"))
         self.gateway = StandIn(self.home, self.state, clock)
         ports = self.gateway.configuration_ports(self.try_out)
-        whole = configuration_resource(ports, lambda: self.files, worker=worker, log=log)
+        configuration = configuration_resource(ports, lambda: self.files, worker=worker, log=log)
         secrets = SecretsResource(
-            self.home, self.state, worker=worker, take_over=whole.change_secret, environ=self.environ
+            self.home, self.state, worker=worker, take_over=configuration.change_secret, environ=self.environ
         )
-        apply = next(one for one in whole.routes() if one.path == "/config/apply")
+        apply = next(route for route in configuration.routes() if route.path == "/config/apply")
         return {**{route.method: route for route in secrets.routes()}, "apply": apply}
 
     async def try_out(self, _files: Mapping[str, bytes | None]) -> TrialResult:
         return TrialResult(errors=(), warnings=(), version="1", effect=None)
 
     def ask(self, method: str, name: str = "", value: str = "", **body: object) -> Answer:
-        """Returns once nothing is on trial any more."""
+        """Send a request and return the response once no change is pending confirmation."""
         data = msgspec.json.encode(body or {"value": value})
         request = Request(
             caller=Caller(name="erik"), method=method, path="", variables={"name": name}, body=data
         )
 
         async def main() -> Answer:
-            found = await self.routes()[method].handle(request)
+            response = await self.routes()[method].handle(request)
             await asyncio.gather(*self.gateway.tasks)
-            return found
+            return response
 
         return run(main())
 

@@ -1,4 +1,4 @@
-"""Coming in, judged without a gateway around it: audit, tokens, first administrator."""
+"""Access control without a running gateway: audit, tokens and the first administrator."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ def gate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Gate]:
     monkeypatch.setattr(passwords, "MEMORY_KIB", 8)
     UserStore(tmp_path).add("anna", Role.ADMINISTRATOR, PASSWORD)
     UserStore(tmp_path).add("otto", Role.OPERATOR, PASSWORD)
-    made = Gate(tmp_path)
-    yield made
-    made.access.close()
+    rig = Gate(tmp_path)
+    yield rig
+    rig.access.close()
 
 
-def test_an_audit_that_cannot_be_written_is_said_and_refuses_changes(gate: Gate) -> None:
+def test_unwritable_audit_log_is_reported_and_blocks_changes(gate: Gate) -> None:
     async def main() -> None:
         gate.disk.write_error = errno.ENOSPC
-        secret = await gate.log_in("anna")  # who else could make room?
+        secret = await gate.log_in("anna")  # login must still work, so that the problem can be fixed
         assert "cannot be written" in gate.access.log.fault
         new = {"name": "eve", "role": "viewer", "password": PASSWORD}
         for route, content in (
@@ -40,11 +40,11 @@ def test_an_audit_that_cannot_be_written_is_said_and_refuses_changes(gate: Gate)
             ("POST /tokens", {"name": "report"}),
             ("POST /session/password", {"old": PASSWORD, "new": "another one"}),
         ):
-            code, said = await gate.ask(route, content, credential=secret)
+            code, problem = await gate.ask(route, content, credential=secret)
             assert code == 503, route
-            assert "what cannot be audited is not done" in said["detail"]
+            assert "actions that cannot be audited are not performed" in problem["detail"]
         _, users = await gate.ask("GET /users", credential=secret)
-        assert [(one["name"], one["role"]) for one in users] == [
+        assert [(user["name"], user["role"]) for user in users] == [
             ("anna", "administrator"),
             ("otto", "operator"),
         ]
@@ -55,7 +55,7 @@ def test_an_audit_that_cannot_be_written_is_said_and_refuses_changes(gate: Gate)
     asyncio.run(main())
 
 
-def test_each_change_has_its_line_with_who_made_it_and_from_where(gate: Gate) -> None:
+def test_each_change_is_audited_with_user_and_address(gate: Gate) -> None:
     async def main() -> None:
         secret = await gate.log_in("anna")
         await gate.ask(
@@ -74,11 +74,11 @@ def test_each_change_has_its_line_with_who_made_it_and_from_where(gate: Gate) ->
         ("log-out", ""),
     ]
     assert {(line.by, line.peer) for line in gate.audited()} == {("user:anna", "10.0.0.7")}
-    (refused,) = gate.audited("access-refused")
-    assert refused.why_not.startswith("there is no user 'nobody'")
+    (rejected,) = gate.audited("access-refused")
+    assert rejected.why_not.startswith("there is no user 'nobody'")
 
 
-def test_a_flood_of_guesses_is_counted_and_wears_out_no_disk(gate: Gate) -> None:
+def test_password_guessing_causes_limited_audit_writes(gate: Gate) -> None:
     async def main() -> None:
         for _ in range(40):
             await gate.ask("POST /session", {"name": "anna", "password": "wrong"}, peer="10.0.0.9")
@@ -86,23 +86,23 @@ def test_a_flood_of_guesses_is_counted_and_wears_out_no_disk(gate: Gate) -> None
     asyncio.run(main())
     lines = gate.audited("access-refused")
     assert len(lines) < 12
-    assert "has to wait" in lines[-1].why_not
+    assert "blocked for" in lines[-1].why_not
 
 
-def test_wrong_tokens_wait_and_right_ones_from_the_same_address_do_not(gate: Gate) -> None:
+def test_wrong_tokens_are_throttled_but_valid_ones_from_the_same_address_are_not(gate: Gate) -> None:
     async def main() -> None:
         secret = await gate.log_in("anna")
-        _, made = await gate.ask("POST /tokens", {"name": "report"}, credential=secret)
+        _, created = await gate.ask("POST /tokens", {"name": "report"}, credential=secret)
         codes = [(await gate.ask("GET /session", credential="gwt_wrong"))[0] for _ in range(10)]
         assert codes[0] == 401
         assert codes[-1] == 429
-        assert (await gate.ask("GET /session", credential=made["token"]))[0] == 200
-        assert await gate.log_in("otto")  # nor do people
+        assert (await gate.ask("GET /session", credential=created["token"]))[0] == 200
+        assert await gate.log_in("otto")  # logins are not throttled either
 
     asyncio.run(main())
 
 
-def test_a_token_ends_on_its_day_and_says_so(gate: Gate, tmp_path: Path) -> None:
+def test_token_expires_and_is_listed_as_expired(gate: Gate, tmp_path: Path) -> None:
     async def main() -> None:
         secret = await gate.log_in("anna")
         _, month = await gate.ask("POST /tokens", {"name": "month", "days": 30}, credential=secret)
@@ -112,44 +112,44 @@ def test_a_token_ends_on_its_day_and_says_so(gate: Gate, tmp_path: Path) -> None
             assert (await gate.ask("GET /session", credential=month["token"]))[0] == code
             assert (await gate.ask("GET /session", credential=ever["token"]))[0] == 200
         _, listed = await gate.ask("GET /tokens", credential=secret)
-        assert [(one["name"], one["has_ended"]) for one in listed] == [("ever", False), ("month", True)]
-        anew = Gate(tmp_path)  # nor does it come back with a restart
-        anew.clock.days = 30.1
-        assert (await anew.ask("GET /session", credential=month["token"]))[0] == 401
-        anew.access.close()
+        assert [(token["name"], token["has_ended"]) for token in listed] == [("ever", False), ("month", True)]
+        restarted = Gate(tmp_path)  # it stays expired after a restart
+        restarted.clock.days = 30.1
+        assert (await restarted.ask("GET /session", credential=month["token"]))[0] == 401
+        restarted.access.close()
 
     asyncio.run(main())
 
 
-def test_a_token_is_no_person(gate: Gate) -> None:
+def test_token_has_no_sessions_or_password(gate: Gate) -> None:
     async def main() -> None:
         secret = await gate.log_in("anna")
-        _, made = await gate.ask("POST /tokens", {"name": "anna", "role": "operator"}, credential=secret)
-        assert (await gate.ask("GET /sessions", credential=made["token"])) == (200, [])
+        _, created = await gate.ask("POST /tokens", {"name": "anna", "role": "operator"}, credential=secret)
+        assert (await gate.ask("GET /sessions", credential=created["token"])) == (200, [])
         change = {"old": PASSWORD, "new": "another one"}
-        assert (await gate.ask("POST /session/password", change, credential=made["token"]))[0] == 409
-        assert (await gate.access.caller(made["token"], "")).issuer == "token:anna"
+        assert (await gate.ask("POST /session/password", change, credential=created["token"]))[0] == 409
+        assert (await gate.access.caller(created["token"], "")).issuer == "token:anna"
 
     asyncio.run(main())
 
 
-def test_one_code_makes_one_administrator(gate: Gate, tmp_path: Path) -> None:
+def test_first_code_creates_only_one_administrator(gate: Gate, tmp_path: Path) -> None:
     UserStore(tmp_path).remove("anna")
     code = FirstCode(tmp_path).make()
 
     async def main() -> None:
         assert (await gate.ask("GET /entry"))[1] == {"has_administrator": False, "has_users": True}
         short = {"code": code, "name": "eve", "password": "short"}
-        assert (await gate.ask("POST /first-administrator", short))[0] == 400  # and the code is still good
-        both = [{"code": code, "name": name, "password": PASSWORD} for name in ("eve", "bob")]
-        answers = await asyncio.gather(*[gate.ask("POST /first-administrator", one) for one in both])
-        assert sorted(code for code, _ in answers) == [200, 409]
+        assert (await gate.ask("POST /first-administrator", short))[0] == 400  # the code remains valid
+        bodies = [{"code": code, "name": name, "password": PASSWORD} for name in ("eve", "bob")]
+        responses = await asyncio.gather(*[gate.ask("POST /first-administrator", body) for body in bodies])
+        assert sorted(code for code, _ in responses) == [200, 409]
 
     asyncio.run(main())
     assert len(UserStore(tmp_path).accounts()) == 2
 
 
-def test_refusals_rotate_nothing_else_away(tmp_path: Path) -> None:
+def test_rejection_records_do_not_rotate_out_other_audit_records(tmp_path: Path) -> None:
     disk = FaultyFileSystem()
     audit = AccessAudit(disk, tmp_path)
     audit.write(AccessLine(time="t", by="user:anna", did="add-user", whom="eve"))

@@ -1,4 +1,4 @@
-"""Only administrators change the settings that decide who may log in, by any route."""
+"""Only administrators can change the settings that control who may log in, by any route."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ FOLDER = "documents: {destinations: {d: {driver: folder, path: '%s'}}}\n"
 
 @pytest.fixture
 def rig(tmp_path: Path) -> Rig:
-    made = Rig(tmp_path)
-    (made.home / "gateway.yaml").write_text(SITE)
-    made.files.secrets.mkdir()
-    (made.files.secrets / "mes").write_text("a" * 32)
-    (made.home / "link").symlink_to(made.files.secrets / "mes")
-    return made
+    instance = Rig(tmp_path)
+    (instance.home / "gateway.yaml").write_text(SITE)
+    instance.files.secrets.mkdir()
+    (instance.files.secrets / "mes").write_text("a" * 32)
+    (instance.home / "link").symlink_to(instance.files.secrets / "mes")
+    return instance
 
 
 def access(rig: Rig) -> AccessChanges:
@@ -76,7 +76,7 @@ def test_a_new_include_cannot_change_access_or_reach_its_files(rig: Rig, text: s
         "links: {plc: {driver: modbus, ca: ca.pem}}",
     ],
 )
-def test_engineers_change_everything_else(rig: Rig, text: str) -> None:
+def test_engineers_can_change_other_settings(rig: Rig, text: str) -> None:
     access(rig).check_writing(ENGINEER, {"parts/new.yaml": text.encode()})
 
 
@@ -88,7 +88,7 @@ def test_a_shared_secret_cannot_be_sent_to_another_host(rig: Rig) -> None:
         access(rig).check_writing(ENGINEER, {"gateway.yaml": shared.replace("host: h", "host: x").encode()})
 
 
-def test_a_secret_of_an_access_setting_needs_an_administrator(rig: Rig) -> None:
+def test_secret_of_an_access_setting_requires_an_administrator(rig: Rig) -> None:
     for method in ("PUT", "DELETE"):
         with pytest.raises(Refused, match=r"http\.commands\.mes\.token_file"):
             rig.ask(method, "mes", "b" * 32)

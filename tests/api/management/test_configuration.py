@@ -1,4 +1,4 @@
-"""The API of the configuration, on real files; only what a reload does is left out."""
+"""The configuration API on real files. Only the reload is faked."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ MORE = "scan: {fast: 1s}\n"
 
 
 class Rig:
-    """What engineers are served."""
+    """The configuration routes, called with the engineer role."""
 
     def __init__(self, folder: Path) -> None:
         self.home, self.state = folder / "etc", folder / "state"
@@ -47,8 +47,8 @@ class Rig:
         ports = self.gateway.configuration_ports(self.try_out)
         log = AccessLog(AccessAudit(RealFileSystem(), self.state / "audit"), clock=clock, worker=worker)
         files = ConfigurationFiles(ports.filesystem, self.home, self.state)
-        made = configuration_resource(ports, lambda: files, worker=worker, log=log)
-        self.router = Router(made.routes())
+        resource = configuration_resource(ports, lambda: files, worker=worker, log=log)
+        self.router = Router(resource.routes())
 
     async def try_out(self, files: Mapping[str, bytes | None]) -> TrialResult:
         instead = {self.home / name: data for name, data in files.items()}
@@ -60,9 +60,9 @@ class Rig:
         data = b"" if body is None else msgspec.json.encode(body)
         caller = Caller(name=user, role=Role.ENGINEER)
         request = Request(caller=caller, method=method, path=f"/config{path}", body=data, if_match=if_match)
-        found = asyncio.run(self.router.answer(request))
-        said = msgspec.json.decode(found.body) if found.body else None
-        return found.code, said, dict(found.headers)
+        response = asyncio.run(self.router.answer(request))
+        decoded = msgspec.json.decode(response.body) if response.body else None
+        return response.code, decoded, dict(response.headers)
 
 
 @pytest.fixture
@@ -71,38 +71,38 @@ def rig(tmp_path: Path) -> Rig:
 
 
 def test_files_are_listed_and_read(rig: Rig) -> None:
-    code, said, headers = rig.ask("GET", "")
-    assert (code, [one["name"] for one in said["files"]]) == (200, ["gateway.yaml", "more/scan.yaml"])
-    assert headers["ETag"] == f'"{said["digest"]}"'
-    code, said, headers = rig.ask("GET", "/files/more/scan.yaml")
-    assert (code, said["text"], headers["ETag"]) == (200, MORE, f'"{said["digest"]}"')
+    code, body, headers = rig.ask("GET", "")
+    assert (code, [file["name"] for file in body["files"]]) == (200, ["gateway.yaml", "more/scan.yaml"])
+    assert headers["ETag"] == f'"{body["digest"]}"'
+    code, body, headers = rig.ask("GET", "/files/more/scan.yaml")
+    assert (code, body["text"], headers["ETag"]) == (200, MORE, f'"{body["digest"]}"')
     assert rig.ask("GET", "/files/..%2Fstate%2Faudit")[0] == 404
 
 
-def test_faults_have_their_line_also_in_files_that_are_not_there_yet(rig: Rig) -> None:
+def test_errors_have_line_numbers_even_in_new_files(rig: Rig) -> None:
     files = {"more/new.yaml": "scan:\n  slow: soon\n"}
-    code, said, _ = rig.ask("POST", "/check", {"files": files})
+    code, body, _ = rig.ask("POST", "/check", {"files": files})
     assert code == 422
-    (fault,) = said["faults"]
-    assert (fault["file"], fault["line"], fault["column"]) == ("more/new.yaml", 2, 9)
-    code, said, _ = rig.ask("POST", "/check", {"files": {"more/scan.yaml": None}})
-    assert code == 200, said
+    (error,) = body["faults"]
+    assert (error["file"], error["line"], error["column"]) == ("more/new.yaml", 2, 9)
+    code, body, _ = rig.ask("POST", "/check", {"files": {"more/scan.yaml": None}})
+    assert code == 200, body
     assert list(rig.home.rglob("*.yaml")) == [rig.home / "gateway.yaml", rig.home / "more" / "scan.yaml"]
 
 
-def test_what_changed_meanwhile_is_refused_with_both_versions(rig: Rig) -> None:
+def test_concurrent_change_is_rejected_with_both_versions(rig: Rig) -> None:
     digest = rig.ask("GET", "/files/more/scan.yaml")[1]["digest"]
     etag = rig.ask("GET", "")[2]["ETag"]
     (rig.home / "more" / "scan.yaml").write_text("scan: {fast: 3s}\n")
-    wanted = {"files": {"more/scan.yaml": "scan: {fast: 2s}\n"}, "based_on": {"more/scan.yaml": digest}}
-    code, said, _ = rig.ask("POST", "/apply", wanted)
-    assert (code, said["conflicts"][0]["text"]) == (409, "scan: {fast: 3s}\n")
-    assert rig.ask("POST", "/apply", {"files": wanted["files"]}, if_match=etag)[0] == 409
-    code, said, headers = rig.ask(
-        "POST", "/apply", {"files": wanted["files"]}, if_match=rig.ask("GET", "")[2]["ETag"]
+    change = {"files": {"more/scan.yaml": "scan: {fast: 2s}\n"}, "based_on": {"more/scan.yaml": digest}}
+    code, body, _ = rig.ask("POST", "/apply", change)
+    assert (code, body["conflicts"][0]["text"]) == (409, "scan: {fast: 3s}\n")
+    assert rig.ask("POST", "/apply", {"files": change["files"]}, if_match=etag)[0] == 409
+    code, body, headers = rig.ask(
+        "POST", "/apply", {"files": change["files"]}, if_match=rig.ask("GET", "")[2]["ETag"]
     )
-    assert (code, said["files"], headers["Connection"]) == (202, ["more/scan.yaml"], "close")
-    assert rig.ask("POST", "/apply", wanted)[0] == 409  # one is on trial
+    assert (code, body["files"], headers["Connection"]) == (202, ["more/scan.yaml"], "close")
+    assert rig.ask("POST", "/apply", change)[0] == 409  # a change is pending confirmation
     assert rig.ask("POST", "/rollback", {})[0] == 204
     assert (rig.home / "more" / "scan.yaml").read_text() == "scan: {fast: 3s}\n"
     assert rig.gateway.reloads == 2
@@ -116,48 +116,48 @@ def test_what_changed_meanwhile_is_refused_with_both_versions(rig: Rig) -> None:
         "\ud800.yaml",
     ],
 )  # fmt: skip
-def test_names_that_lead_elsewhere_are_refused(rig: Rig, tmp_path: Path, name: str) -> None:
+def test_names_outside_the_configuration_folder_are_rejected(rig: Rig, tmp_path: Path, name: str) -> None:
     (tmp_path / "elsewhere").mkdir()
     (tmp_path / "elsewhere" / "link.yaml").write_text("scan: {slow: 9s}\n")
     (rig.home / "linked").symlink_to(tmp_path / "elsewhere")
     (rig.home / "link.yaml").symlink_to(tmp_path / "elsewhere" / "link.yaml")
     data = {"files": {name.encode("utf-8", "replace").decode(): "scan: {slow: 8s}\n"}}
-    code, said, _ = rig.ask("POST", "/apply", data, if_match="*")
-    assert code in {400, 422}, said
+    code, body, _ = rig.ask("POST", "/apply", data, if_match="*")
+    assert code in {400, 422}, body
     assert (tmp_path / "elsewhere" / "link.yaml").read_text() == "scan: {slow: 9s}\n"
     assert sorted(path.name for path in (tmp_path / "elsewhere").iterdir()) == ["link.yaml"]
 
 
-def test_large_files_are_refused_at_once(rig: Rig) -> None:
-    code, said, _ = rig.ask("POST", "/check", {"files": {"gateway.yaml": "# x\n" * 2_500_000}})
+def test_large_files_are_rejected(rig: Rig) -> None:
+    code, body, _ = rig.ask("POST", "/check", {"files": {"gateway.yaml": "# x\n" * 2_500_000}})
     assert code == 413
-    assert "found 10.0 MB, expected at most 4 MB: split it" in said["detail"]
+    assert "found 10.0 MB, expected at most 4 MB: split it" in body["detail"]
 
 
-def test_a_secret_that_somebody_wrote_into_a_file_is_hidden_and_kept(rig: Rig) -> None:
+def test_inline_secret_is_hidden_and_preserved(rig: Rig) -> None:
     (rig.home / "more" / "scan.yaml").write_text("# password: s3cret\n" + MORE)
-    found = rig.ask("GET", "/files/more/scan.yaml")[1]
-    assert "s3cret" not in found["text"]
-    files = {"more/scan.yaml": found["text"].replace("1s", "2s")}
+    body = rig.ask("GET", "/files/more/scan.yaml")[1]
+    assert "s3cret" not in body["text"]
+    files = {"more/scan.yaml": body["text"].replace("1s", "2s")}
     assert "s3cret" not in str(rig.ask("POST", "/diff", {"files": files})[1])
     assert rig.ask("POST", "/apply", {"files": files}, if_match="*")[0] == 202
     assert (rig.home / "more" / "scan.yaml").read_text() == "# password: s3cret\nscan: {fast: 2s}\n"
 
 
-def test_earlier_configurations_are_there_to_go_back_to(rig: Rig) -> None:
+def test_earlier_revision_can_be_listed_and_restored(rig: Rig) -> None:
     assert len(rig.ask("GET", "/revisions")[1]) == 1
     (rig.home / "gateway.yaml").write_text(SITE + "# by hand\n")
     newest, first = rig.ask("GET", "/revisions")[1]
     assert (newest["number"], first["number"]) == (2, 1)
-    found = rig.ask("GET", "/revisions/1")[1]
-    assert (found["files"][0]["removed"], found["texts"]) == (1, {"gateway.yaml": SITE})
+    body = rig.ask("GET", "/revisions/1")[1]
+    assert (body["files"][0]["removed"], body["texts"]) == (1, {"gateway.yaml": SITE})
     assert rig.ask("POST", "/apply", {"revision": 1})[0] == 202
     assert (rig.home / "gateway.yaml").read_text() == SITE
     assert rig.ask("GET", "/revisions/99")[0] == 404
     assert rig.ask("GET", "/revisions/x")[0] == 404
 
 
-def test_drafts_are_each_users_own(rig: Rig) -> None:
+def test_drafts_are_per_user(rig: Rig) -> None:
     draft = {"files": {"gateway.yaml": "half"}, "based_on": {"gateway.yaml": "1"}, "why": ""}
     assert rig.ask("PUT", "/draft", draft)[0] == 204
     assert rig.ask("GET", "/draft")[1] == draft
@@ -166,48 +166,50 @@ def test_drafts_are_each_users_own(rig: Rig) -> None:
     assert rig.ask("GET", "/draft")[0] == 404
 
 
-def test_nobody_below_an_engineer_sees_any_of_it() -> None:
+def test_configuration_routes_require_the_engineer_role() -> None:
     needed = {role for route, role in RIGHTS.items() if " /config" in route}
     assert needed == {Role.ENGINEER}
 
 
-def test_a_folder_that_the_gateway_may_not_write_is_said(tmp_path: Path) -> None:
-    """By a user without rights, since root may write everywhere."""
-    with TemporaryDirectory() as folder:  # pytest's own are closed to others
-        home = Path(folder) / "etc"
-        (home / "devices").mkdir(parents=True)
-        for path in (home / "devices", home, Path(folder)):
+def test_folder_without_write_permission_is_reported(tmp_path: Path) -> None:
+    """Runs as an unprivileged user, because root can write everywhere."""
+    with TemporaryDirectory() as folder:  # pytest's temporary folders are not accessible to other users
+        config_dir = Path(folder) / "etc"
+        (config_dir / "devices").mkdir(parents=True)
+        for path in (config_dir / "devices", config_dir, Path(folder)):
             path.chmod(0o555)
-        files = ConfigurationFiles(RealFileSystem(), home, tmp_path / "state")
-        assert f"may not write {home}: `sudo chgrp" in _said_by_nobody(files.read_only)
-        home.chmod(0o777)
+        files = ConfigurationFiles(RealFileSystem(), config_dir, tmp_path / "state")
+        assert f"has no write permission for {config_dir}: `sudo chgrp" in _said_by_nobody(files.read_only)
+        config_dir.chmod(0o777)
         assert _said_by_nobody(files.read_only) == ""
-        assert "may not write" in _said_by_nobody(lambda: files.read_only("devices/oven.yaml"))
+        assert "has no write permission" in _said_by_nobody(lambda: files.read_only("devices/oven.yaml"))
         Path(folder).chmod(0o755)
 
 
-def test_a_folder_that_is_read_only_for_the_service_is_said(tmp_path: Path) -> None:
-    """As `ProtectSystem=strict` makes it."""
-    home = tmp_path / "etc"
-    home.mkdir()
+def test_read_only_mount_is_reported(tmp_path: Path) -> None:
+    """`ProtectSystem=strict` creates such a mount."""
+    config_dir = tmp_path / "etc"
+    config_dir.mkdir()
     program = (
         "import sys; from pathlib import Path; from gateway.disk.filesystem import RealFileSystem; "
         "from gateway.api.management.configuration_files import ConfigurationFiles; "
         "print(ConfigurationFiles(RealFileSystem(), *map(Path, sys.argv[1:])).read_only())"
     )
     mounted = 'mount --bind "$1" "$1" && mount -o remount,ro,bind "$1" || exit 9; shift; exec "$@"'
-    words = ["unshare", "--mount", "--map-root-user", "sh", "-c", mounted, "sh", str(home)]
-    asked = [sys.executable, "-c", program, str(home), str(tmp_path / "state")]
-    done = subprocess.run([*words, *asked], capture_output=True, text=True, check=False, cwd=ROOT)
+    prefix = ["unshare", "--mount", "--map-root-user", "sh", "-c", mounted, "sh", str(config_dir)]
+    command = [sys.executable, "-c", program, str(config_dir), str(tmp_path / "state")]
+    done = subprocess.run([*prefix, *command], capture_output=True, text=True, check=False, cwd=ROOT)
     if done.returncode in {1, 9} and ("unshare" in done.stderr or "mount" in done.stderr):
         pytest.skip(f"this machine lets nobody mount: {done.stderr.strip()}")
-    assert f"{home} is read-only for the gateway: allow it with `ReadWritePaths" in done.stdout, done.stderr
+    assert f"{config_dir} is read-only for the gateway: allow it with `ReadWritePaths" in done.stdout, (
+        done.stderr
+    )
 
 
 def _said_by_nobody(work: Callable[[], str]) -> str:
     reading, writing = os.pipe()
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)  # other threads do nothing that this needs
+        warnings.simplefilter("ignore", DeprecationWarning)  # the child does not depend on other threads
         child = os.fork()
     if not child:
         try:
@@ -218,7 +220,7 @@ def _said_by_nobody(work: Callable[[], str]) -> str:
         finally:
             os._exit(0)
     os.close(writing)
-    with os.fdopen(reading) as said:
-        text = said.read()
+    with os.fdopen(reading) as pipe:
+        text = pipe.read()
     assert os.waitpid(child, 0)[1] == 0
     return text

@@ -1,4 +1,4 @@
-"""Changes of two people to one text."""
+"""Three-way merging of two users' changes to one text."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ BASE = "a\nb\nc\nd\ne\nf"
 
 
 def kinds(base: str | None, mine: str, theirs: str) -> list[tuple[str, str, str]]:
-    """Every difference with both texts."""
-    ours, others = mine.split("\n"), theirs.split("\n")
+    """Return the kind and both texts of each difference."""
+    my_lines, others = mine.split("\n"), theirs.split("\n")
     return [
-        (kind, " ".join(ours[a:b]), " ".join(others[c:d]))
+        (kind, " ".join(my_lines[a:b]), " ".join(others[c:d]))
         for kind, a, b, c, d in map(msgspec.structs.astuple, merged(base, mine, theirs))
         if kind != "same"
     ]
@@ -33,31 +33,33 @@ def kinds(base: str | None, mine: str, theirs: str) -> list[tuple[str, str, str]
         ("a\nc\nd\ne\nf", "a\nB\nc\nd\ne\nf", [("conflict", "", "B")]),
     ],
 )
-def test_what_does_not_overlap_fits_together(
+def test_only_overlapping_changes_conflict(
     mine: str, theirs: str, expected: list[tuple[str, str, str]]
 ) -> None:
     assert kinds(BASE, mine, theirs) == expected
 
 
-def test_without_the_text_from_which_both_began_each_difference_is_a_choice() -> None:
-    found = kinds(None, "A\nb\nc\nd\ne\nf", "a\nb\nc\nd\ne\nF")
-    assert found == [("conflict", "A", "a"), ("conflict", "f", "F")]
+def test_without_a_base_every_difference_is_a_conflict() -> None:
+    differences = kinds(None, "A\nb\nc\nd\ne\nf", "a\nb\nc\nd\ne\nF")
+    assert differences == [("conflict", "A", "a"), ("conflict", "f", "F")]
 
 
 TEXTS = st.lists(st.sampled_from("abc"), max_size=12).map("\n".join)
 
 
 @given(st.none() | TEXTS, TEXTS, TEXTS)
-def test_the_pieces_are_both_texts_whole(base: str | None, mine: str, theirs: str) -> None:
-    pieces = merged(base, mine, theirs)
-    ours, others = mine.split("\n"), theirs.split("\n")
-    assert [line for one in pieces for line in ours[one.mine_first : one.mine_end]] == ours
-    assert [line for one in pieces for line in others[one.theirs_first : one.theirs_end]] == others
-    for one in pieces:
-        if one.kind in {"same", "both"}:
-            assert ours[one.mine_first : one.mine_end] == others[one.theirs_first : one.theirs_end]
+def test_chunks_cover_both_texts_completely(base: str | None, mine: str, theirs: str) -> None:
+    chunks = merged(base, mine, theirs)
+    my_lines, others = mine.split("\n"), theirs.split("\n")
+    assert [line for chunk in chunks for line in my_lines[chunk.mine_first : chunk.mine_end]] == my_lines
+    assert [line for chunk in chunks for line in others[chunk.theirs_first : chunk.theirs_end]] == others
+    for chunk in chunks:
+        if chunk.kind in {"same", "both"}:
+            assert (
+                my_lines[chunk.mine_first : chunk.mine_end] == others[chunk.theirs_first : chunk.theirs_end]
+            )
 
 
 @given(TEXTS, TEXTS)
-def test_who_changed_nothing_gives_way_everywhere(base: str, theirs: str) -> None:
-    assert {one.kind for one in merged(base, base, theirs)} <= {"same", "theirs"}
+def test_unchanged_side_never_conflicts(base: str, theirs: str) -> None:
+    assert {chunk.kind for chunk in merged(base, base, theirs)} <= {"same", "theirs"}

@@ -1,4 +1,4 @@
-"""Texts that went through a browser are files as they were but for what was changed."""
+"""A file edited in a browser is unchanged except for the edits."""
 
 from __future__ import annotations
 
@@ -24,23 +24,23 @@ def in_browser(data: bytes) -> str:
         b"",
     ],
 )
-def test_encoding_and_line_ends_stay(data: bytes) -> None:
+def test_encoding_and_line_endings_are_preserved(data: bytes) -> None:
     assert bytes_of("x.yaml", in_browser(data), data) == data
 
 
-def test_changed_lines_take_the_usual_line_end_and_the_others_keep_theirs() -> None:
+def test_changed_lines_get_the_most_common_line_ending_and_others_keep_theirs() -> None:
     before = b"a: 1\nb: 2\r\nc: 3\nd: 4\r\ne: 5\r\n"
     assert bytes_of("x", "a: 1\nnew: 0\nb: 2\nc: 3\nd: 5\ne: 5\n", before) == (
         b"a: 1\nnew: 0\r\nb: 2\r\nc: 3\nd: 5\r\ne: 5\r\n"
     )
 
 
-def test_what_an_encoding_cannot_hold_is_said_with_its_line() -> None:
+def test_unencodable_character_is_reported_with_its_line() -> None:
     with pytest.raises(Refused, match=r"x\.yaml:2: found 'Ω'"):
         bytes_of("x.yaml", "a: 1\nunit: kΩ\n", b"unit: \xb0C\n")
 
 
-def test_secrets_are_hidden_and_come_back() -> None:
+def test_secrets_are_hidden_and_restored() -> None:
     secrets = Secrets(b"key")
     text = 'url: mqtt://gw:s3cret@broker\npassword: "a b"  # comment\npassword_file: credential:mqtt\n'
     hidden = secrets.hide(text)
@@ -49,15 +49,15 @@ def test_secrets_are_hidden_and_come_back() -> None:
     assert "# comment\npassword_file: credential:mqtt\n" in hidden
     edited = hidden.replace("broker", "other")
     assert secrets.restore("x", edited, [text.encode()]) == text.replace("broker", "other")
-    with pytest.raises(Refused, match=r"x:1: found .hidden-.*type it again"):
+    with pytest.raises(Refused, match=r"x:1: found .hidden-.*enter it again"):
         Secrets(b"other").restore("x", hidden, [text.encode()])
 
 
-def test_a_difference_shows_changed_lines_with_some_around_them() -> None:
+def test_diff_shows_changed_lines_with_context() -> None:
     before = "".join(f"{number}\n" for number in range(1, 30_000))
-    found = diff_of("x", before, before.replace("\n20000\n", "\nnew\nlines\n"))
-    assert (found.state, found.added, found.removed) == ("changed", 2, 1)
-    assert [(one.kind, one.number, one.text) for one in found.lines] == [
+    diff = diff_of("x", before, before.replace("\n20000\n", "\nnew\nlines\n"))
+    assert (diff.state, diff.added, diff.removed) == ("changed", 2, 1)
+    assert [(line.kind, line.number, line.text) for line in diff.lines] == [
         ("@", 19_997, ""),
         *((" ", number, str(number)) for number in range(19_997, 20_000)),
         ("-", 20_000, "20000"),

@@ -1,4 +1,4 @@
-"""What a scan or an import found becomes part of a configuration, whatever is there already."""
+"""The results of a scan or an import are merged into any existing configuration."""
 
 from __future__ import annotations
 
@@ -53,29 +53,29 @@ devices: {oven: {link: plc, unit: 1, use: x}, press: {link: plc, unit: 7}}
 """
 
 
-def test_of_a_scanned_link_only_new_devices_are_taken() -> None:
-    made = joined({"gateway.yaml": SCANNED}, {"gateway.yaml": SITE}, name="plc", scanned_link="plc")
-    assert made.files == {
+def test_only_new_devices_of_a_scanned_link_are_added() -> None:
+    result = joined({"gateway.yaml": SCANNED}, {"gateway.yaml": SITE}, name="plc", scanned_link="plc")
+    assert result.files == {
         "devices/plc.yaml": "# 2 units answer\n\ndevices:\n"
         "  unit-2:\n    link: plc\n    unit: 2\n    tags: {}\n",
         "gateway.yaml": f"{SITE}\ninclude: [devices/plc.yaml]\n",
     }
-    assert made.remarks == ("unit-1 is oven, which is configured: it is left out",)
+    assert result.remarks == ("unit-1 is already configured as oven and is skipped",)
 
 
-def test_where_all_that_was_found_is_configured_nothing_changes() -> None:
-    there = {"gateway.yaml": SITE, "more.yaml": "devices: {two: {link: plc, unit: 2}}\n"}
-    made = joined({"gateway.yaml": SCANNED}, there, name="plc", scanned_link="plc")
-    assert (made.files, len(made.remarks)) == ({}, 2)
+def test_nothing_changes_if_all_discovered_devices_are_configured() -> None:
+    existing = {"gateway.yaml": SITE, "more.yaml": "devices: {two: {link: plc, unit: 2}}\n"}
+    result = joined({"gateway.yaml": SCANNED}, existing, name="plc", scanned_link="plc")
+    assert (result.files, len(result.remarks)) == ({}, 2)
 
 
-def test_names_that_are_taken_get_others_wherever_they_stand() -> None:
+def test_conflicting_names_are_renamed_everywhere() -> None:
     site = SITE + "include: [devices/*.yaml]\n"
-    made = joined({"gateway.yaml": IMPORTED}, {"gateway.yaml": site, "devices/list.yaml": ""}, name="list")
-    assert list(made.files) == ["devices/list-2.yaml"]  # which is included already
-    node, faults = read((made.files["devices/list-2.yaml"] or "").encode(), "x")
+    result = joined({"gateway.yaml": IMPORTED}, {"gateway.yaml": site, "devices/list.yaml": ""}, name="list")
+    assert list(result.files) == ["devices/list-2.yaml"]  # already covered by `include`
+    node, errors = read((result.files["devices/list-2.yaml"] or "").encode(), "x")
     assert node is not None
-    assert not faults
+    assert not errors
     assert plain(node) == {
         "links": {"plc-2": {"driver": "modbus", "host": "10.0.0.9"}},
         "scan": {"slow-2": "5s"},
@@ -89,11 +89,14 @@ def test_names_that_are_taken_get_others_wherever_they_stand() -> None:
     }
 
 
-def test_a_map_keeps_its_name_unless_there_is_another_one() -> None:
-    found, there = {"maps/pump.yaml": "map: {}\n"}, {"gateway.yaml": SITE, "maps/pump.yaml": "map: {a: 1}\n"}
-    assert joined(found, {"gateway.yaml": SITE}, name="x").files == found
-    assert joined(found, there, name="x").files == {"maps/pump-2.yaml": "map: {}\n"}
-    assert joined(found, {"gateway.yaml": SITE, **found}, name="x").files == {}
+def test_map_is_renamed_only_if_a_different_one_has_its_name() -> None:
+    imported, existing = (
+        {"maps/pump.yaml": "map: {}\n"},
+        {"gateway.yaml": SITE, "maps/pump.yaml": "map: {a: 1}\n"},
+    )
+    assert joined(imported, {"gateway.yaml": SITE}, name="x").files == imported
+    assert joined(imported, existing, name="x").files == {"maps/pump-2.yaml": "map: {}\n"}
+    assert joined(imported, {"gateway.yaml": SITE, **imported}, name="x").files == {}
 
 
 @pytest.mark.parametrize(
@@ -108,5 +111,5 @@ def test_a_map_keeps_its_name_unless_there_is_another_one() -> None:
         ("include:\n- b.yaml\n", "include:\n- a.yaml\n- b.yaml\n"),
     ],
 )  # fmt: skip
-def test_a_file_is_included_however_the_main_file_is_written(main: str, expected: str) -> None:
+def test_include_is_added_for_any_style_of_main_file(main: str, expected: str) -> None:
     assert including(main, "a.yaml") == expected

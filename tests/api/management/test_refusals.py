@@ -1,4 +1,4 @@
-"""What is refused says what was found, what was expected, and where: however the reason was written."""
+"""Error responses have `found`, `expected` and `field`, however the reason was written."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from gateway.features.alarms.history_routes import _Asked as HoursQuery
             ("", "the role viewer", "operator or above"),
         ),
         ("unknown parameter 'a', expected tag, from", ("", "a", "tag, from")),
-        ("there is no tag oven/sp", ("", "", "")),
+        ("unknown tag oven/sp", ("", "", "")),
     ],
 )
-def test_reasons_in_words_have_fields_too(detail: str, fields: tuple[str, str, str]) -> None:
+def test_fields_are_extracted_from_the_error_message(detail: str, fields: tuple[str, str, str]) -> None:
     problem = Refused(400, detail).problem
     assert (problem.field, problem.found, problem.expected) == fields
     assert problem.detail == detail
@@ -33,26 +33,26 @@ def test_reasons_in_words_have_fields_too(detail: str, fields: tuple[str, str, s
 @pytest.mark.parametrize(
     ("body", "field", "expected"),
     [
-        (b'{"value": NaN}', "", "JSON, in which NaN"),
-        (b'{"value": -Infinity}', "", "JSON, in which NaN"),
+        (b'{"value": NaN}', "", "valid JSON, without NaN"),
+        (b'{"value": -Infinity}', "", "valid JSON, without NaN"),
         (b"{}", "value", "a value"),
         (b"[]", "", "an object"),
-        (b'{"value": 1, "id": 7}', "id", "a text or null"),
+        (b'{"value": 1, "id": 7}', "id", "a string or null"),
     ],
 )
-def test_a_body_that_is_none_says_what_it_should_be(body: bytes, field: str, expected: str) -> None:
+def test_invalid_body_reports_what_was_expected(body: bytes, field: str, expected: str) -> None:
     request = Request(caller=Caller(), method="POST", path="/", body=body)
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(Refused) as raised:
         request.json(Setting)
-    assert (refused.value.problem.status, refused.value.problem.field) == (400, field)
-    assert expected in refused.value.problem.expected
+    assert (raised.value.problem.status, raised.value.problem.field) == (400, field)
+    assert expected in raised.value.problem.expected
 
 
-def test_parameters_have_the_type_that_is_described() -> None:
+def test_query_parameters_are_type_checked() -> None:
     request = Request(caller=Caller(), method="GET", path="/", query="hours=long")
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(Refused) as raised:
         request.fields(HoursQuery)
-    assert refused.value.problem.field == "hours"
+    assert raised.value.problem.field == "hours"
 
 
 @pytest.mark.parametrize(
@@ -62,30 +62,34 @@ def test_parameters_have_the_type_that_is_described() -> None:
             b'{"name": "a", "role": "boss"}',
             "role: found boss, expected viewer, operator, engineer, administrator",
         ),
-        (b'{"name": "a", "days": "long"}', "days: found a text, expected a whole number or null"),
-        (b'{"name": "a", "days": 0}', "days: expected a whole number >= 1"),
+        (b'{"name": "a", "days": "long"}', "days: found a string, expected an integer or null"),
+        (b'{"name": "a", "days": 0}', "days: expected an integer >= 1"),
         (b'{"name": "a", "days": 1e400}', "days: number out of range"),
-        (b'{"name": ["a"]}', "name: found a list, expected a text"),
+        (b'{"name": ["a"]}', "name: found a list, expected a string"),
     ],
 )
-def test_what_is_wrong_is_said_in_words(body: bytes, detail: str) -> None:
+def test_validation_errors_have_readable_messages(body: bytes, detail: str) -> None:
     request = Request(caller=Caller(), method="POST", path="/", body=body)
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(Refused) as raised:
         request.json(NewToken)
-    assert refused.value.problem.detail == detail
+    assert raised.value.problem.detail == detail
 
 
 @pytest.mark.parametrize(
     ("cause", "value", "status"),
     [(RefusalCause.VALUE, 500, 400), (RefusalCause.CROWDED, None, 503), (RefusalCause.INHIBITED, None, 409)],
 )
-def test_a_command_that_is_rejected_is_a_problem_with_its_outcome(
+def test_rejected_command_gives_a_problem_response_with_its_outcome(
     cause: RefusalCause, value: object, status: int
 ) -> None:
     result = CommandResult(id="7", outcome=Outcome.REJECTED, reason="above 200 °C", cause=cause)
-    found = _refused(result, 409, value=msgspec.UNSET if value is None else value)
-    said = msgspec.json.decode(found.body)
-    assert (found.code, found.content_type, said["status"]) == (status, "application/problem+json", status)
-    assert (said["outcome"], said["id"], said["detail"]) == ("rejected", "7", "above 200 °C")
-    assert said.get("found") == (None if value is None else "500")
-    assert ("Retry-After" in dict(found.headers)) is (status == 503)
+    response = _refused(result, 409, value=msgspec.UNSET if value is None else value)
+    problem = msgspec.json.decode(response.body)
+    assert (response.code, response.content_type, problem["status"]) == (
+        status,
+        "application/problem+json",
+        status,
+    )
+    assert (problem["outcome"], problem["id"], problem["detail"]) == ("rejected", "7", "above 200 °C")
+    assert problem.get("found") == (None if value is None else "500")
+    assert ("Retry-After" in dict(response.headers)) is (status == 503)

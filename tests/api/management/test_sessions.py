@@ -1,4 +1,4 @@
-"""Sessions end by running time, are locked without input, and outlive a restart."""
+"""Sessions expire by running time, lock when idle, and survive a restart."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def begin(sessions: Sessions, user: str = "anna") -> str:
     return sessions.begin(user, key="k", peer="10.0.0.7", agent="Firefox")
 
 
-def test_a_session_is_locked_without_input_and_ends_after_its_time(tmp_path: Path) -> None:
+def test_session_locks_when_idle_and_then_expires(tmp_path: Path) -> None:
     clock = Clock()
     sessions = Sessions(clock, tmp_path)
     secret = begin(sessions)
@@ -52,7 +52,7 @@ def test_a_session_is_locked_without_input_and_ends_after_its_time(tmp_path: Pat
 
 
 @pytest.mark.parametrize("jump", [-365 * 24 * HOUR, 365 * 24 * HOUR])
-def test_a_clock_that_is_set_changes_nothing(tmp_path: Path, jump: int) -> None:
+def test_wall_clock_jump_has_no_effect(tmp_path: Path, jump: int) -> None:
     clock = Clock()
     sessions = Sessions(clock, tmp_path)
     secret = begin(sessions)
@@ -60,7 +60,7 @@ def test_a_clock_that_is_set_changes_nothing(tmp_path: Path, jump: int) -> None:
     assert not sessions.find(secret).is_locked
 
 
-def test_a_restart_ends_none_and_gives_no_time_back(tmp_path: Path) -> None:
+def test_restart_keeps_sessions_and_their_elapsed_time(tmp_path: Path) -> None:
     clock = Clock()
     before = Sessions(clock, tmp_path)
     secret, device = begin(before), before.device_for("anna")
@@ -69,7 +69,7 @@ def test_a_restart_ends_none_and_gives_no_time_back(tmp_path: Path) -> None:
     assert secret not in (tmp_path / "sessions.json").read_text()
     assert (tmp_path / "sessions.json").stat().st_mode & 0o777 == 0o600
 
-    clock.running_ns = MINUTE  # the machine has started again
+    clock.running_ns = MINUTE  # the machine has rebooted
     after = Sessions(clock, tmp_path)
     after.load()
     assert after.find(secret).user == "anna"
@@ -79,16 +79,16 @@ def test_a_restart_ends_none_and_gives_no_time_back(tmp_path: Path) -> None:
     assert after.find(secret).is_locked
 
 
-def test_a_damaged_file_has_people_log_in_again(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_corrupt_session_file_requires_a_new_login(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     (tmp_path / "sessions.json").write_text("{")
     sessions = Sessions(Clock(), tmp_path)
     sessions.load()
-    assert "everybody has to log in again" in caplog.text
+    assert "all users must log in again" in caplog.text
     assert sessions.find(begin(sessions))
 
 
 @reaches("gateway.api.management.sessions.SESSIONS_MAX")
-def test_of_too_many_the_one_that_was_used_longest_ago_goes(tmp_path: Path) -> None:
+def test_least_recently_used_session_is_evicted_at_the_limit(tmp_path: Path) -> None:
     clock = Clock()
     sessions = Sessions(clock, tmp_path)
     secrets = []
@@ -99,16 +99,16 @@ def test_of_too_many_the_one_that_was_used_longest_ago_goes(tmp_path: Path) -> N
     assert sessions.find(secrets[1])
 
 
-def test_no_backup_has_sessions_or_codes_and_tokens_are_secrets(tmp_path: Path) -> None:
+def test_backups_exclude_sessions_and_codes_and_treat_tokens_as_secrets(tmp_path: Path) -> None:
     for name in ("sessions.json", "first-code.json", "tokens.json", "users.json", "other.json"):
         (tmp_path / name).write_text("{}")
-    found = {}
+    names = {}
     for with_secrets in (True, False):
         into = Collected()
         inventory = Inventory(gateway="", journal_directory=None, files=(), named=(), maps=(), kinds=kinds())
         collect_state(into, tmp_path, inventory, with_secrets=with_secrets, leave_out=lambda _: False)
-        found[with_secrets] = {file.name for file in into.files}
+        names[with_secrets] = {file.name for file in into.files}
         into.close()
-    assert found[True] == {"state/tokens.json", "state/users.json", "state/other.json"}
-    assert found[False] == {"state/other.json"}
+    assert names[True] == {"state/tokens.json", "state/users.json", "state/other.json"}
+    assert names[False] == {"state/other.json"}
     assert not is_ours("sessions.json")

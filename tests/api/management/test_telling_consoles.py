@@ -1,4 +1,4 @@
-"""What changes of the tags is worked out once a second for everybody, and only while a console wants it."""
+"""Tag changes are computed once a second for all consoles, and only while a console is subscribed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.virtual_time import run
 
 
 class Console:
-    """A channel that keeps what it is told."""
+    """A fake channel that records the messages sent to it."""
 
     def __init__(self) -> None:
         self.told: list[Any] = []
@@ -27,52 +27,54 @@ class Console:
             self.told.append(message)
 
 
-def test_a_certificate_that_ends_soon_and_a_full_audit_are_warnings() -> None:
-    """Those that name a certificate are an alarm, too: see `gateway.features.alarms.own_alarms`."""
+def test_expiring_certificate_and_audit_errors_are_warnings() -> None:
+    """Certificate warnings also raise an alarm: see `gateway.features.alarms.own_alarms`."""
 
     async def main() -> None:
         clock: Any = LoopClock()
         service = ManagementService(ports_with(clock=clock, state=Path()))
         day_ms, now_ms = 86_400_000, clock.wall_ns() // 1_000_000
         channel: Any = Console()
-        for days, warnings in ((15, ()), (13.5, ("ends in 13 days",)), (-1, ("has ended",)), (0, ())):
-            ends_ms = int(now_ms + days * day_ms) if days else 0  # 0: it has none
+        for days, warnings in ((15, ()), (13.5, ("expires in 13 days",)), (-1, ("has expired",)), (0, ())):
+            ends_ms = int(now_ms + days * day_ms) if days else 0  # 0 means no certificate
             service.heard(channel, ConsoleState("https://gw1:8443", ends_ms))
-            expected = tuple(f"the certificate of https://gw1:8443 {one}" for one in warnings)
+            expected = tuple(f"the certificate of https://gw1:8443 {suffix}" for suffix in warnings)
             assert service.health().warnings == expected
         log = SimpleNamespace(fault="audit/access.jsonl: no space left")
         router = SimpleNamespace(table=SimpleNamespace(faults=[]))
-        service._resources = SimpleNamespace(access=SimpleNamespace(log=log), router=router)  # type: ignore[assignment]  # only what is used
+        service._resources = SimpleNamespace(access=SimpleNamespace(log=log), router=router)  # type: ignore[assignment]  # a partial fake
         [warning] = service.health().warnings
-        assert warning.endswith("cannot be written down: audit/access.jsonl: no space left")
+        assert warning.endswith(
+            "cannot write console logins to the audit log: audit/access.jsonl: no space left"
+        )
 
     run(main())
 
 
-def test_it_is_worked_out_once_for_all_and_not_at_all_while_nobody_looks() -> None:
+def test_changes_are_computed_once_for_all_consoles_and_only_while_subscribed() -> None:
     async def main() -> None:
-        worked_out: list[Changes] = []
+        computed: list[Changes] = []
         tasks = []
 
         def changes() -> Changes:
-            worked_out.append(Changes(0, len(worked_out), is_synchronised=True, groups=[]))
-            return worked_out[-1]
+            computed.append(Changes(0, len(computed), is_synchronised=True, groups=[]))
+            return computed[-1]
 
         supervisor = SimpleNamespace(launch=lambda _name, work: tasks.append(asyncio.ensure_future(work)))
         service = ManagementService(ports_with(clock=LoopClock(), state=Path(), supervisor=supervisor))
         service._live = SimpleNamespace(catalogue=0, changes=changes)  # type: ignore[assignment]  # as above
         first, second = Console(), Console()
         await asyncio.sleep(10)
-        assert worked_out == []
+        assert computed == []
         for console in (first, second):
-            service.follow(console, is_wanted=True)  # type: ignore[arg-type]  # as above
+            service.follow(console, is_wanted=True)  # type: ignore[arg-type]  # a partial fake
         await asyncio.sleep(10)
-        assert 9 <= len(worked_out) <= 11
-        assert first.told == second.told == worked_out
+        assert 9 <= len(computed) <= 11
+        assert first.told == second.told == computed
         for console in (first, second):
-            service.follow(console, is_wanted=False)  # type: ignore[arg-type]  # as above
+            service.follow(console, is_wanted=False)  # type: ignore[arg-type]  # a partial fake
         await asyncio.sleep(10)
-        assert len(worked_out) <= 11
+        assert len(computed) <= 11
         assert all(task.done() for task in tasks)
 
     run(main())

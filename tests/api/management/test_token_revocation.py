@@ -22,14 +22,16 @@ def gate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Gate]:
     monkeypatch.setattr(passwords, "MEMORY_KIB", 8)
     for name in ("anna", "bert"):
         UserStore(tmp_path).add(name, Role.ADMINISTRATOR, PASSWORD)
-    made = Gate(tmp_path)
-    yield made
-    made.access.close()
+    rig = Gate(tmp_path)
+    yield rig
+    rig.access.close()
 
 
 @pytest.mark.parametrize("by_terminal", [False, True])
 @pytest.mark.parametrize("is_removed", [False, True])
-def test_tokens_end_with_their_owners_role(gate: Gate, tmp_path: Path, by_terminal, is_removed) -> None:
+def test_tokens_are_revoked_when_the_owner_is_removed_or_demoted(
+    gate: Gate, tmp_path: Path, by_terminal, is_removed
+) -> None:
     released = Tokens(SystemClock(), tmp_path)  # earlier releases recorded no owner
     tokens = {
         "old": released.add("old", Role.ADMINISTRATOR, by="bert", ends_ns=None),
@@ -49,8 +51,8 @@ def test_tokens_end_with_their_owners_role(gate: Gate, tmp_path: Path, by_termin
         await create("wall", "viewer", bert)
         await gate.ask("DELETE /tokens/parent", credential=bert)
         if by_terminal:
-            words = ["remove", "bert"] if is_removed else ["role", "bert", "operator"]
-            result = await asyncio.to_thread(CliRunner().invoke, user, [*words, "--state", str(tmp_path)])
+            arguments = ["remove", "bert"] if is_removed else ["role", "bert", "operator"]
+            result = await asyncio.to_thread(CliRunner().invoke, user, [*arguments, "--state", str(tmp_path)])
             assert "revoked the token child" in result.output, result.exception
         elif is_removed:
             await gate.ask("DELETE /users/bert", credential=anna)

@@ -1,4 +1,4 @@
-"""What maps and a configuration make of what somebody pastes."""
+"""Trying out device maps and a configuration on pasted registers and messages."""
 
 from __future__ import annotations
 
@@ -38,15 +38,15 @@ cases:
 
 
 class Rig:
-    """The routes, for a site with a map of its own."""
+    """The translation routes for a site with a custom device map."""
 
     def __init__(self, home: Path) -> None:
         (home / "maps").mkdir()
         (home / "maps" / "mine.yaml").write_text(MAP)
         (home / "gateway.yaml").write_text(SITE)
         compiled = compile_site(load(home, kinds(state=home / "state")))
-        made = TranslationResource(home, compiled=lambda: compiled, worker=Worker("test"))
-        self.routes = {route.path: route for route in made.routes()}
+        resource = TranslationResource(home, compiled=lambda: compiled, worker=Worker("test"))
+        self.routes = {route.path: route for route in resource.routes()}
 
     def ask(self, path: str, body: object = None, **variables: str) -> Any:
         route = self.routes[path]
@@ -65,27 +65,27 @@ def rig(tmp_path: Path) -> Rig:
     return Rig(tmp_path)
 
 
-def test_registers_come_to_tags_and_messages(rig: Rig) -> None:
-    found = rig.ask("/translate/registers", {"device": "oven", "given": {"hr:100": [77]}})
-    assert [(one["tag"], one["value"], one["unit"]) for one in found["tags"]] == [("sp", 77, "°C")]
-    (message,) = found["messages"]
+def test_registers_are_translated_to_tags_and_messages(rig: Rig) -> None:
+    result = rig.ask("/translate/registers", {"device": "oven", "given": {"hr:100": [77]}})
+    assert [(tag["tag"], tag["value"], tag["unit"]) for tag in result["tags"]] == [("sp", 77, "°C")]
+    (message,) = result["messages"]
     assert (message["uplink"], message["topic"]) == ("broker", "plant/oven/sp")
     assert msgspec.json.decode(message["payload"])["v"] == 77
 
 
-def test_a_message_comes_to_requests_or_says_why_not(rig: Rig) -> None:
-    found = rig.ask("/translate/message", {"topic": "set/oven/sp", "payload": '{"v": 80}'})
-    assert (found["tag"], found["value"], found["sent"]) == ("oven/sp", 80, ["06 00 64 00 50"])
+def test_message_is_translated_to_requests_or_rejected(rig: Rig) -> None:
+    result = rig.ask("/translate/message", {"topic": "set/oven/sp", "payload": '{"v": 80}'})
+    assert (result["tag"], result["value"], result["sent"]) == ("oven/sp", 80, ["06 00 64 00 50"])
     with pytest.raises(Refused, match="200"):
         rig.ask("/translate/message", {"topic": "set/oven/sp", "payload": '{"v": 300}'})
 
 
-def test_cases_that_do_not_hold_are_shown_with_their_place(rig: Rig) -> None:
-    own = next(one for one in rig.ask("/maps") if one["name"] == "mine")
-    assert (own["is_own"], own["cases"]) == (True, 1)
-    found = rig.ask("/maps/{name}/cases", name="mine")
-    assert found["cases"] == 1
-    assert "mine.yaml:4:5: wrong: found t = 1, good, expected 2" in found["faults"][0]
+def test_failing_cases_are_reported_with_their_position(rig: Rig) -> None:
+    custom = next(entry for entry in rig.ask("/maps") if entry["name"] == "mine")
+    assert (custom["is_own"], custom["cases"]) == (True, 1)
+    result = rig.ask("/maps/{name}/cases", name="mine")
+    assert result["cases"] == 1
+    assert "mine.yaml:4:5: wrong: found t = 1, good, expected 2" in result["faults"][0]
     assert rig.ask("/maps/{name}/cases", name="adt-to-json")["faults"] == []
 
 
@@ -93,6 +93,6 @@ def test_cases_that_do_not_hold_are_shown_with_their_place(rig: Rig) -> None:
     "given",
     [{"hr:100": "xyz"}, {"hr:100": [70000]}, {"hr:100": []}, {}, {"zz:1": "0001"}, {"hr:101": "0001"}],
 )
-def test_what_is_no_register_is_refused(rig: Rig, given: dict[str, Any]) -> None:
+def test_invalid_registers_are_rejected(rig: Rig, given: dict[str, Any]) -> None:
     with pytest.raises(Refused, match="expected"):
         rig.ask("/translate/registers", {"device": "oven", "given": given})
